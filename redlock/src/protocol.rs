@@ -17,6 +17,7 @@ pub use safety::membership::change::Progress;
 pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
 pub(crate) use waiting::backoff::Backoff;
+pub(crate) use waiting::caller::{Attempts, CallerKind};
 pub(crate) use waiting::failure::{AcquireVote, RoundFailure, classify_failure};
 pub(crate) use waiting::flow::{
     Budget, Departures, Envelope, Flow, Link, MIN_WAITERS_TO_SHED, RequestEnd, RequestKind, Sent,

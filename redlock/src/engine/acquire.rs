@@ -13,7 +13,9 @@ mod own_slots;
 mod pauses;
 mod permits;
 pub(crate) mod pipeline;
+mod place;
 mod request;
+mod retries;
 mod round;
 pub(crate) mod sequence;
 mod turn;
@@ -30,16 +32,20 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::report::readiness_of;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::local_queue::{Contention, LockKind, Place, QueueKind};
+use crate::engine::hold::local_queue::Contention;
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::engine::query::SlotViews;
 use crate::env::{Env, RandomError};
-use crate::id::{Instant, OwnerToken};
+use crate::id::Instant;
 use crate::node::{OwnerId, QueuePlace};
-use crate::protocol::{AcquireVote, FailedRound, RoundFailure, Step, WaitPolicy, Waiter};
+use crate::protocol::{AcquireVote, CallerKind, FailedRound, RoundFailure, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
+use overload::Throttled;
+use permits::PermitSearch;
 use pipeline::WaitSignal;
+use place::LocalPlace;
 pub(crate) use request::{Position, Request};
+use round::Owners;
 use watching::Watching;
 
 /// A lease and its first hold, before the caller has them.
@@ -88,35 +94,19 @@ pub(crate) struct Acquisition<'a> {
     pub(crate) span: AcquisitionSpan<'a>,
     /// The latest failed round in which the nodes had time to reply. `None` if no round has failed.
     pub(crate) failure: Option<RoundError>,
-    /// The owner token of the latest round.
-    last_owner: Option<OwnerToken>,
-    /// The owner tokens of earlier rounds that met no other caller, the latest first.
-    earlier_owners: Vec<OwnerToken>,
+    owners: Owners,
     /// Whether a holder or another caller of the same lock was in the way, here or on a node.
     pub(crate) has_met_others: bool,
     waiter: Waiter<OwnerId>,
-    /// The place at the head of the local queue. Readers, and acquisitions with a priority or a limit of retries, have none.
-    head: Option<Place<'a>>,
-    /// The place in the local queue of readers.
-    reader: Option<Place<'a>>,
-    /// The place among the callers with retries.
-    retrier: Option<Place<'a>>,
-    /// The time spent waiting for capacity on the nodes.
-    throttled: Duration,
-    /// The start of that wait in the current attempt.
-    throttled_since: Option<Instant>,
+    place: LocalPlace<'a>,
+    throttled: Throttled,
     /// The place in the wait queue of the nodes, from the first round on.
     enqueued: Option<Enqueued>,
     /// The watches on each slot, for a waiter that is not in the wait queue.
     watching: Vec<Watching>,
     /// The watches of a waiter behind a full queue. They outlast its rounds.
     overflow_watches: Option<Box<Watching>>,
-    /// The slots that the next round may request out of turn, or for the local waiters behind this one.
-    spare_slots: Vec<usize>,
-    /// The slot that this client has had before, and that this caller has requested first.
-    own_slot: Option<usize>,
-    /// Set if the slots of the next round are spare ones.
-    spare_until: Option<Instant>,
+    search: PermitSearch,
     /// The inspection that has made the caller give up. The error needs no other one.
     final_inspection: Option<SlotViews>,
     /// The start of the streak of holds that this call continues.
@@ -141,7 +131,7 @@ impl<'a> Acquisition<'a> {
         let policy = WaitPolicy {
             quorum: driver.quorum,
             slots: request.names().len(),
-            max_retries: request.max_retries,
+            attempts: request.attempts,
             poll_interval: client.settings.acquire_interval,
             node_timeout: terms.node_timeout,
             entry_lifetime: client.has_wait_queue.then(|| QueuePlace::lifetime(terms.ttl)),
@@ -151,21 +141,15 @@ impl<'a> Acquisition<'a> {
             client,
             span,
             failure: None,
-            last_owner: None,
+            owners: Owners::default(),
             waiter: Waiter::new(policy),
-            head: None,
-            reader: None,
-            retrier: None,
-            throttled: Duration::ZERO,
-            throttled_since: None,
-            earlier_owners: Vec::new(),
+            place: LocalPlace::None,
+            throttled: Throttled::default(),
             has_met_others: false,
             enqueued: None,
             watching: Vec::new(),
             overflow_watches: None,
-            spare_slots: Vec::new(),
-            own_slot: None,
-            spare_until: None,
+            search: PermitSearch::default(),
             final_inspection: None,
             streak_began: None,
             outage: Outage::None,
@@ -233,9 +217,7 @@ impl<'a> Acquisition<'a> {
     /// Gives up all places, here and on the nodes, and ends all watches.
     fn leave_queues(&mut self) {
         self.enqueued = None;
-        self.head = None;
-        self.reader = None;
-        self.retrier = None;
+        self.place = LocalPlace::None;
         self.watching.clear();
         self.overflow_watches = None;
     }
@@ -276,15 +258,18 @@ impl<'a> Acquisition<'a> {
         let client = self.client;
 
         // Each kind of caller has its own local queue.
-        if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
-            interruptible(client, self.request.deadline, self.wait_for_readers()).await?;
-        } else if self.request.queues_locally() {
-            let handed_over = interruptible(client, self.request.deadline, self.wait_for_turn());
-            if let Some(acquired) = handed_over.await? {
-                return Ok(StepResult::Done(acquired));
+        match self.request.caller() {
+            CallerKind::Writer => {
+                let handed_over = interruptible(client, self.request.deadline, self.wait_for_turn());
+                if let Some(acquired) = handed_over.await? {
+                    return Ok(StepResult::Done(acquired));
+                }
             }
-        } else {
-            self.join_retriers();
+            CallerKind::Reader => {
+                interruptible(client, self.request.deadline, self.wait_for_readers()).await?
+            }
+            CallerKind::Retrier => self.join_retriers(),
+            CallerKind::Prioritized | CallerKind::Try => {}
         }
 
         // Without a wait queue, other processes get the lock only in the gaps that this one leaves.
@@ -307,18 +292,6 @@ impl<'a> Acquisition<'a> {
         Ok(StepResult::Next(step))
     }
 
-    /// Adds a caller with retries to those that share one ticket. It stays there for its whole call.
-    fn join_retriers(&mut self) {
-        let has_retries = self.request.max_retries.is_some_and(|retries| retries > 0);
-        if !has_retries || self.retrier.is_some() {
-            return;
-        }
-
-        let key = &self.request.key;
-        let (place, _) = self.client.local_queues.join(&key.name, QueueKind::Retries(key.kind));
-        self.retrier = Some(place);
-    }
-
     /// Records a failed round, and returns the next step.
     fn on_failure(&mut self, failure: RoundError) -> Step {
         let round = FailedRound {
@@ -330,8 +303,8 @@ impl<'a> Acquisition<'a> {
         let step = self.step_after(&round, &failure);
 
         // These times belonged to the round that has ended.
-        self.throttled_since = None;
-        self.spare_until = None;
+        self.throttled.since = None;
+        self.search.spare_until = None;
 
         if round.votes.iter().any(|vote| self.shows_other_caller(vote)) {
             self.has_met_others = true;
@@ -442,7 +415,7 @@ impl<'a> Acquisition<'a> {
 
     /// The owners of the recent rounds. A node may still have their keys, which are no holders.
     pub(crate) fn own_owners(&self) -> impl Iterator<Item = OwnerId> {
-        self.last_owner.iter().chain(&self.earlier_owners).map(OwnerId::from)
+        self.owners.iter().map(OwnerId::from)
     }
 
     /// The slot that was requested last.

@@ -15,6 +15,7 @@ use crate::engine::hold::lease::HoldOptions;
 use crate::engine::hold::local_queue::{LockKey, LockKind};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl, slot};
+use crate::protocol::Attempts;
 use crate::protocol::safety::lease::Terms;
 use crate::telemetry::Outcome;
 
@@ -52,9 +53,10 @@ impl Lock {
         // No reply can meet a limit of zero, so it means one attempt.
         let is_single_attempt = deadline == Some(started);
         let deadline = if is_single_attempt { None } else { deadline };
-        let max_retries = if is_single_attempt { Some(0) } else { self.max_retries };
+        let attempts =
+            if is_single_attempt { Attempts::Single } else { Attempts::with_retries(self.max_retries) };
 
-        let mut acquisition = self.acquisition(started, deadline, siblings.position, max_retries)?;
+        let mut acquisition = self.acquisition(started, deadline, siblings.position, attempts)?;
         match acquisition.run(siblings.signal).await {
             Ok(acquired) => {
                 if let Some(rivals) = siblings.rivals {
@@ -72,7 +74,7 @@ impl Lock {
         started: Instant,
         position: Position,
     ) -> Result<Option<LockGuard>, AcquireError> {
-        let mut acquisition = self.acquisition(started, None, position, Some(0))?;
+        let mut acquisition = self.acquisition(started, None, position, Attempts::Single)?;
         match acquisition.run(None).await {
             Ok(acquired) => Ok(Some(into_guard(&mut acquisition, acquired))),
             // `None` claims that the lock is taken, so it needs a rival and enough replies.
@@ -90,7 +92,7 @@ impl Lock {
         started: Instant,
         deadline: Option<Instant>,
         position: Position,
-        max_retries: Option<u32>,
+        attempts: Attempts,
     ) -> Result<Acquisition<'_>, AcquireError> {
         let (core, name, ttl) = self.validate()?;
         self.warn_of_conflicts(core, ttl);
@@ -109,7 +111,7 @@ impl Lock {
             started,
             deadline,
             position,
-            max_retries,
+            attempts,
             priority: if core.has_wait_queue { self.priority } else { 0 },
             purpose: self.purpose,
         };

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, select_all};
 
-use super::{Acquired, Acquisition, NotAcquired, interruptible};
+use super::{Acquired, Acquisition, LocalPlace};
 use crate::engine::deadline::{before, reached};
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::{Lease, RoundError};
@@ -16,7 +16,7 @@ use crate::engine::hold::local_queue::{HeadView, LockKey, LockKind, Place, Queue
 use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::yielding::NextHold;
-use crate::protocol::{RoundFailure, Step};
+use crate::protocol::{Attempts, RoundFailure, Step};
 use crate::telemetry::events;
 
 impl Acquisition<'_> {
@@ -25,7 +25,7 @@ impl Acquisition<'_> {
     ///
     /// Cancel safe: a lease that was offered stays in the queue, and one that was taken is released.
     pub(super) async fn wait_for_turn(&mut self) -> Option<Acquired> {
-        let head = match self.head.take() {
+        let head = match self.place.take_blocking() {
             Some(head) => head,
             None => {
                 let LockKey { name, kind } = &self.request.key;
@@ -60,7 +60,7 @@ impl Acquisition<'_> {
         }
 
         // The caller stays the head during its rounds, so that the others keep waiting here.
-        self.head = Some(head);
+        self.place = LocalPlace::Head(head);
         None
     }
 
@@ -78,7 +78,7 @@ impl Acquisition<'_> {
     pub(super) fn counts_streaks(&self) -> bool {
         !self.client.has_wait_queue
             && self.request.key.kind != LockKind::Shared
-            && self.request.max_retries != Some(0)
+            && self.request.attempts != Attempts::Single
     }
 
     /// Continues the streak of this name: the holds of this process that follow each other closely.
@@ -166,11 +166,12 @@ impl Acquisition<'_> {
     pub(super) async fn wait_for_readers(&mut self) {
         let client = self.client;
         let env = self.env();
-        let place = self.reader.get_or_insert_with(|| {
+        if self.place.reader().is_none() {
             let (place, _) =
                 client.local_queues.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared));
-            place
-        });
+            self.place = LocalPlace::Reader(place);
+        }
+        let Some(place) = self.place.reader() else { return };
 
         loop {
             let is_behind = place.is_behind();
@@ -195,7 +196,7 @@ impl Acquisition<'_> {
 
     /// Notifies the local queue of readers of a failed round. Returns a step if the reader must wait there.
     pub(super) fn requeue_reader(&self, failure: &RoundError) -> Option<Step> {
-        let place = self.reader.as_ref()?;
+        let place = self.place.reader()?;
         let env = self.env();
         let is_full = is_full(failure);
 
@@ -214,26 +215,6 @@ impl Acquisition<'_> {
             return None;
         }
         Some(Step::Attempt)
-    }
-
-    /// Waits for the refusal of another caller's round. Returns `None` if this one needs its own round.
-    pub(super) fn wait_for_tries<'a>(
-        &'a mut self,
-        place: &'a Place<'a>,
-    ) -> BoxFuture<'a, Result<Option<RoundError>, NotAcquired>> {
-        Box::pin(async move {
-            self.has_met_others = true;
-
-            let stalled_at = self.env().now().saturating_add(self.request.options.terms.node_timeout);
-            let turn = before(self.env(), Some(stalled_at), place.turn());
-            let has_stalled = interruptible(self.client, self.request.deadline, turn).await?.is_none();
-            if has_stalled {
-                // The futures of the callers ahead may never be polled again.
-                place.pass_active();
-            }
-
-            Ok(place.shared_refusal())
-        })
     }
 
     /// Begins a hold of an offered lease, or releases the lease.

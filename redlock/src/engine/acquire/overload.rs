@@ -17,11 +17,19 @@ use crate::protocol::{Budget, MIN_WAITERS_TO_SHED, RoundFailure};
 /// apply if they are longer.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// A call's waits for capacity on the nodes.
+#[derive(Default)]
+pub(super) struct Throttled {
+    total: Duration,
+    /// The start of the wait in the current attempt.
+    pub(super) since: Option<Instant>,
+}
+
 impl<'a> Acquisition<'a> {
     /// Whether this caller would only delay others: its local queue is long, and it has too little time for a round.
     pub(super) fn should_leave_queue(&self) -> bool {
         let Some(budget) = self.request.budget() else { return false };
-        let Some(place) = self.head.as_ref().or(self.reader.as_ref()) else { return false };
+        let Some(place) = self.place.blocking_others() else { return false };
 
         place.waiting() > MIN_WAITERS_TO_SHED && self.client.driver.dispatcher.is_too_late(budget)
     }
@@ -54,12 +62,12 @@ impl<'a> Acquisition<'a> {
             let reservation =
                 interruptible(client, give_up_at, client.driver.dispatcher.enter(rank, budget)).await;
             let waited = self.env().now().saturating_since(since);
-            self.throttled = self.throttled.saturating_add(waited);
+            self.throttled.total = self.throttled.total.saturating_add(waited);
 
             match reservation {
                 Ok(Some(reservation)) => Ok(reservation),
                 Ok(None) | Err(NotAcquired::GaveUp)
-                    if self.request.max_retries.is_some() || self.is_overload_the_cause() =>
+                    if self.request.attempts.has_limit() || self.is_overload_the_cause() =>
                 {
                     Err(NotAcquired::Overloaded)
                 }
@@ -87,12 +95,11 @@ impl<'a> Acquisition<'a> {
 
     /// Returns the end of the wait for capacity. Records `since` as its start, unless this attempt has waited before.
     fn give_up_at(&mut self, since: Instant) -> Option<Instant> {
-        let since = *self.throttled_since.get_or_insert(since);
-        let Some(max_retries) = self.request.max_retries else { return self.request.deadline };
+        let since = *self.throttled.since.get_or_insert(since);
+        let Some(later_attempts) = self.waiter.attempts_left() else { return self.request.deadline };
 
-        // The first attempt is no retry. The current attempt counts among those that are left.
-        let retries_made = self.attempts().saturating_sub(1);
-        let attempts_left = max_retries.saturating_sub(retries_made).saturating_add(1);
+        // The current attempt counts too.
+        let attempts_left = later_attempts.saturating_add(1);
         let per_attempt = QUEUE_TIMEOUT.max(self.request.options.terms.node_timeout.saturating_mul(2));
         let timeout_at = since.saturating_add(per_attempt.saturating_mul(attempts_left));
 
@@ -113,7 +120,7 @@ impl<'a> Acquisition<'a> {
         let now = self.env().now();
         if failure.nodes.iter().any(was_skipped) {
             // The whole round counts as a wait for capacity.
-            self.throttled = self.throttled.saturating_add(now.saturating_since(failure.started));
+            self.throttled.total = self.throttled.total.saturating_add(now.saturating_since(failure.started));
             let give_up_at = self.give_up_at(failure.started);
             if give_up_at.is_some_and(|at| now >= at) {
                 return Err(NotAcquired::Overloaded);
@@ -134,7 +141,7 @@ impl<'a> Acquisition<'a> {
     /// Whether a lack of capacity explains a failure: nothing else has delayed the caller, or it took most of the time.
     fn is_overload_the_cause(&self) -> bool {
         let has_other_cause = self.failure.is_some() || self.has_met_others;
-        !has_other_cause || self.throttled > self.waited() / 2
+        !has_other_cause || self.throttled.total > self.waited() / 2
     }
 }
 

@@ -30,13 +30,13 @@ impl Acquisition<'_> {
             .filter(|&slot| self.client.local_queues.holder(&permits[slot]).is_none())
             .collect();
         let Some(own) = self.take_own_slot(&released) else { return };
-        self.own_slot = Some(own.slot);
+        self.search.own_slot = Some(own.slot);
 
         // Only a round with the ticket also requests permits for the followers, the local waiters behind this one.
         // A client without hand-overs wants the strictest order.
         let is_spare = own.spare_until.is_some_and(|until| self.env().now() < until);
         if is_spare && self.followers() == 0 && self.request.options.terms.handoff.is_some() {
-            self.spare_until = own.spare_until;
+            self.search.spare_until = own.spare_until;
             self.waiter.pass_queue(own.slot);
         } else {
             self.waiter.choose(own.slot);
@@ -59,7 +59,7 @@ impl Acquisition<'_> {
 
     /// Returns the slot that this caller has taken already, if it is usable. Otherwise takes another remembered one.
     fn next_own_slot(&self, usable: &[usize]) -> Option<usize> {
-        if let Some(slot) = self.own_slot
+        if let Some(slot) = self.search.own_slot
             && usable.contains(&slot)
         {
             return Some(slot);
@@ -72,13 +72,13 @@ impl Acquisition<'_> {
     /// Notes that the next round requests only slots that an inspection has shown as spare.
     /// The client may take them again without a ticket for `SPARE_TIME`, so that the wait queue can drain.
     pub(super) fn begin_spare_time(&mut self) {
-        self.spare_until = Some(self.env().now().saturating_add(SPARE_TIME));
+        self.search.spare_until = Some(self.env().now().saturating_add(SPARE_TIME));
     }
 
     /// Remembers a granted slot, if this client [keeps the slots](Self::begin_to_keep_slots) of the semaphore.
     pub(super) fn record_own_slot(&self, granted: &LockName) {
         let Some(slot) = self.request.permits.iter().position(|name| name == granted) else { return };
-        let own = OwnSlot { slot, spare_until: self.spare_until };
+        let own = OwnSlot { slot, spare_until: self.search.spare_until };
         self.client.own_slots.update(&self.request.key.name, |slots| slots.record(own));
     }
 

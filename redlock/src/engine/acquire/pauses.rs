@@ -6,7 +6,6 @@ use super::Acquisition;
 use super::watching::Watching;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::local_queue::Place;
 use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::{AcquireVote, RoundFailure, Step};
@@ -39,7 +38,7 @@ impl Acquisition<'_> {
             self.watching.clear();
 
             // Many callers that poll one name would use up the CPU that its holder needs.
-            if let Some(retrier) = &self.retrier {
+            if let Some(retrier) = self.place.retrier() {
                 // The queue counts this caller too.
                 let delay = self.waiter.slow_down_among(retrier.waiting() - 1);
                 until = until.saturating_add(delay);
@@ -63,7 +62,7 @@ impl Acquisition<'_> {
             };
             tokio::select! {
                 biased;
-                _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
+                _ = before(self.env(), Some(until), self.place.released_here()) => {}
                 Some(()) = reconnected => {}
                 true = self.client.driver.await_new_servers(replies, until) => {}
             }
@@ -85,7 +84,7 @@ impl Acquisition<'_> {
             let random = self.env().jitter();
             let free_slot = tokio::select! {
                 biased;
-                () = released_here(self.head.as_ref()) => return Step::Attempt,
+                () = self.place.released_here() => return Step::Attempt,
                 slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
             };
 
@@ -143,12 +142,4 @@ async fn until_one_is_free(watching: &mut [Watching], random: u64, poll_at: Inst
 
     let (free_slot, _, _) = select_all(waits).await;
     free_slot
-}
-
-/// Completes when the lock was released or handed over in this process.
-pub(super) async fn released_here(head: Option<&Place<'_>>) {
-    match head {
-        Some(head) => head.changed().await,
-        None => std::future::pending().await,
-    }
 }

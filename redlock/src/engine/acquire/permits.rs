@@ -23,6 +23,17 @@ use crate::protocol::{RoundFailure, SlotState, Step, spare};
 /// The least time for which a batch waits for its other rounds after the first grant.
 const MIN_GRACE: Duration = Duration::from_millis(2);
 
+/// The state of a call's search for a free slot. A plain lock leaves it empty.
+#[derive(Default)]
+pub(super) struct PermitSearch {
+    /// The slots that the next round may request out of turn, or for the local waiters behind this one.
+    pub(super) spare_slots: Vec<usize>,
+    /// The slot that this client has had before, and that this caller has requested first.
+    pub(super) own_slot: Option<usize>,
+    /// Set if the slots of the next round are spare ones.
+    pub(super) spare_until: Option<Instant>,
+}
+
 /// The result of concurrent rounds for several slots.
 pub(super) enum Batch {
     /// At least one permit is on offer in the local queue.
@@ -39,7 +50,7 @@ impl<'a> Acquisition<'a> {
             let states = self.record_inspection(&inspection);
 
             // One free slot is for this caller.
-            self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
+            self.search.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
             let step = self.waiter.on_inspection(&states, self.env().now(), self.env().jitter());
 
             // A queued waiter takes the lowest free slot, because callers that pass the queue leave that one alone.
@@ -60,7 +71,8 @@ impl<'a> Acquisition<'a> {
             return false;
         }
 
-        let expects_handover = self.head.is_some() && self.prefers_handovers() && self.slots_held_here() > 0;
+        let expects_handover =
+            self.place.head().is_some() && self.prefers_handovers() && self.slots_held_here() > 0;
         !expects_handover
     }
 
@@ -95,11 +107,11 @@ impl<'a> Acquisition<'a> {
 
     /// The local queue's evidence of other users. Only its head has any.
     pub(super) fn contention(&self) -> Contention {
-        self.head.as_ref().map(Place::contention).unwrap_or_default()
+        self.place.head().map(Place::contention).unwrap_or_default()
     }
 
     pub(super) fn set_contention(&self, contention: Contention) {
-        if let Some(head) = &self.head {
+        if let Some(head) = self.place.head() {
             head.set_contention(contention);
         }
     }
@@ -132,12 +144,12 @@ impl<'a> Acquisition<'a> {
             return 0;
         }
 
-        self.head.as_ref().map_or(0, Place::unserved_followers)
+        self.place.head().map_or(0, Place::unserved_followers)
     }
 
     /// The slots to request beside the caller's own, with the same ticket.
     pub(super) fn slots_for_followers(&mut self) -> Vec<usize> {
-        let mut slots = std::mem::take(&mut self.spare_slots);
+        let mut slots = std::mem::take(&mut self.search.spare_slots);
         let followers = self.followers();
         if followers == 0 {
             return Vec::new();
@@ -164,7 +176,7 @@ impl<'a> Acquisition<'a> {
             let reservation =
                 if self.client.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
 
-            let spare_slots = std::mem::take(&mut self.spare_slots);
+            let spare_slots = std::mem::take(&mut self.search.spare_slots);
             let mut slots = self.choose_slots(spare_slots, 1 + self.followers());
             let keep_waiting = StepResult::Next(Step::AwaitTurn { refresh_at });
             let Some(own_slot) = slots.pop() else { return Ok(keep_waiting) };
@@ -183,7 +195,7 @@ impl<'a> Acquisition<'a> {
                     Batch::Failed(failure) => failure,
                 }
             };
-            self.spare_until = None;
+            self.search.spare_until = None;
 
             // Nodes that cannot grant would show the same free slots again, so the caller must back off.
             if failure.cause == RoundFailure::Unreachable {
@@ -246,7 +258,7 @@ impl<'a> Acquisition<'a> {
             }
         }
 
-        self.spare_until = None;
+        self.search.spare_until = None;
 
         // Only a shutdown ends the head's round with neither a grant nor a failure.
         batch.ok_or(NotAcquired::ShutDown)

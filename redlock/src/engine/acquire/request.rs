@@ -3,7 +3,7 @@
 use crate::engine::hold::lease::HoldOptions;
 use crate::engine::hold::local_queue::{LockKey, LockKind};
 use crate::id::{Instant, LockName};
-use crate::protocol::Budget;
+use crate::protocol::{Attempts, Budget, CallerKind};
 use crate::telemetry::Purpose;
 
 /// The place of a lock among those of one call.
@@ -25,7 +25,7 @@ pub(crate) struct Request {
     /// The end of the wait limit.
     pub(crate) deadline: Option<Instant>,
     pub(crate) position: Position,
-    pub(crate) max_retries: Option<u32>,
+    pub(crate) attempts: Attempts,
     /// The rank in the wait queue of the nodes: the highest goes first. 0 if they have no queue.
     pub(crate) priority: u64,
     pub(crate) purpose: Purpose,
@@ -39,10 +39,8 @@ impl Request {
         Some(Budget { started: self.started, deadline, locks })
     }
 
-    /// Whether the caller waits behind the other callers of this process. One with a limit of retries could wait
-    /// there for ever. One with a priority needs its own entry on the nodes, even while this process holds the lock.
-    pub(super) fn queues_locally(&self) -> bool {
-        self.max_retries.is_none() && self.key.kind != LockKind::Shared && self.priority == 0
+    pub(super) fn caller(&self) -> CallerKind {
+        CallerKind::of(self.attempts, self.key.kind == LockKind::Shared, self.priority)
     }
 
     /// The name of the wait queue on the nodes. Semaphores with different numbers of permits have different

@@ -10,11 +10,11 @@ use super::{Acquired, Acquisition, NotAcquired, StepResult};
 use crate::engine::dispatch::Reservation;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::local_queue::{Contention, LockKind, Place, QueueKind, Try};
+use crate::engine::hold::local_queue::{Contention, LockKind, Try};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::fresh_owner;
-use crate::id::Instant;
+use crate::id::{Instant, OwnerToken};
 use crate::protocol::{RoundFailure, Step};
 
 /// The number of its own failed rounds that an acquisition recognises.
@@ -23,6 +23,20 @@ const MAX_EARLIER_OWNERS: usize = 64;
 const HOT_TIME: Duration = Duration::from_secs(1);
 /// The same for a crowd of pollers. Slow polls seldom meet, so the evidence must last longer.
 const CROWDED_TIME: Duration = Duration::from_secs(10);
+
+/// The owner tokens of a call's recent rounds.
+#[derive(Default)]
+pub(super) struct Owners {
+    last: Option<OwnerToken>,
+    /// The tokens of earlier rounds that met no other caller, the latest first.
+    earlier: Vec<OwnerToken>,
+}
+
+impl Owners {
+    pub(super) fn iter(&self) -> impl Iterator<Item = &OwnerToken> {
+        self.last.iter().chain(&self.earlier)
+    }
+}
 
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for capacity, and then starts a round.
@@ -36,7 +50,7 @@ impl<'a> Acquisition<'a> {
             && let Some(failure) = self.wait_for_tries(place).await?
         {
             // The keys that the shared round has left must not be mistaken for a holder.
-            self.last_owner = Some(failure.owner());
+            self.owners.last = Some(failure.owner());
             return Ok(StepResult::Next(self.on_failure(failure)));
         }
 
@@ -70,22 +84,6 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Joins the local queue of tries for one round. Also returns whether the round may start at once.
-    fn join_tries(&self) -> Option<(Place<'a>, bool)> {
-        let has_retry_limit = self.request.max_retries.is_some();
-        if !has_retry_limit {
-            return None;
-        }
-
-        // The refusal of a ticket does not apply to a round without it. So the two kinds of rounds share no queue.
-        let kind = if self.waiter.carries_ticket() {
-            QueueKind::QueuedTries(self.request.key.kind)
-        } else {
-            QueueKind::Tries(self.request.options.mode())
-        };
-        Some(self.client.local_queues.join(&self.request.names()[self.slot()], kind))
-    }
-
     /// Prepares a round with a new owner token, and without a ticket.
     pub(super) fn claim(
         &mut self,
@@ -96,18 +94,18 @@ impl<'a> Acquisition<'a> {
 
         // With a repeated token, the late release of an earlier round could remove the keys of this one.
         // Only tests turn `fresh_owner` off.
-        let owner = match self.last_owner {
+        let owner = match self.owners.last {
             Some(owner) if !client.driver.protections.fresh_owner() => owner,
             _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
         };
 
         // The keys that earlier rounds have left must not be mistaken for another holder.
-        let earlier = self.last_owner.replace(owner);
+        let earlier = self.owners.last.replace(owner);
         if let Some(earlier) = earlier
             && !self.has_met_others
         {
-            self.earlier_owners.truncate(MAX_EARLIER_OWNERS - 1);
-            self.earlier_owners.insert(0, earlier);
+            self.owners.earlier.truncate(MAX_EARLIER_OWNERS - 1);
+            self.owners.earlier.insert(0, earlier);
         }
 
         self.span.round();
@@ -153,7 +151,7 @@ impl<'a> Acquisition<'a> {
         let key = &self.request.key;
         // A name has a limit of readers. The local queue counts this one until its lease ends.
         if key.kind == LockKind::Shared {
-            let slot = self.client.local_queues.reader_granted(&key.name, self.reader.take());
+            let slot = self.client.local_queues.reader_granted(&key.name, self.place.take_blocking());
             open.lease.keep_slot(slot);
         }
     }
@@ -161,7 +159,7 @@ impl<'a> Acquisition<'a> {
     /// Returns the place in the wait queue if the holder keeps it, and otherwise leaves the queue.
     fn take_place_for_holder(&mut self, open: &OpenLease) -> Option<Enqueued> {
         // The grant uses up the ticket that the callers with retries share.
-        if let Some(retrier) = &self.retrier {
+        if let Some(retrier) = self.place.retrier() {
             self.enqueued = match open.lease.ticket() {
                 Some(ticket) => retrier.take_ticket(ticket, self.env().now()),
                 None => None,

@@ -1,6 +1,6 @@
 //! Waits for a turn in the wait queue. On each node, a waiter watches what that node's refusal has named.
 //!
-//! A ticket is a position in that queue. The callers with retries of one process share a ticket, through `retrier`.
+//! A ticket is a position in that queue. The callers with retries of one process [share a ticket](super::retries).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,8 +10,6 @@ use futures::future::BoxFuture;
 use futures::future::{Either, select, select_all};
 use futures::stream::FuturesUnordered;
 
-use super::local::is_full;
-use super::pauses::released_here;
 use super::watching::Watching;
 use super::{Acquisition, Request};
 use crate::engine::deadline::before;
@@ -43,24 +41,15 @@ impl Acquisition<'_> {
             return None;
         }
 
-        // Without the nodes' time, a ticket would rank before all others.
-        let can_draw = hint > 0;
-        if let Some(retrier) = &self.retrier {
-            if can_draw && retrier.shared_entries().is_none() {
-                // After a grant, the process goes to the end of the queue. But one reader does not use another's turn.
-                let is_reader = self.request.key.kind == LockKind::Shared;
-                let served_at = if is_reader { Instant::default() } else { retrier.ticket_used_at() };
-                // The 0 means that the shared ticket has no priority.
-                retrier.share_ticket(self.draw_ticket(0, self.arrival(hint, served_at)));
-            }
-            return retrier.shared_entries();
+        if let Some(retrier) = self.place.retrier() {
+            return self.shared_ticket(retrier, hint);
         }
 
-        if can_draw && self.enqueued.is_none() {
+        if can_draw_ticket(hint) && self.enqueued.is_none() {
             // After a release, the process goes to the end of the queue.
-            let released_at = self.head.as_ref().map(Place::released_at).unwrap_or_default();
+            let released_at = self.place.head().map(Place::released_at).unwrap_or_default();
             let enqueued = self.draw_ticket(self.request.priority, self.arrival(hint, released_at));
-            if let Some(head) = &self.head {
+            if let Some(head) = self.place.head() {
                 head.set_entries(enqueued.entries());
             }
             self.enqueued = Some(enqueued);
@@ -70,28 +59,17 @@ impl Acquisition<'_> {
 
     /// The start of the call in the nodes' time, but no earlier than `served_at`. The wait behind local callers that
     /// gave up counts, or a process with wait limits would starve.
-    fn arrival(&self, hint: u64, served_at: Instant) -> u64 {
+    pub(super) fn arrival(&self, hint: u64, served_at: Instant) -> u64 {
         let waited = self.env().now().saturating_since(self.request.started.max(served_at));
         hint.saturating_sub(micros(waited))
     }
 
     /// Creates a place in the wait queue. The nodes learn of it from the next round.
-    fn draw_ticket(&self, priority: u64, arrival: u64) -> Enqueued {
+    pub(super) fn draw_ticket(&self, priority: u64, arrival: u64) -> Enqueued {
         let options = &self.request.options;
         let ticket = Ticket::with_priority(priority, arrival, self.env().jitter()).with_mode(options.mode());
         let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
         Enqueued::new(&self.client.driver, place, options.terms.node_timeout)
-    }
-
-    /// Whether the caller watches for its turn. One with retries makes an attempt at `refresh_at` anyway.
-    fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
-        let Some(retrier) = &self.retrier else { return true };
-
-        // No node notifies a reader when another reader leaves.
-        if self.request.key.kind == LockKind::Shared && is_full(failure) {
-            return false;
-        }
-        self.waiter.is_worth_watching(refresh_at.saturating_since(self.env().now()), retrier.waiting())
     }
 
     /// Carries out [`Step::AwaitTurn`]: waits for the caller's turn, a spare slot, or the attempt at `refresh_at`.
@@ -111,16 +89,15 @@ impl Acquisition<'_> {
                 Wakeup::Attempt => Step::Attempt,
                 Wakeup::Turn(turn, slot) => self.on_turn(turn, slot),
                 Wakeup::Spare(slots) => {
-                    self.spare_slots = slots;
+                    self.search.spare_slots = slots;
                     Step::TakeSpare { refresh_at }
                 }
                 Wakeup::SpareAndTurn(slots) => {
                     // The waiter ahead may have taken a reserved slot since the inspection.
                     let slot = self.choose_slots(slots.clone(), 1).pop().unwrap_or_default();
-                    self.spare_slots = slots;
+                    self.search.spare_slots = slots;
                     self.begin_spare_time();
-                    self.waiter.skip_inspection();
-                    self.on_turn(Turn::Ready, slot)
+                    self.waiter.on_turn_for_free_slot(slot, env.now(), env.jitter())
                 }
             }
         })
@@ -148,7 +125,7 @@ impl Acquisition<'_> {
 
         tokio::select! {
             biased;
-            () = released_here(self.head.as_ref()) => Wakeup::Attempt,
+            () = self.place.released_here() => Wakeup::Attempt,
             (turn, slot) = turn => Wakeup::Turn(turn, slot),
             () = self.env().sleep_until(refresh_at) => Wakeup::Attempt,
         }
@@ -156,7 +133,7 @@ impl Acquisition<'_> {
 
     /// Watches what the latest round has met. Never completes unless `should_watch`.
     pub(super) fn next_turn(&self, should_watch: bool) -> impl Future<Output = (Turn, usize)> + Send {
-        let retrier = self.retrier.as_ref();
+        let retrier = self.place.retrier();
         let blockers = self.failure.as_ref().map(|failure| Blockers {
             driver: &self.client.driver,
             request: &self.request,
@@ -196,7 +173,7 @@ impl Acquisition<'_> {
         self.enqueued = None;
         self.overflow_watches = None;
 
-        if let Some(retrier) = &self.retrier
+        if let Some(retrier) = self.place.retrier()
             && let Some(entries) = retrier.shared_entries()
         {
             drop(retrier.take_ticket(entries.place.ticket, self.env().now()));
@@ -216,7 +193,7 @@ impl Acquisition<'_> {
                 .get_or_insert_with(|| Box::new(Watching::for_full_queue(driver, place.clone())));
             let has_capacity = tokio::select! {
                 biased;
-                () = released_here(self.head.as_ref()) => false,
+                () = self.place.released_here() => false,
                 is_free = before(env, Some(poll_at), watches.until_free(poll_at)) => is_free == Some(true),
             };
             if !has_capacity {
@@ -227,6 +204,11 @@ impl Acquisition<'_> {
             self.waiter.after_notification(env.now(), env.jitter())
         })
     }
+}
+
+/// Whether `hint` has the time of the nodes. Without it, a ticket would rank before all others.
+pub(super) fn can_draw_ticket(hint: u64) -> bool {
+    hint > 0
 }
 
 /// The holders and waiters that a failed round has met.

@@ -1,15 +1,13 @@
 //! Decides the steps of one acquisition: when to send a round, for which slot, and when to give up.
 //!
-//! An *attempt* is one or more rounds. It repeats a round to move to a free slot of a semaphore. The last attempt
-//! also repeats split rounds, because a free lock must not be reported as busy. A plain lock has one slot.
-//!
-//! A caller with retries keeps the times of its attempts. If its turn comes in between, it makes another round of the
-//! current attempt. Its last attempt passes only a wait queue that leaves the lock unused.
+//! An *attempt* is one or more rounds. It repeats a round to move to a free slot of a semaphore. A plain lock has one
+//! slot. [`slots`] has the rules for semaphores, and [`retries`] those for a limited number of attempts.
 //!
 //! The engine carries out each [`Step`], and passes the result to the method that the step names. It also ends
 //! every step at the caller's deadline.
 
 mod polling;
+mod retries;
 mod rivalry;
 mod seen_owners;
 mod slots;
@@ -19,24 +17,16 @@ mod turn;
 
 use std::time::Duration;
 
-use super::backoff::{full_jitter, pause_after_overflow, pause_after_split, pause_for_load};
+use super::backoff::{full_jitter, pause_after_overflow, pause_for_load};
 use crate::id::Instant;
-use crate::protocol::{AcquireVote, Backoff, Quorum, RoundFailure, classify_failure};
+use crate::protocol::{AcquireVote, Attempts, Backoff, Quorum, RoundFailure, classify_failure};
 use polling::Polling;
+use retries::Retries;
 use rivalry::Rivalry;
-use seen_owners::SeenOwners;
 pub(crate) use slots::SlotState;
 use slots::Slots;
 pub(crate) use turn::{NodeTurn, Turn};
 
-/// The maximum number of split rounds that the last attempt repeats.
-const MAX_SPLIT_RETRIES: u32 = 16;
-/// The maximum number of turns that a caller with retries takes in one attempt.
-const MAX_TURNS_PER_ATTEMPT: u32 = 3;
-/// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
-const MAX_POLLERS: usize = 128;
-/// The least time in which the first waiter must take a free lock, before a last attempt may pass it.
-const MIN_TIME_FOR_TURN: Duration = Duration::from_millis(20);
 /// A waiter sleeps this much longer while too few nodes are connected, and at most a TTL longer. Their return wakes it,
 /// and rounds would only keep the others busy.
 const PAUSE_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
@@ -84,8 +74,7 @@ pub(crate) struct WaitPolicy {
     pub(crate) quorum: Quorum,
     /// The number of permits; 1 for a plain lock.
     pub(crate) slots: usize,
-    /// `None` for no limit.
-    pub(crate) max_retries: Option<u32>,
+    pub(crate) attempts: Attempts,
     pub(crate) poll_interval: Duration,
     pub(crate) node_timeout: Duration,
     /// How long an entry in the wait queue lasts; `None` if the nodes have no queue.
@@ -96,7 +85,7 @@ impl WaitPolicy {
     /// The interval of the rounds that keep an entry alive. A caller with a limit of retries has none, because its
     /// attempts do that.
     fn refresh_interval(&self) -> Option<Duration> {
-        if self.max_retries.is_some() {
+        if self.attempts.has_limit() {
             return None;
         }
 
@@ -116,6 +105,17 @@ enum Queueing {
     Off,
 }
 
+/// The latest evidence about the chosen slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Prospect {
+    /// An attempt has begun, or the slot was reported as free. A round is due.
+    MayBeFree,
+    /// The waiter ahead has gone. That frees no particular slot, so a semaphore needs an inspection before its round.
+    MovedUp,
+    /// The nodes have shown this obstacle.
+    Blocked(RoundFailure),
+}
+
 /// The facts of a failed round.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FailedRound<'a, O> {
@@ -133,21 +133,15 @@ pub(crate) struct Waiter<O> {
     backoff: Backoff,
     queueing: Queueing,
     slots: Slots,
-    seen_owners: SeenOwners<O>,
+    retries: Retries<O>,
     rivalry: Rivalry<O>,
     attempts: u32,
-    /// The time of the next attempt of a queued caller with retries, once its pause has begun.
-    retry_at: Option<Instant>,
-    turns_in_attempt: u32,
-    split_retries: u32,
     /// The rounds that found the wait queue full.
     overflows: u32,
     /// Consecutive rounds that failed for a permanent cause.
     permanent_failures: u32,
-    has_reconnected: bool,
     polling: Polling<O>,
-    /// The cause of the latest failed round in the current attempt.
-    failure: Option<RoundFailure>,
+    prospect: Prospect,
     last_round: Duration,
 }
 
@@ -158,17 +152,13 @@ impl<O: Copy + Eq> Waiter<O> {
             backoff: Backoff::new(policy.poll_interval),
             queueing: if policy.entry_lifetime.is_some() { Queueing::On } else { Queueing::Off },
             slots: Slots::new(policy.slots),
-            seen_owners: SeenOwners::new(policy.quorum, policy.node_timeout),
+            retries: Retries::new(&policy),
             rivalry: Rivalry::Alone,
             attempts: 0,
-            retry_at: None,
-            turns_in_attempt: 0,
-            split_retries: 0,
             overflows: 0,
             permanent_failures: 0,
-            has_reconnected: false,
             polling: Polling::new(policy.node_timeout),
-            failure: None,
+            prospect: Prospect::MayBeFree,
             last_round: Duration::ZERO,
         }
     }
@@ -189,7 +179,7 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Whether the next round takes part in the wait queue. A single attempt does not.
     pub(crate) fn carries_ticket(&self) -> bool {
-        self.queueing == Queueing::On && self.policy.max_retries != Some(0)
+        self.queueing == Queueing::On && self.policy.attempts != Attempts::Single
     }
 
     /// Makes the waiter poll after its first failure, as if it had lost after a notification.
@@ -214,13 +204,15 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Begins an attempt. The first one guesses a slot that this process does not hold.
     pub(crate) fn begin_attempt(&mut self, is_held_here: impl Fn(usize) -> bool, random: u64) -> Step {
-        // A waiter behind others only refreshes its entry, for which any slot will do.
-        let is_slot_stale = self.failure.is_some_and(|failure| failure != RoundFailure::Queued);
+        let is_slot_stale = match self.prospect {
+            // A waiter behind others only refreshes its entry, for which any slot will do.
+            Prospect::MayBeFree | Prospect::Blocked(RoundFailure::Queued) => false,
+            Prospect::MovedUp | Prospect::Blocked(_) => true,
+        };
 
         self.attempts = self.attempts.saturating_add(1);
-        self.retry_at = None;
-        self.turns_in_attempt = 0;
-        self.failure = None;
+        self.prospect = Prospect::MayBeFree;
+        self.retries.begin_attempt();
         self.slots.begin_attempt();
 
         if self.policy.slots == 1 {
@@ -257,23 +249,12 @@ impl<O: Copy + Eq> Waiter<O> {
             return self.end_attempt(now, random);
         }
 
-        // The last attempt has met no holder, so the lock may be free.
-        match failure {
-            RoundFailure::Split => self.resolve_split(round, random),
-            RoundFailure::Queued if self.carries_ticket() && !was_suspended => {
-                Step::CheckQueue { grace: self.last_round.max(MIN_TIME_FOR_TURN) }
-            }
-            RoundFailure::Unreachable if !self.has_reconnected => {
-                self.has_reconnected = true;
-                Step::Reconnect
-            }
-            _ => Step::GiveUp,
-        }
+        self.prolong_last_attempt(failure, round, was_suspended, random)
     }
 
     /// Records a failed round, and decides whether the next one carries the ticket.
     fn record_failure(&mut self, failure: RoundFailure, round: &FailedRound<'_, O>) {
-        self.failure = Some(failure);
+        self.prospect = Prospect::Blocked(failure);
         self.last_round = round.ended.saturating_since(round.started);
         self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
 
@@ -286,95 +267,10 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
-    /// Makes the next round ask for this slot.
-    pub(crate) fn choose(&mut self, slot: usize) {
-        self.slots.choose(slot);
-    }
-
     /// Makes the next round ask for this slot without the ticket.
     pub(crate) fn pass_queue(&mut self, slot: usize) {
         self.queueing = Queueing::Suspended;
         self.slots.choose(slot);
-    }
-
-    /// The caller's turn has come during [`Step::CheckQueue`].
-    pub(crate) fn on_last_turn(&mut self, slot: usize) -> Step {
-        self.turns_in_attempt += 1;
-        self.slots.choose(slot);
-        Step::Round
-    }
-
-    /// Whether a caller with retries may take another turn in this attempt.
-    pub(crate) fn has_turns_left(&self) -> bool {
-        self.turns_in_attempt < MAX_TURNS_PER_ATTEMPT
-    }
-
-    /// Whether the current attempt has met a holder on this slot.
-    pub(crate) fn has_met_holder_on(&self, slot: usize) -> bool {
-        self.slots.is_taken(slot)
-    }
-
-    /// Repeats a split round of the last attempt after a pause, until a holder shows or the repetitions are used up.
-    fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
-        let has_holder = self.seen_owners.show_holder(self.slot(), round);
-        if has_holder {
-            return self.on_holder(round.ended, random);
-        }
-        if self.split_retries == MAX_SPLIT_RETRIES {
-            return Step::GiveUp;
-        }
-
-        self.split_retries += 1;
-        let pause = pause_after_split(self.split_retries, self.last_round, self.policy.node_timeout, random);
-        Step::Backoff { until: round.ended.saturating_add(pause) }
-    }
-
-    /// Takes the votes of the split round again. Replies that came after its decision may show a holder.
-    pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Step {
-        let failure = classify_failure(votes, self.policy.quorum);
-        if matches!(failure, RoundFailure::Held { .. }) {
-            return self.on_holder(now, random);
-        }
-
-        if self.policy.slots > 1 { Step::InspectSlots } else { Step::Round }
-    }
-
-    /// Moves on from a slot that has a holder: to the other slots, or to the end of the attempt.
-    fn on_holder(&mut self, now: Instant, random: u64) -> Step {
-        self.slots.mark_taken();
-        if self.slots.has_untried() { Step::InspectSlots } else { self.end_attempt(now, random) }
-    }
-
-    /// Chooses the slot for the next round from an inspection of all slots, or ends the attempt.
-    pub(crate) fn on_inspection(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
-        let has_free_slot = self.slots.choose_in(states, SlotState::Free, random);
-        if has_free_slot {
-            return Step::Round;
-        }
-
-        // The last attempt must not report "busy" while a slot may be free.
-        if self.is_last_attempt() {
-            let has_unknown_slot = self.slots.choose_in(states, SlotState::Unknown, random);
-            if has_unknown_slot {
-                return Step::Round;
-            }
-        }
-
-        if self.failure.is_some() {
-            return self.end_attempt(now, random);
-        }
-
-        // Every attempt has a round, whose replies distinguish an outage from a holder.
-        self.slots.mark_all_taken();
-        Step::Round
-    }
-
-    /// Moves to the lowest free slot, which callers that pass the queue leave alone. Callers with retries share a ticket,
-    /// so they stay on random slots.
-    pub(crate) fn choose_reserved_slot(&mut self, states: &[SlotState]) {
-        if self.waits_in_queue() {
-            self.slots.choose_in(states, SlotState::Free, 0);
-        }
     }
 
     /// Decides how to wait for the next attempt, or gives up after the last one.
@@ -382,7 +278,7 @@ impl<O: Copy + Eq> Waiter<O> {
         if self.is_last_attempt() {
             return Step::GiveUp;
         }
-        let Some(failure) = self.failure else { return Step::GiveUp };
+        let Prospect::Blocked(failure) = self.prospect else { return Step::GiveUp };
 
         if !self.carries_ticket() {
             return self.wait_without_ticket(failure, now, random);
@@ -400,7 +296,7 @@ impl<O: Copy + Eq> Waiter<O> {
         let poll_at = now.saturating_add(pause);
 
         // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
-        if self.policy.max_retries.is_some() || failure == RoundFailure::Unreachable {
+        if self.policy.attempts.has_limit() || failure == RoundFailure::Unreachable {
             return Step::Sleep { until: poll_at };
         }
 
@@ -435,59 +331,6 @@ impl<O: Copy + Eq> Waiter<O> {
         self.lengthen(pause, wanted)
     }
 
-    /// Makes a pause about as long as `wanted`. A caller with retries pays with attempts, so that its call lasts no longer.
-    fn lengthen(&mut self, pause: Duration, wanted: Duration) -> Duration {
-        if self.policy.max_retries.is_none() {
-            return pause.max(wanted);
-        }
-
-        let per_attempt = self.last_round.saturating_add(self.policy.poll_interval / 2);
-        let attempts = wanted.as_nanos() / per_attempt.as_nanos().max(1);
-        let skipped = self.skip_attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
-        pause.saturating_add(per_attempt.saturating_mul(skipped))
-    }
-
-    /// Counts up to `wanted` attempts as made, but never the last one. Returns their number.
-    fn skip_attempts(&mut self, wanted: u32) -> u32 {
-        let skipped = wanted.min(self.policy.max_retries.unwrap_or(0).saturating_sub(self.attempts));
-        self.attempts += skipped;
-        skipped
-    }
-
-    /// Begins or continues the pause of a queued caller with retries.
-    fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
-        let retry_at = match self.retry_at {
-            Some(retry_at) => retry_at,
-            None => {
-                let pause = self.backoff.pause(failure, random);
-                now.saturating_add(pause)
-            }
-        };
-        self.retry_at = Some(retry_at);
-
-        if !self.has_turns_left() {
-            return Step::Sleep { until: retry_at };
-        }
-
-        Step::AwaitTurn { refresh_at: retry_at }
-    }
-
-    /// Whether a notification can come before the next round of so many callers with retries, which share a ticket.
-    pub(crate) fn is_worth_watching(&self, pause: Duration, callers: usize) -> bool {
-        callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)
-    }
-
-    /// Skips attempts if many `others` in this process poll the same name. Returns the time that they would have taken,
-    /// by which [`Step::Sleep`] is longer.
-    pub(crate) fn slow_down_among(&mut self, others: usize) -> Duration {
-        if !matches!(self.failure, Some(RoundFailure::Held { .. } | RoundFailure::Queued)) {
-            return Duration::ZERO;
-        }
-
-        let skipped = self.skip_attempts(u32::try_from(others / MAX_POLLERS).unwrap_or(u32::MAX));
-        (self.policy.poll_interval / 2).saturating_mul(skipped)
-    }
-
     /// The end of [`Step::Sleep`] while too few nodes are connected. It leaves time for one full round before the
     /// deadline, so that the error has the nodes' latest state.
     pub(crate) fn sleep_without_quorum(
@@ -498,7 +341,7 @@ impl<O: Copy + Eq> Waiter<O> {
         now: Instant,
     ) -> Instant {
         // A caller with retries keeps the times of its attempts.
-        if self.policy.max_retries.is_some() {
+        if self.policy.attempts.has_limit() {
             return until;
         }
 
@@ -516,57 +359,38 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Ends [`Step::AwaitTurn`]. The engine leaves the queue if the next round carries no ticket.
     pub(crate) fn on_turn(&mut self, turn: Turn, slot: usize, now: Instant, random: u64) -> Step {
-        if let Some(retry_at) = self.retry_at {
-            return self.on_turn_in_pause(turn, slot, retry_at);
+        if turn == Turn::Unwatchable {
+            self.queueing = Queueing::Off;
         }
 
-        match turn {
-            Turn::Ready => self.on_ready(slot, now, random),
-            Turn::Overflow => {
+        let was_behind = self.prospect == Prospect::Blocked(RoundFailure::Queued);
+        match (turn, self.retries.next_attempt_at()) {
+            (Turn::Ready, _) if was_behind => self.take_turn(Prospect::MovedUp, slot, now, random),
+            (Turn::Ready, _) => self.take_turn(Prospect::MayBeFree, slot, now, random),
+            // Without a turn, a caller with retries sleeps on.
+            (Turn::Overflow | Turn::Unwatchable, Some(until)) => Step::Sleep { until },
+            (Turn::Overflow, None) => {
                 self.overflows = self.overflows.saturating_add(1);
                 Step::AwaitCapacity {
                     poll_at: now.saturating_add(pause_after_overflow(self.overflows, random)),
                 }
             }
-            Turn::Unwatchable => {
-                self.queueing = Queueing::Off;
-                self.end_attempt(now, random)
-            }
+            (Turn::Unwatchable, None) => self.end_attempt(now, random),
         }
     }
 
-    /// Saves the inspection after the coming turn, because the caller has just seen a free slot.
-    pub(crate) fn skip_inspection(&mut self) {
-        self.failure = None;
+    /// Ends [`Step::AwaitTurn`] with the caller's turn, just after an inspection has shown this slot as free.
+    pub(crate) fn on_turn_for_free_slot(&mut self, slot: usize, now: Instant, random: u64) -> Step {
+        self.take_turn(Prospect::MayBeFree, slot, now, random)
     }
 
-    /// Lets a caller with retries take its turn as another round of the current attempt. Without a turn it sleeps on.
-    fn on_turn_in_pause(&mut self, turn: Turn, slot: usize, retry_at: Instant) -> Step {
-        if turn == Turn::Unwatchable {
-            self.queueing = Queueing::Off;
-        }
-        if turn != Turn::Ready {
-            return Step::Sleep { until: retry_at };
-        }
-
-        self.turns_in_attempt += 1;
-        self.slots.begin_attempt();
+    fn take_turn(&mut self, prospect: Prospect, slot: usize, now: Instant, random: u64) -> Step {
+        self.prospect = prospect;
         self.slots.choose(slot);
 
-        // An earlier waiter that leaves frees no particular slot, so an inspection must follow.
-        let was_queued = self.failure == Some(RoundFailure::Queued);
-        self.failure = None;
-        if was_queued && self.policy.slots > 1 { Step::InspectSlots } else { Step::Round }
-    }
-
-    /// Takes the turn of a caller that waits in the queue.
-    fn on_ready(&mut self, slot: usize, now: Instant, random: u64) -> Step {
-        self.slots.choose(slot);
-
-        // An earlier waiter that leaves frees no particular slot. `Held` makes the next attempt inspect all of them.
-        let was_queued = self.failure == Some(RoundFailure::Queued);
-        self.failure = if was_queued { Some(RoundFailure::Held { remaining: None }) } else { None };
-
+        if self.policy.attempts.has_limit() {
+            return self.take_turn_in_pause();
+        }
         self.after_notification(now, random)
     }
 
@@ -590,17 +414,17 @@ impl<O: Copy + Eq> Waiter<O> {
         if has_holder && may_occupy { Step::CheckHolder } else { Step::Attempt }
     }
 
-    /// Ends [`Step::CheckHolder`], which counts as an attempt.
+    /// Ends [`Step::CheckHolder`], which counts as an attempt that has met the holder.
     pub(crate) fn on_same_holder(&mut self, now: Instant, random: u64) -> Step {
         self.attempts = self.attempts.saturating_add(1);
-        self.failure = Some(RoundFailure::Held { remaining: None });
+        self.prospect = Prospect::Blocked(RoundFailure::Held { remaining: None });
         self.end_attempt(now, random)
     }
 
     /// Decides the step after a quorum of nodes has reported that this slot may be free.
     pub(crate) fn on_notified(&mut self, slot: usize, now: Instant, random: u64) -> Step {
         self.slots.choose(slot);
-        self.failure = None;
+        self.prospect = Prospect::MayBeFree;
 
         // Notifications work again, so a waiter that had to leave the queue returns to it.
         if self.policy.refresh_interval().is_some() {
@@ -620,10 +444,6 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Whether the caller has a ticket of its own, and asks only to take its turn or to keep it.
     fn waits_in_queue(&self) -> bool {
-        self.carries_ticket() && self.policy.max_retries.is_none()
-    }
-
-    fn is_last_attempt(&self) -> bool {
-        self.policy.max_retries.is_some_and(|retries| self.attempts > retries)
+        self.carries_ticket() && self.policy.attempts == Attempts::Unlimited
     }
 }

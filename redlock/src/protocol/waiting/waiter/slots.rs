@@ -2,6 +2,9 @@
 //!
 //! Each round asks for one free slot. Asking for all of them would split the votes.
 
+use super::{Prospect, Step, Waiter};
+use crate::id::Instant;
+
 /// The result of inspecting one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SlotState {
@@ -37,19 +40,19 @@ impl Slots {
         self.taken = 0;
     }
 
-    pub(super) fn mark_taken(&mut self) {
+    fn mark_taken(&mut self) {
         self.taken |= 1 << self.chosen;
     }
 
-    pub(super) fn mark_all_taken(&mut self) {
+    fn mark_all_taken(&mut self) {
         self.taken = u64::MAX;
     }
 
-    pub(super) fn is_taken(&self, slot: usize) -> bool {
+    fn is_taken(&self, slot: usize) -> bool {
         self.taken & (1 << slot) != 0
     }
 
-    pub(super) fn has_untried(&self) -> bool {
+    fn has_untried(&self) -> bool {
         self.untried().next().is_some()
     }
 
@@ -62,7 +65,7 @@ impl Slots {
     }
 
     /// Chooses a random untried slot that is in the `wanted` state. Returns whether there is one.
-    pub(super) fn choose_in(&mut self, states: &[SlotState], wanted: SlotState, random: u64) -> bool {
+    fn choose_in(&mut self, states: &[SlotState], wanted: SlotState, random: u64) -> bool {
         self.choose_any(|slot| states.get(slot) == Some(&wanted), random)
     }
 
@@ -76,5 +79,55 @@ impl Slots {
         let index = random % candidates.len() as u64;
         self.chosen = candidates[index as usize];
         true
+    }
+}
+
+impl<O: Copy + Eq> Waiter<O> {
+    /// Makes the next round ask for this slot.
+    pub(crate) fn choose(&mut self, slot: usize) {
+        self.slots.choose(slot);
+    }
+
+    /// Whether the current attempt has met a holder on this slot.
+    pub(crate) fn has_met_holder_on(&self, slot: usize) -> bool {
+        self.slots.is_taken(slot)
+    }
+
+    /// Moves on from a slot that has a holder: to the other slots, or to the end of the attempt.
+    pub(super) fn on_holder(&mut self, now: Instant, random: u64) -> Step {
+        self.slots.mark_taken();
+        if self.slots.has_untried() { Step::InspectSlots } else { self.end_attempt(now, random) }
+    }
+
+    /// Chooses the slot for the next round from an inspection of all slots, or ends the attempt.
+    pub(crate) fn on_inspection(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
+        let has_free_slot = self.slots.choose_in(states, SlotState::Free, random);
+        if has_free_slot {
+            return Step::Round;
+        }
+
+        // The last attempt must not report "busy" while a slot may be free.
+        if self.is_last_attempt() {
+            let has_unknown_slot = self.slots.choose_in(states, SlotState::Unknown, random);
+            if has_unknown_slot {
+                return Step::Round;
+            }
+        }
+
+        if matches!(self.prospect, Prospect::Blocked(_)) {
+            return self.end_attempt(now, random);
+        }
+
+        // Every attempt has a round, whose replies distinguish an outage from a holder.
+        self.slots.mark_all_taken();
+        Step::Round
+    }
+
+    /// Moves to the lowest free slot, which callers that pass the queue leave alone. Callers with retries share a ticket,
+    /// so they stay on random slots.
+    pub(crate) fn choose_reserved_slot(&mut self, states: &[SlotState]) {
+        if self.waits_in_queue() {
+            self.slots.choose_in(states, SlotState::Free, 0);
+        }
     }
 }

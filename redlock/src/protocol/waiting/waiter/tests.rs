@@ -11,7 +11,7 @@ fn begin(nodes: usize, slots: usize, max_retries: Option<u32>) -> Waiter<char> {
     let mut waiter = Waiter::new(WaitPolicy {
         quorum: Quorum::majority(nodes).unwrap(),
         slots,
-        max_retries,
+        attempts: Attempts::with_retries(max_retries),
         poll_interval: Duration::from_millis(20),
         node_timeout: Duration::from_millis(500),
         entry_lifetime: Some(Duration::from_millis(1_500)),

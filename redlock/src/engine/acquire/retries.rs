@@ -1,0 +1,87 @@
+//! Lets the callers with a limited number of attempts share a ticket, and the refusals of their rounds.
+//!
+//! A try is one round of such a caller.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::local::is_full;
+use super::turn::can_draw_ticket;
+use super::{Acquisition, LocalPlace, NotAcquired, interruptible};
+use crate::engine::deadline::before;
+use crate::engine::hold::lease::RoundError;
+use crate::engine::hold::local_queue::{LockKind, Place, QueueKind};
+use crate::engine::hold::wait_queue::QueueEntries;
+use crate::id::Instant;
+
+impl<'a> Acquisition<'a> {
+    /// Adds a caller with retries to those that share one ticket. It stays there for its whole call.
+    pub(super) fn join_retriers(&mut self) {
+        if self.place.retrier().is_some() {
+            return;
+        }
+
+        let key = &self.request.key;
+        let (place, _) = self.client.local_queues.join(&key.name, QueueKind::Retries(key.kind));
+        self.place = LocalPlace::Retrier(place);
+    }
+
+    /// The entries of the shared ticket. Draws it from `hint`, the time of the nodes, if there is none.
+    pub(super) fn shared_ticket(&self, retrier: &Place<'_>, hint: u64) -> Option<Arc<QueueEntries>> {
+        if can_draw_ticket(hint) && retrier.shared_entries().is_none() {
+            // After a grant, the process goes to the end of the queue. But one reader does not use another's turn.
+            let is_reader = self.request.key.kind == LockKind::Shared;
+            let served_at = if is_reader { Instant::default() } else { retrier.ticket_used_at() };
+            // The 0 means that the shared ticket has no priority.
+            retrier.share_ticket(self.draw_ticket(0, self.arrival(hint, served_at)));
+        }
+        retrier.shared_entries()
+    }
+
+    /// Whether the caller watches for its turn. One with retries makes an attempt at `refresh_at` anyway.
+    pub(super) fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
+        let Some(retrier) = self.place.retrier() else { return true };
+
+        // No node notifies a reader when another reader leaves.
+        if self.request.key.kind == LockKind::Shared && is_full(failure) {
+            return false;
+        }
+        self.waiter.is_worth_watching(refresh_at.saturating_since(self.env().now()), retrier.waiting())
+    }
+
+    /// Joins the local queue of tries for one round. Also returns whether the round may start at once.
+    pub(super) fn join_tries(&self) -> Option<(Place<'a>, bool)> {
+        if !self.request.attempts.has_limit() {
+            return None;
+        }
+
+        // The refusal of a ticket does not apply to a round without it. So the two kinds of rounds share no queue.
+        let kind = if self.waiter.carries_ticket() {
+            QueueKind::QueuedTries(self.request.key.kind)
+        } else {
+            QueueKind::Tries(self.request.options.mode())
+        };
+        Some(self.client.local_queues.join(&self.request.names()[self.slot()], kind))
+    }
+
+    /// Waits for the refusal of another caller's round. Returns `None` if this one needs its own round.
+    pub(super) fn wait_for_tries<'s>(
+        &'s mut self,
+        place: &'s Place<'s>,
+    ) -> BoxFuture<'s, Result<Option<RoundError>, NotAcquired>> {
+        Box::pin(async move {
+            self.has_met_others = true;
+
+            let stalled_at = self.env().now().saturating_add(self.request.options.terms.node_timeout);
+            let turn = before(self.env(), Some(stalled_at), place.turn());
+            let has_stalled = interruptible(self.client, self.request.deadline, turn).await?.is_none();
+            if has_stalled {
+                // The futures of the callers ahead may never be polled again.
+                place.pass_active();
+            }
+
+            Ok(place.shared_refusal())
+        })
+    }
+}

@@ -1,0 +1,192 @@
+//! The rules for a caller with a limited number of attempts.
+//!
+//! Such a caller keeps the times of its attempts. If its turn comes in between, it makes another round of the current
+//! attempt. A free lock must not be reported as busy. So the last attempt repeats split rounds, and passes a wait
+//! queue that leaves the lock unused.
+
+use std::time::Duration;
+
+use super::seen_owners::SeenOwners;
+use super::{FailedRound, Prospect, Step, WaitPolicy, Waiter};
+use crate::id::Instant;
+use crate::protocol::waiting::backoff::pause_after_split;
+use crate::protocol::{AcquireVote, Attempts, RoundFailure, classify_failure};
+
+/// The maximum number of split rounds that the last attempt repeats.
+const MAX_SPLIT_RETRIES: u32 = 16;
+/// The maximum number of turns that a caller with retries takes in one attempt.
+const MAX_TURNS_PER_ATTEMPT: u32 = 3;
+/// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
+const MAX_POLLERS: usize = 128;
+/// The least time in which the first waiter must take a free lock, before a last attempt may pass it.
+const MIN_TIME_FOR_TURN: Duration = Duration::from_millis(20);
+
+/// The pause of such a caller, and the extra rounds that it has made. `O` identifies an owner.
+#[derive(Debug)]
+pub(super) struct Retries<O> {
+    retry_at: Option<Instant>,
+    turns_in_attempt: u32,
+    /// The split rounds that the last attempt has repeated.
+    split_retries: u32,
+    seen_owners: SeenOwners<O>,
+    /// Whether the last attempt has waited for nodes that were connecting.
+    has_reconnected: bool,
+}
+
+impl<O: Copy + Eq> Retries<O> {
+    pub(super) fn new(policy: &WaitPolicy) -> Self {
+        Self {
+            retry_at: None,
+            turns_in_attempt: 0,
+            split_retries: 0,
+            seen_owners: SeenOwners::new(policy.quorum, policy.node_timeout),
+            has_reconnected: false,
+        }
+    }
+
+    pub(super) fn begin_attempt(&mut self) {
+        self.retry_at = None;
+        self.turns_in_attempt = 0;
+    }
+
+    /// The time of the next attempt of a queued caller with retries, once its pause has begun.
+    pub(super) fn next_attempt_at(&self) -> Option<Instant> {
+        self.retry_at
+    }
+}
+
+impl<O: Copy + Eq> Waiter<O> {
+    /// The number of attempts that may follow the current one. `None` without a limit.
+    pub(crate) fn attempts_left(&self) -> Option<u32> {
+        self.policy.attempts.left_after(self.attempts)
+    }
+
+    pub(super) fn is_last_attempt(&self) -> bool {
+        self.attempts_left() == Some(0)
+    }
+
+    /// Begins or continues the pause of a queued caller with retries.
+    pub(super) fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
+        let retry_at = match self.retries.retry_at {
+            Some(retry_at) => retry_at,
+            None => {
+                let pause = self.backoff.pause(failure, random);
+                now.saturating_add(pause)
+            }
+        };
+        self.retries.retry_at = Some(retry_at);
+
+        if !self.has_turns_left() {
+            return Step::Sleep { until: retry_at };
+        }
+
+        Step::AwaitTurn { refresh_at: retry_at }
+    }
+
+    /// Whether a notification can come before the next round of so many callers with retries, which share a ticket.
+    pub(crate) fn is_worth_watching(&self, pause: Duration, callers: usize) -> bool {
+        callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)
+    }
+
+    /// Whether a caller with retries may take another turn in this attempt.
+    pub(crate) fn has_turns_left(&self) -> bool {
+        self.retries.turns_in_attempt < MAX_TURNS_PER_ATTEMPT
+    }
+
+    /// Takes a turn as another round of the current attempt.
+    pub(super) fn take_turn_in_pause(&mut self) -> Step {
+        self.retries.turns_in_attempt += 1;
+        self.slots.begin_attempt();
+
+        if self.prospect == Prospect::MovedUp && self.policy.slots > 1 {
+            Step::InspectSlots
+        } else {
+            Step::Round
+        }
+    }
+
+    /// Makes a pause about as long as `wanted`. A caller with retries pays with attempts, so that its call lasts no longer.
+    pub(super) fn lengthen(&mut self, pause: Duration, wanted: Duration) -> Duration {
+        if self.policy.attempts == Attempts::Unlimited {
+            return pause.max(wanted);
+        }
+
+        let per_attempt = self.last_round.saturating_add(self.policy.poll_interval / 2);
+        let attempts = wanted.as_nanos() / per_attempt.as_nanos().max(1);
+        let skipped = self.skip_attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
+        pause.saturating_add(per_attempt.saturating_mul(skipped))
+    }
+
+    /// Skips attempts if many `others` in this process poll the same name. Returns the time that they would have taken,
+    /// by which [`Step::Sleep`] is longer.
+    pub(crate) fn slow_down_among(&mut self, others: usize) -> Duration {
+        if !matches!(self.prospect, Prospect::Blocked(RoundFailure::Held { .. } | RoundFailure::Queued)) {
+            return Duration::ZERO;
+        }
+
+        let skipped = self.skip_attempts(u32::try_from(others / MAX_POLLERS).unwrap_or(u32::MAX));
+        (self.policy.poll_interval / 2).saturating_mul(skipped)
+    }
+
+    /// Counts up to `wanted` attempts as made, but never the last one. Returns their number.
+    fn skip_attempts(&mut self, wanted: u32) -> u32 {
+        let left = self.attempts_left().unwrap_or(0);
+        let skipped = wanted.min(left.saturating_sub(1));
+        self.attempts += skipped;
+        skipped
+    }
+
+    /// Decides the step after a round of the last attempt that has met no holder. The lock may be free.
+    pub(super) fn prolong_last_attempt(
+        &mut self,
+        failure: RoundFailure,
+        round: &FailedRound<'_, O>,
+        was_suspended: bool,
+        random: u64,
+    ) -> Step {
+        match failure {
+            RoundFailure::Split => self.resolve_split(round, random),
+            RoundFailure::Queued if self.carries_ticket() && !was_suspended => {
+                Step::CheckQueue { grace: self.last_round.max(MIN_TIME_FOR_TURN) }
+            }
+            RoundFailure::Unreachable if !self.retries.has_reconnected => {
+                self.retries.has_reconnected = true;
+                Step::Reconnect
+            }
+            _ => Step::GiveUp,
+        }
+    }
+
+    /// The caller's turn has come during [`Step::CheckQueue`].
+    pub(crate) fn on_last_turn(&mut self, slot: usize) -> Step {
+        self.retries.turns_in_attempt += 1;
+        self.slots.choose(slot);
+        Step::Round
+    }
+
+    /// Repeats a split round of the last attempt after a pause, until a holder shows or the repetitions are used up.
+    fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
+        let has_holder = self.retries.seen_owners.show_holder(self.slot(), round);
+        if has_holder {
+            return self.on_holder(round.ended, random);
+        }
+        if self.retries.split_retries == MAX_SPLIT_RETRIES {
+            return Step::GiveUp;
+        }
+
+        self.retries.split_retries += 1;
+        let pause =
+            pause_after_split(self.retries.split_retries, self.last_round, self.policy.node_timeout, random);
+        Step::Backoff { until: round.ended.saturating_add(pause) }
+    }
+
+    /// Takes the votes of the split round again. Replies that came after its decision may show a holder.
+    pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Step {
+        let failure = classify_failure(votes, self.policy.quorum);
+        if matches!(failure, RoundFailure::Held { .. }) {
+            return self.on_holder(now, random);
+        }
+
+        if self.policy.slots > 1 { Step::InspectSlots } else { Step::Round }
+    }
+}
