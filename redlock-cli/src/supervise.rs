@@ -17,7 +17,7 @@
 //!
 //! On Linux, orphans of the command become children of the keeper, or of the front if the keeper is dead (`PR_SET_CHILD_SUBREAPER`).
 //! This includes processes that have started a session of their own. So keeper and front can find every process of the command, and
-//! nothing is left when they have no child. On other systems only the command's process group is ended.
+//! nothing is left when they have no child. Elsewhere they track process groups: see [`system`].
 //!
 //! Processes of another user (`sudo`) cannot be killed. The keeper holds the lock until they end, as long as renewal works.
 //!
@@ -47,10 +47,10 @@ mod rule;
 mod signals;
 mod stop;
 mod supervisor;
+mod system;
 mod terminal;
 mod witness;
 
-use std::ffi::OsString;
 use std::process::Command;
 
 pub(crate) use descendants::is_ancestor;
@@ -65,22 +65,14 @@ pub(crate) use rule::Workload;
 #[cfg(feature = "demo")]
 pub(crate) use signals::Signals;
 pub(crate) use supervisor::{EndReason, Outcome};
+pub(crate) use system::{adopt_orphans, track_group};
 pub(crate) use witness::witness;
 
-/// This very program, even if its file has been replaced since it started.
+/// A command that starts this program again.
 pub(crate) fn this_program() -> std::io::Result<Command> {
     use std::os::unix::process::CommandExt as _;
 
-    let path: OsString =
-        if cfg!(target_os = "linux") { "/proc/self/exe".into() } else { std::env::current_exe()?.into() };
-    let mut program = Command::new(path);
+    let mut program = Command::new(system::own_executable()?);
     program.arg0("redlock");
     Ok(program)
-}
-
-/// Makes this process the parent of orphans below it.
-pub(crate) fn adopt_orphans() {
-    #[cfg(target_os = "linux")]
-    // Kernels before 3.4 refuse. Then the command's process group is all that is ended.
-    let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
 }

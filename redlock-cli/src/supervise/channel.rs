@@ -114,18 +114,13 @@ fn receive_file(socket: &UnixStream) -> io::Result<OwnedFd> {
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0];
 
-    // Children must not inherit the descriptor. Other systems than Linux set that flag afterwards.
-    #[cfg(target_os = "linux")]
-    let flags = RecvFlags::CMSG_CLOEXEC;
-    #[cfg(not(target_os = "linux"))]
-    let flags = RecvFlags::empty();
-    recvmsg(socket, &mut [IoSliceMut::new(&mut byte)], &mut ancillary, flags)?;
+    recvmsg(socket, &mut [IoSliceMut::new(&mut byte)], &mut ancillary, RecvFlags::empty())?;
 
     for message in ancillary.drain() {
         if let RecvAncillaryMessage::ScmRights(mut files) = message
             && let Some(file) = files.next()
         {
-            #[cfg(not(target_os = "linux"))]
+            // Children must not inherit the descriptor.
             rustix::io::fcntl_setfd(&file, rustix::io::FdFlags::CLOEXEC)?;
             return Ok(file);
         }

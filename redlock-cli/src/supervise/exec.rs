@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 
 use rustix::process::{Pid, Signal, getppid};
 
-use super::{channel, foreground, signals};
+use super::{channel, foreground, signals, system};
 use crate::log;
 
 /// The exit code of shells for a program that exists, but cannot be started.
@@ -21,7 +21,7 @@ pub(crate) struct Args {
     keeper: i32,
     /// Stdin is a socket. The keeper sends the real one when it has set up job control.
     #[arg(long)]
-    on_terminal: bool,
+    await_stdin: bool,
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command_line: Vec<OsString>,
 }
@@ -42,15 +42,14 @@ pub(crate) fn exec(args: Args) -> ExitCode {
 
 /// Ties the life of this process to the keeper's, and sets up the signals and the stdin of the command.
 fn prepare(args: &Args) -> io::Result<()> {
-    #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+    system::die_with_parent()?;
 
     // The keeper may have died before that call, and no signal comes then.
     if getppid() != Pid::from_raw(args.keeper) {
         return Err(io::Error::other("the process that holds the lock has exited"));
     }
 
-    if args.on_terminal {
+    if args.await_stdin {
         // These signals are the requests for the terminal. A shell has `$(...)` ignore them.
         signals::restore_default(Signal::TTIN)?;
         signals::restore_default(Signal::TTOU)?;

@@ -74,12 +74,13 @@ pub(super) fn pass_within_job(job: Option<Pid>, to: Option<Pid>) -> bool {
         return true;
     }
 
-    if holder != job && !has_borrowed_from(holder, job) {
-        // The terminal belongs to another job.
-        return false;
+    let is_within_job = holder == job || has_borrowed_from(holder, job);
+    if current() != Some(holder) {
+        // The terminal has moved during the search, as at the end of a nested run.
+        return pass_within_job(Some(job), to);
     }
 
-    pass(Some(holder), to)
+    is_within_job && pass(Some(holder), to)
 }
 
 /// Whether the leader of this group was started from the group `job`, and not as another job of a shell there.

@@ -24,7 +24,7 @@ use super::process::Process;
 use super::rule::{self, Workload};
 use super::signals::{SignalSet, Signals};
 use super::witness::Witness;
-use super::{adopt_orphans, descendants, foreground, this_program};
+use super::{adopt_orphans, descendants, foreground, system, this_program};
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::signal_mask::without_signals;
@@ -72,7 +72,7 @@ pub(crate) fn front(options: &SignalArgs, workload: Workload, clean_up: impl FnO
 
 /// Refuses to run a command whose processes could not be found, and so could outlive the lock.
 fn require_proc() -> Result<(), CliError> {
-    if cfg!(target_os = "linux") && Process::own().is_none() {
+    if Process::own().is_none() {
         return Err(CliError::Misconfigured(
             "cannot read /proc/self/stat; redlock needs /proc to end the command's processes before the lock ends. \
              Mount it: mount -t proc proc /proc"
@@ -226,6 +226,7 @@ impl Front {
         match message {
             ToFront::Started(pid) => {
                 self.command = Pid::from_raw(pid);
+                system::track_group(self.command);
                 self.witness.clear_recent();
             }
             ToFront::Until(until) => {
@@ -238,6 +239,7 @@ impl Front {
             ToFront::Free => {
                 self.until = None;
                 self.command = None;
+                system::track_group(None);
             }
 
             ToFront::Standby => self.notify(Notifier::standby),
@@ -266,6 +268,8 @@ impl Front {
 
     /// Collects every child that has ended, and records the status of the keeper.
     fn reap(&mut self) {
+        system::forget_empty_groups();
+
         loop {
             match wait(WaitOptions::NOHANG) {
                 Ok(Some((pid, status))) if pid == self.keeper => self.keeper_status = Some(status),
@@ -319,7 +323,7 @@ impl Front {
             log::warn("the process that renews the lock has stalled; killing the command");
         }
         self.is_lost = true;
-        descendants::signal_all(Signal::KILL);
+        descendants::kill();
     }
 
     /// Makes sure that nothing is left running, and returns the exit code.
@@ -369,17 +373,18 @@ impl Front {
 pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
     let mut killer = descendants::Killer::default();
     loop {
-        if let Some(group) = group {
-            descendants::signal_group(group, Signal::KILL);
+        if let Some(group) = group
+            && system::ADOPTS_ORPHANS
+        {
+            system::signal_group(group, Signal::KILL);
         }
         let delivery = killer.kill_all();
 
         match wait(WaitOptions::NOHANG) {
-            // No child is left.
-            Err(Errno::CHILD) => return Vec::new(),
-            Ok(None) if !delivery.refused.is_empty() => return delivery.refused,
+            Err(Errno::CHILD) if !system::has_orphans() => return Vec::new(),
+            Ok(None) | Err(Errno::CHILD) if !delivery.refused.is_empty() => return delivery.refused,
             // The killed processes have yet to disappear.
-            Ok(None) => std::thread::sleep(Duration::from_millis(5)),
+            Ok(None) | Err(Errno::CHILD) => std::thread::sleep(Duration::from_millis(5)),
             Ok(Some(_)) | Err(_) => {}
         }
     }

@@ -16,7 +16,7 @@ use rustix::termios::isatty;
 
 use super::listener::Listener;
 use super::terminal::Terminal;
-use super::{channel, foreground, pipeline, this_program};
+use super::{channel, foreground, pipeline, system, this_program};
 use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
 
 /// The variable with the slot of a semaphore's permit.
@@ -82,7 +82,7 @@ impl Job {
 
     /// Starts the command in a new process group.
     pub(super) fn start(&self, token: Option<FencingToken>, front_group: Option<Pid>) -> io::Result<Started> {
-        if !foreground::has_terminal() {
+        if !foreground::has_terminal() && system::KILLS_WITH_PARENT {
             let group = self.spawn(token, None)?;
             return Ok(Started { group, terminal: Terminal::new(front_group, group, true), listener: None });
         }
@@ -93,7 +93,8 @@ impl Job {
 
         // A command without a stream on the terminal seldom uses it. Its listener starts with its first request.
         let has_stream = isatty(io::stdin()) || isatty(io::stdout()) || isatty(io::stderr());
-        let listener = if has_stream { Listener::start(group).ok() } else { None };
+        let needs_listener = has_stream || !system::KILLS_WITH_PARENT;
+        let listener = if needs_listener { Listener::start(group).ok() } else { None };
 
         // Without a listener, the caller would miss the keys.
         let is_shared = listener.is_none() || pipeline::may_need_terminal();
@@ -110,7 +111,7 @@ impl Job {
         let mut program = this_program()?;
         program.arg("exec-command");
         if let Some(socket) = socket {
-            program.arg("--on-terminal").stdin(OwnedFd::from(socket));
+            program.arg("--await-stdin").stdin(OwnedFd::from(socket));
         }
 
         program

@@ -14,7 +14,7 @@ use super::messages::{Received, ToFront, ToKeeper};
 use super::options::SignalArgs;
 use super::rule::{Context, Meaning, Rule, Workload};
 use super::signals::Signals;
-use super::{adopt_orphans, descendants, foreground, notify};
+use super::{adopt_orphans, descendants, foreground, notify, system};
 use crate::environment::LOCK_NAME;
 use crate::exit::{self, CliError};
 
@@ -128,7 +128,7 @@ impl Keeper {
         }
 
         let Some(command) = command.and_then(descendants::find) else { return true };
-        command.is_hidden || command.ignored.contains(signal)
+        !system::SHOWS_HANDLERS || command.is_hidden || command.ignored.contains(signal)
     }
 
     /// The next message of the front; `None` once it is dead. Cancel safe.

@@ -2,6 +2,8 @@
 //!
 //! The command may handle or ignore them, so its status does not show them. The listener is a child of the keeper in that group.
 //! The keeper stays outside, because the command may stop or kill its whole group.
+//!
+//! The listener also kills that group if the keeper dies. The portable side needs it for that even without a terminal.
 
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
@@ -13,7 +15,7 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_current_process_group, wait
 
 use super::channel::Channel;
 use super::signals;
-use super::{foreground, rule, this_program};
+use super::{descendants, foreground, rule, system, this_program};
 use crate::signal_mask::without_signals;
 
 /// The signals that a terminal sends.
@@ -135,6 +137,11 @@ pub(crate) fn listener(group: i32) -> ExitCode {
     // The handlers have run before the read returns.
     if io::stdin().read_exact(&mut [0]).is_err() {
         // The keeper has died, and the front may be dead too.
+        if !system::ADOPTS_ORPHANS {
+            // Nobody could find the command's other groups after the death of this one.
+            system::track_group(foreground::own_group());
+            descendants::kill();
+        }
         let _ = kill_current_process_group(Signal::KILL);
     }
     ExitCode::SUCCESS

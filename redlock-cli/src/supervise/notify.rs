@@ -4,11 +4,11 @@
 //! front, and the front relays its messages. The front speaks for a standby, which has no command. Threads do
 //! the I/O, because a manager that does not read must not block supervision.
 
-#[cfg(target_os = "linux")]
+#[cfg(linux_side)]
 mod relay;
 mod watchdog;
 
-#[cfg(target_os = "linux")]
+#[cfg(linux_side)]
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
@@ -70,7 +70,7 @@ impl Notifier {
         }
 
         let phase = Arc::new(Mutex::new(Phase::Standby));
-        #[cfg(target_os = "linux")]
+        #[cfg(linux_side)]
         {
             // Only a watchdog needs the phase of the command.
             let watched_phase = ping_interval.is_some().then(|| Arc::clone(&phase));
@@ -164,7 +164,7 @@ fn lock(phase: &Mutex<Phase>) -> MutexGuard<'_, Phase> {
 
 fn address(name: &[u8]) -> io::Result<SocketAddr> {
     match name {
-        #[cfg(target_os = "linux")]
+        #[cfg(linux_side)]
         [b'@', name @ ..] => SocketAddr::from_abstract_name(name),
         [b'/', ..] => SocketAddr::from_pathname(std::ffi::OsStr::from_bytes(name)),
         _ => Err(io::Error::other("expected a path, or a name that begins with @")),

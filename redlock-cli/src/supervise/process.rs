@@ -1,20 +1,13 @@
-//! A process as `/proc` shows it. Other systems than Linux show none.
-//!
-//! `/proc` may belong to an outer PID namespace, as after `unshare --pid` without a new mount. Its ids then
-//! differ from those that system calls take. All fields have the ids of `/proc`; [`Process::local_pid`] translates.
-//!
-//! With `hidepid`, `/proc` hides even a process of the same user that has switched core dumps off. The kernel still lists
-//! it among the children of its parent.
+//! A process, as far as the system shows it. [`system`](super::system) has the methods that read or signal it.
 
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::{fmt, fs};
+use std::fmt;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Pid;
 
 use super::signals::SignalSet;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Process {
+pub(crate) struct Process {
     pub(super) pid: i32,
     pub(super) program: String,
     pub(super) parent: i32,
@@ -41,40 +34,10 @@ impl fmt::Display for Process {
     }
 }
 
-/// Whether a signal has ended this process, and its parent has not collected it yet.
-pub(super) fn was_killed(pid: i32) -> bool {
-    /// The position of `exit_code` in proc(5), counted from 1.
-    const EXIT_STATUS_FIELD: usize = 52;
-    /// The bits of an exit status that hold the number of the fatal signal.
-    const SIGNAL_BITS: i32 = 0x7f;
-
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The third field, the state, follows the program's name.
-    let fields: Vec<_> = stat.rsplit(") ").next().unwrap_or_default().split_whitespace().collect();
-    let is_zombie = fields.first() == Some(&"Z");
-    if !is_zombie {
-        return false;
-    }
-
-    let Some(status) = fields.get(EXIT_STATUS_FIELD - 3) else { return false };
-    status.parse::<i32>().is_ok_and(|status| status & SIGNAL_BITS != 0)
-}
-
 impl Process {
-    pub(super) fn own() -> Option<Self> {
-        read("self")
-    }
-
-    pub(super) fn all() -> Vec<Self> {
-        let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
-
-        let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
-        pids.filter_map(read).collect()
-    }
-
-    /// A process from [`children`]. A hidden one counts as a service that handles every signal.
-    pub(super) fn child(parent: i32, pid: i32) -> Self {
-        read(pid).unwrap_or_else(|| Self {
+    /// A process that the system does not show. It counts as a service that handles every signal.
+    pub(super) fn hidden(parent: i32, pid: i32) -> Self {
+        Self {
             pid,
             parent,
             program: "a hidden process".to_owned(),
@@ -82,7 +45,7 @@ impl Process {
             is_hidden: true,
             caught: SignalSet::from_mask(!0),
             ..Self::default()
-        })
+        }
     }
 
     /// Whether both are the same process, seen at any two times.
@@ -95,25 +58,9 @@ impl Process {
         self.start_time == other.start_time || self.is_hidden || other.is_hidden
     }
 
-    /// Whether it still runs.
-    pub(super) fn is_alive(&self) -> bool {
-        if let Some(now) = read(self.pid)
-            && !self.is_hidden
-        {
-            return now.is(self) && !now.is_zombie;
-        }
-
-        // A hidden process is listed only among the children of its parent. An orphan moves from that list to ours.
-        children(self.parent).contains(&self.pid) || children("self").contains(&self.pid)
-    }
-
     pub(super) fn is_shell(&self) -> bool {
         const SHELLS: [&str; 8] = ["sh", "dash", "bash", "ash", "busybox", "ksh", "mksh", "zsh"];
-        // The field `program` has the name of the script.
-        let file = fs::read_link(format!("/proc/{}/exe", self.pid)).unwrap_or_default();
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
-        // An update replaces the file of a running shell.
-        SHELLS.contains(&name.trim_end_matches(" (deleted)"))
+        SHELLS.contains(&self.executable_name().as_str())
     }
 
     pub(super) fn parent_in<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
@@ -122,60 +69,13 @@ impl Process {
 
     /// Its parent, the parent of that, and so on.
     pub(super) fn ancestors<'a>(&self, all: &'a [Self]) -> impl Iterator<Item = &'a Self> {
-        // `/proc` changes while it is read, so the parents may form a circle.
+        // The list changes while it is read, so the parents may form a circle.
         std::iter::successors(self.parent_in(all), |child| child.parent_in(all)).take(all.len())
     }
 
     /// Whether it is in this process group, whose id is that of system calls.
     pub(super) fn is_in(&self, group: Pid) -> bool {
         self.local_pid().and_then(group_of) == Some(group)
-    }
-
-    /// The device and inode of the pipe that it has open as this descriptor.
-    pub(super) fn pipe(&self, descriptor: i32) -> Option<(u64, u64)> {
-        let file = fs::metadata(format!("/proc/{}/fd/{descriptor}", self.pid)).ok()?;
-        file.file_type().is_fifo().then(|| (file.dev(), file.ino()))
-    }
-
-    /// Whether its only thread waits for input from a pipe.
-    pub(super) fn is_blocked_on_pipe(&self) -> bool {
-        let threads = fs::read_dir(format!("/proc/{}/task", self.pid)).map_or(0, Iterator::count);
-        let function = fs::read_to_string(format!("/proc/{}/wchan", self.pid)).unwrap_or_default();
-
-        // The name of the function depends on the kernel's version.
-        threads == 1 && (function.contains("pipe_read") || function.contains("pipe_wait"))
-    }
-
-    /// Its id in the PID namespace of this process.
-    pub(super) fn local_pid(&self) -> Option<Pid> {
-        let levels = namespace_ids("self").len();
-        if levels <= 1 {
-            // `/proc` belongs to our own namespace.
-            return Pid::from_raw(self.pid);
-        }
-
-        let ids = namespace_ids(self.pid);
-        Pid::from_raw(*ids.get(levels - 1)?)
-    }
-
-    /// Sends a signal, but never to a later process with the same id.
-    pub(super) fn send(&self, signal: Signal) -> rustix::io::Result<()> {
-        let pid = self.local_pid().ok_or(rustix::io::Errno::SRCH)?;
-
-        // The descriptor names one process permanently, so the id cannot change hands between the check and the signal.
-        #[cfg(target_os = "linux")]
-        match rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()) {
-            Ok(file) if self.is_alive() => return rustix::process::pidfd_send_signal(file, signal),
-            Ok(_) => return Err(rustix::io::Errno::SRCH),
-            // Linux before 5.3, or a sandbox that forbids the call.
-            Err(rustix::io::Errno::NOSYS | rustix::io::Errno::PERM) => {}
-            Err(error) => return Err(error),
-        }
-
-        if !self.is_alive() {
-            return Err(rustix::io::Errno::SRCH);
-        }
-        kill_process(pid, signal)
     }
 }
 
@@ -185,58 +85,22 @@ pub(super) fn group_of(pid: Pid) -> Option<Pid> {
     Pid::from_raw(group.as_raw())
 }
 
-/// The ids of a process's children, hidden ones included. Empty on a kernel without `CONFIG_PROC_CHILDREN`.
-pub(super) fn children(entry: impl fmt::Display) -> Vec<i32> {
-    let Ok(threads) = fs::read_dir(format!("/proc/{entry}/task")) else { return Vec::new() };
-
-    // Each thread lists only its own children.
-    let mut pids = Vec::new();
-    for thread in threads.flatten() {
-        let Ok(list) = fs::read_to_string(thread.path().join("children")) else { continue };
-        pids.extend(list.split_whitespace().filter_map(|pid| pid.parse::<i32>().ok()));
+/// The descendants of `root`, parents first. `unlisted` adds the children that are missing from `all`.
+pub(super) fn below(root: i32, all: &[Process], unlisted: impl Fn(i32) -> Vec<Process>) -> Vec<Process> {
+    let mut found: Vec<Process> = Vec::new();
+    let mut parents = vec![root];
+    while let Some(parent) = parents.pop() {
+        let listed = all.iter().filter(|process| process.parent == parent).cloned();
+        for child in listed.chain(unlisted(parent)) {
+            // The list changes while it is read, so this may be no tree.
+            let is_known = child.pid == root || found.iter().any(|seen| seen.pid == child.pid);
+            if !is_known {
+                parents.push(child.pid);
+                found.push(child);
+            }
+        }
     }
-    pids
-}
-
-/// The ids of a process, from the namespace of `/proc` down to its own.
-fn namespace_ids(entry: impl fmt::Display) -> Vec<i32> {
-    let status = fs::read(format!("/proc/{entry}/status")).unwrap_or_default();
-    let status = String::from_utf8_lossy(&status);
-    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
-    ids.split_whitespace().filter_map(|id| id.parse().ok()).collect()
-}
-
-/// Reads an entry of `/proc`: `self`, or an id.
-fn read(entry: impl fmt::Display) -> Option<Process> {
-    let stat = fs::read(format!("/proc/{entry}/stat")).ok()?;
-    parse(&String::from_utf8_lossy(&stat))
-}
-
-/// Parses a line in the format of proc(5). The program's name is in brackets, and may contain brackets itself.
-fn parse(line: &str) -> Option<Process> {
-    let (start, rest) = line.rsplit_once(')')?;
-    let (pid, program) = start.split_once(" (")?;
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-
-    // The state is that of the main thread, which may end before the others.
-    let state = *fields.first()?;
-    let has_main_ended = matches!(state, "Z" | "X");
-    let threads: u32 = fields.get(17)?.parse().ok()?;
-
-    Some(Process {
-        pid: pid.parse().ok()?,
-        program: program.to_owned(),
-        is_zombie: has_main_ended && threads <= 1,
-        may_be_stopped: has_main_ended || state == "T",
-        is_busy: matches!(state, "R" | "D"),
-        is_hidden: false,
-        parent: fields.get(1)?.parse().ok()?,
-        group: fields.get(2)?.parse().ok()?,
-        session: fields.get(3)?.parse().ok()?,
-        start_time: fields.get(19)?.parse().ok()?,
-        ignored: SignalSet::from_mask(fields.get(30)?.parse().ok()?),
-        caught: SignalSet::from_mask(fields.get(31)?.parse().ok()?),
-    })
+    found
 }
 
 #[cfg(test)]
@@ -244,24 +108,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_is_parsed_whatever_the_program_is_called() {
-        let line =
-            "7 (a) b) (c) S 1 5 3 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 4242 9 9 9 9 9 9 9 9 9 9 4097 2 9";
-        let process = Process {
-            pid: 7,
-            program: "a) b) (c".to_owned(),
-            parent: 1,
-            group: 5,
-            session: 3,
-            is_zombie: false,
-            may_be_stopped: false,
-            is_busy: false,
-            is_hidden: false,
-            start_time: 4_242,
-            ignored: SignalSet::default().with(Signal::HUP).with(Signal::PIPE),
-            caught: SignalSet::default().with(Signal::INT),
-        };
-        assert_eq!(parse(line), Some(process));
-        assert_eq!(parse("7 (a) S 1"), None);
+    fn only_descendants_are_found() {
+        let process = |pid, parent| Process { pid, parent, ..Process::default() };
+        let all = [process(5, 4), process(2, 1), process(3, 2), process(4, 3), process(6, 1), process(7, 7)];
+        let mut found: Vec<_> = below(2, &all, |_| Vec::new()).iter().map(|process| process.pid).collect();
+        found.sort_unstable();
+        assert_eq!(found, [3, 4, 5]);
+        assert!(below(9, &all, |_| Vec::new()).is_empty());
     }
 }

@@ -6,12 +6,11 @@ use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
-use nix::libc::siginfo_t;
+use nix::libc::{self, siginfo_t};
 use nix::sys::signal::{self as system, SaFlags, SigAction, SigHandler, SigSet};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::process::Process;
 use super::rule::HANDLED;
 use crate::signal_mask::without_signals;
 
@@ -27,8 +26,7 @@ impl Signals {
     /// Catches these signals, except the ignored ones. `nohup` and shells have background commands ignore signals, and processes
     /// that are started from here must inherit that.
     pub(crate) fn catch(wanted: &[Signal]) -> io::Result<Self> {
-        // Nothing is known on other systems than Linux.
-        let ignored = Process::own().map(|own| own.ignored).unwrap_or_default();
+        let ignored = ignored_signals();
         let mut signals = Self { wanted: wanted.to_vec(), streams: Vec::new(), ignored };
         signals.add(false)?;
         Ok(signals)
@@ -74,6 +72,22 @@ impl Signals {
             Poll::Pending
         })
         .await
+    }
+}
+
+/// The signals that this process ignores now.
+fn ignored_signals() -> SignalSet {
+    let all = system::Signal::iterator().filter_map(|signal| Signal::from_named_raw(signal as i32));
+    all.filter(|&signal| is_ignored(signal)).fold(SignalSet::default(), SignalSet::with)
+}
+
+#[allow(unsafe_code, reason = "no wrapper reads an action without changing it")]
+fn is_ignored(signal: Signal) -> bool {
+    // SAFETY: Zeroes are a valid action. Without a new action, the call only writes the present one to it.
+    unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(signal.as_raw(), std::ptr::null(), &raw mut action);
+        action.sa_sigaction == libc::SIG_IGN
     }
 }
 

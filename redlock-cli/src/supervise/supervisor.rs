@@ -16,7 +16,6 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::descendants;
 use super::job::{Job, Started};
 use super::keeper::Keeper;
 use super::lease::Lease;
@@ -27,6 +26,7 @@ use super::process::Process;
 use super::signals::SignalSet;
 use super::stop::{Cause, Stage, Stop};
 use super::terminal::Terminal;
+use super::{descendants, system};
 use crate::exit;
 
 /// How a command has ended. All its processes have exited, except those that cannot be killed.
@@ -205,6 +205,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
     /// Starts the command, and reports its process id to the front.
     fn start(job: &Job, lease: &'a L, margins: Margins, keeper: &'a mut Keeper) -> io::Result<Self> {
         let Started { group, terminal, listener } = job.start(lease.token(), keeper.front_group())?;
+        system::track_group(Some(group));
         keeper.send(&ToFront::Started(group.as_raw_pid()));
 
         Ok(Self {
@@ -240,6 +241,8 @@ impl<'a, L: Lease> Supervisor<'a, L> {
 
     /// Collects every process that has ended. Returns whether one is left that must be waited for.
     fn reap(&mut self) -> bool {
+        system::forget_empty_groups();
+
         loop {
             match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
                 Ok(Some((pid, status))) => self.child_changed(pid, status),
@@ -247,7 +250,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
                 // Children still run. With `--close`, only the command itself is waited for.
                 Ok(None) => return self.exit_code.is_none() || !self.leaves_services,
                 // No child is left.
-                Err(_) => return false,
+                Err(_) => return !self.leaves_services && system::has_orphans(),
             }
         }
     }

@@ -12,9 +12,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, getppid, kill_process};
 
-use super::process;
 use super::signals::{self, SignalSet};
-use super::this_program;
+use super::{system, this_program};
 
 /// Only a witness that was stopped alone takes so long.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -169,7 +168,7 @@ fn serve() -> io::Result<()> {
 
 /// Continues the front if the keeper was killed. A suspended front could not kill the command's workers.
 fn wake_front_if_killed(keeper: i32) {
-    if process::was_killed(keeper)
+    if system::was_killed(keeper)
         && let Some(front) = getppid()
     {
         let _ = kill_process(front, Signal::CONT);

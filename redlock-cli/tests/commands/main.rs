@@ -1,5 +1,6 @@
 //! The commands as people and programs run them: the real binary on real servers.
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
+#![cfg_attr(not(linux_side), allow(dead_code, unused_imports, reason = "the tests that need Linux use them"))]
 
 mod addresses;
 mod advice;

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+#[cfg(linux_side)]
 use redlock_testkit::child::state;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -27,6 +28,29 @@ pub(crate) fn is_suspended(pid: i32) -> bool {
     state(pid) == Some('T')
 }
 
+/// The output of ps(1), for systems without `/proc`.
+#[cfg(not(linux_side))]
+fn ps(arguments: &[&str]) -> String {
+    crate::support::finish(std::process::Command::new("ps").args(arguments)).stdout
+}
+
+#[cfg(not(linux_side))]
+fn state(pid: i32) -> Option<char> {
+    ps(&["-o", "stat=", "-p", &pid.to_string()]).trim().chars().next()
+}
+
+#[cfg(not(linux_side))]
+pub(crate) fn children(pid: i32) -> Vec<i32> {
+    let list = ps(&["-A", "-o", "pid=", "-o", "ppid="]);
+    let ids: Vec<i32> = list.split_whitespace().map(|id| id.parse().unwrap()).collect();
+    let mut children: Vec<i32> = ids.chunks(2).filter(|pair| pair[1] == pid).map(|pair| pair[0]).collect();
+
+    // The oldest comes first, also if the ids have wrapped around.
+    children.sort_by_key(|&child| (child < pid, child));
+    children
+}
+
+#[cfg(linux_side)]
 pub(crate) fn children(pid: i32) -> Vec<i32> {
     let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let lists: Vec<String> =

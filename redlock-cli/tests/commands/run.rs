@@ -5,12 +5,16 @@ mod cleanup;
 mod codes;
 mod conflicts;
 mod elect;
+#[cfg(linux_side)] // Only that side reads `/proc`.
 mod hidden;
+#[cfg(target_os = "linux")] // The fixture reads `/proc`, and compares with util-linux.
 mod like_flock;
 mod loss;
+#[cfg(linux_side)] // systemd and the credentials of a datagram exist only there.
 mod notify;
 mod orphans;
 mod outages;
+mod outliving;
 mod priority;
 mod probes;
 mod readers;
@@ -20,4 +24,5 @@ mod signal_table;
 mod signals;
 mod stopping;
 mod telemetry;
+#[cfg(target_os = "linux")] // The fixture needs `setsid --ctty` and `/proc`.
 mod terminal;

@@ -4,7 +4,7 @@ use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
 use super::super::messages::{Received, Target, ToKeeper};
 use super::super::signals::{ignoring, with_default_action};
-use super::super::{descendants, foreground, listener, rule};
+use super::super::{descendants, foreground, listener, rule, system};
 use super::Front;
 use crate::exit;
 use crate::signal_mask::without_signals;
@@ -21,8 +21,7 @@ impl Death {
         // A core dump would hold passwords.
         let no_core = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
         let _ = rustix::process::setrlimit(rustix::process::Resource::Core, no_core);
-        #[cfg(target_os = "linux")]
-        let _ = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable);
+        system::forbid_piped_core_dump();
 
         with_default_action(self.signal, || signal_self(self.signal));
     }

@@ -18,7 +18,7 @@ pub(super) enum Phase {
     /// The command has not reported its readiness yet. The front pings until this time.
     Starting(Instant),
     /// The command must ping itself.
-    #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux relays notifications"))]
+    #[cfg_attr(not(linux_side), allow(dead_code, reason = "only Linux relays notifications"))]
     Running,
     /// The command is ending. The front pings until this time.
     Stopping(Instant),
@@ -41,7 +41,7 @@ impl Phase {
     }
 
     /// Records a line of the command's notification.
-    #[cfg(any(target_os = "linux", test))]
+    #[cfg(any(linux_side, test))]
     pub(super) fn notified(&mut self, line: &str, now: Instant) {
         let Some(assignment) = line.split_once('=') else { return };
 

@@ -3,13 +3,13 @@
 use redlock::Instant;
 use rustix::process::{Signal, kill_process, kill_process_group};
 
-use super::super::descendants;
 use super::super::lease::Lease;
 use super::super::messages::{Received, Target, ToFront};
 use super::super::process::{self, Process};
 use super::super::recipients::{Recipients, Search};
 use super::super::rule::{Meaning, Workload};
 use super::super::stop::{Cause, Stage};
+use super::super::{descendants, system};
 use super::Supervisor;
 use crate::exit;
 
@@ -204,12 +204,11 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Signals the command's process group.
     pub(super) fn signal_group(&self, signal: Signal) {
-        // After the command's exit, the group's id may be used again. Only Linux can check that. Elsewhere the group
-        // is the only way to reach the descendants.
-        if self.exit_code.is_none() || !cfg!(target_os = "linux") {
+        // After the command's exit, the group's id may be used again.
+        if self.exit_code.is_none() {
             let _ = kill_process_group(self.group, signal);
         } else {
-            descendants::signal_group(self.group, signal);
+            system::signal_group(self.group, signal);
         }
     }
 

@@ -9,6 +9,7 @@ use super::super::process::Process;
 use super::super::recipients::{Reach, Recipients, steps};
 use super::super::rule::Meaning;
 use super::super::stop::{Action, Alive, Cause, Limit, Stage};
+use super::super::system;
 use super::{EndReason, Supervisor};
 
 impl<L: Lease> Supervisor<'_, L> {
@@ -26,8 +27,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
 
         let is_serving = self.exit_code.is_none() || self.service.iter().any(Process::is_alive);
-        // A handler is no promise to exit: many servers take SIGHUP for a reload.
-        if is_serving && self.is_unattended && self.exit_code.is_some() {
+        if is_serving && self.exit_code.is_some() && self.needs_time_limit() {
             self.stop.limit_wait(Instant::now());
         }
 
@@ -41,6 +41,17 @@ impl<L: Lease> Supervisor<'_, L> {
             Action::TerminateOrphans => self.terminate_orphans(),
             Action::Kill(limit) => self.kill_at_limit(limit),
         }
+    }
+
+    /// Whether the wait for the processes that an exited command has left must not be endless.
+    fn needs_time_limit(&self) -> bool {
+        // A handler is no promise to exit: many servers take SIGHUP for a reload.
+        if self.is_unattended {
+            return true;
+        }
+
+        // The background jobs of a script ignore Ctrl-C, and may look like processes that clean up.
+        !system::SHOWS_HANDLERS && self.stop_signal != Some(Signal::TERM)
     }
 
     /// Records a request to stop, and the processes to wait for. Call it before the signal is sent. Returns all processes,
@@ -171,11 +182,6 @@ impl<L: Lease> Supervisor<'_, L> {
     fn terminate_all(&mut self) -> Vec<String> {
         self.leaves_services = false;
 
-        // Only Linux shows the single processes.
-        if !cfg!(target_os = "linux") {
-            self.signal_group(Signal::TERM);
-        }
-
         let names = self.terminate(&self.processes());
         self.resume_stopped();
         names
@@ -183,9 +189,6 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Continues the processes that are suspended, so that they can react to their signal.
     pub(super) fn resume_stopped(&self) {
-        if !cfg!(target_os = "linux") {
-            self.signal_group(Signal::CONT);
-        }
         for process in self.processes().iter().filter(|process| process.may_be_stopped) {
             let _ = process.send(Signal::CONT);
         }
@@ -198,7 +201,7 @@ impl<L: Lease> Supervisor<'_, L> {
         self.leaves_services = false;
 
         // The search for orphans comes before the signal to their group, so that it finds their names.
-        if self.exit_code.is_none() {
+        if self.exit_code.is_none() && system::ADOPTS_ORPHANS {
             self.signal_group(Signal::KILL);
         }
         let Delivery { signalled, refused } = self.killer.kill_all();

@@ -76,6 +76,7 @@ fn a_check_that_hangs_fails_and_leaves_nothing() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only a subreaper collects the zombies.
 fn checks_leave_no_processes_behind() {
     let sandbox = Sandbox::new();
     let mut leader = candidate(&sandbox, "health", &every_moment("sleep 1000 & echo $! >> pids", &[]), SERVE);

@@ -74,11 +74,13 @@ fn advised_tee_keeps_the_output_of_the_trap() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // It needs setpriv.
 fn advised_change_of_user_runs_the_trap_as_root() {
     assert_cleans_up(&["setpriv", "--reuid", "daemon", "--regid", "daemon", "--init-groups"], "cd /");
 }
 
 #[test]
+#[cfg(target_os = "linux")] // Only `/proc` renames a program whose file was deleted.
 fn updated_shell_runs_the_trap() {
     let sandbox = Sandbox::new();
     finish(Command::new("cp").arg("/bin/bash").arg(sandbox.path("bash"))).exits(0);
@@ -117,6 +119,7 @@ fn revocation_and_outage_run_the_trap() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only `/proc` tells the background jobs of a script from its steps.
 fn service_drains_its_own_workers() {
     let worker = "echo ready; until [ -e told ]; do sleep 0.05; done; sleep 0.3; echo drained";
     let script = r#"trap ': >told' TERM; sh -c "$0" & wait; wait"#;

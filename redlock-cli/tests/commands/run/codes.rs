@@ -113,6 +113,7 @@ fn command_lines_that_were_written_for_flock_work() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // The command reads `/proc`.
 fn shell_command_uses_the_shell_of_the_user() {
     let sandbox = Sandbox::new();
     let shell = |shell: &str| {

@@ -85,6 +85,7 @@ const PIPELINES: &[Row] = &[
     ("echo | locked work a", &[RUNS, CTRL_C, INTERRUPTED]),
     ("seq 99999 | locked cat | more", &[PAGE, Type("q"), SUCCESS]),
     ("seq 99999 | locked more", &[PAGE, Type("q"), SUCCESS]),
+    #[cfg(linux_side)] // Only `/proc` shows the reader that must pause during the prompt.
     (
         "$SHELL -c 'locked sh -c \"ask; seq 99999\" | { read first; more; }'",
         &[ASKS, PASSWORD, PAGE, Type("q"), SUCCESS],
@@ -174,6 +175,7 @@ const GROUPS: &[Row] = &[
         "sh -c '{ read go <cue; inner ask; } & locked sh -c \"echo >cue; read end <food\"; wait'",
         &[ASKS, PASSWORD, See("got secret"), END, SUCCESS],
     ),
+    #[cfg(linux_side)] // Only `/proc` shows the reader that must pause during the prompt.
     (
         "sh -c 'locked sh -c \"ask; seq 99999\" | { read first; ask; }'",
         &[ASKS, PASSWORD, ASKS, PASSWORD, See("got secret"), SUCCESS],
@@ -270,6 +272,7 @@ fn rollback_keeps_the_lock_without_the_front() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only `/proc` shows who reads a pipe.
 fn command_before_a_filter_starts_in_the_foreground() {
     // The first line shows that the filter has started.
     let line = "{ echo piped; read go; locked foreground; } | cat";
@@ -298,6 +301,7 @@ fn command_that_handles_ctrl_c_decides_the_exit_code() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only `/proc` shows that the keeper was killed, so that the front can say so.
 fn worker_of_a_suspended_job_dies_with_the_keeper() {
     // The lock stays until it expires, so it has another name.
     let line = "${WRAPPER% a} b sh -c 'trap \"\" TSTP; echo $PPID >keeper; work a; :'";

@@ -106,6 +106,7 @@ fn success_after_a_loss_exits_75() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // It needs setpriv.
 fn unkillable_command_is_named_after_a_takeover_as_root() {
     assert_unkillable_is_named(steal);
 }
@@ -113,6 +114,7 @@ fn unkillable_command_is_named_after_a_takeover_as_root() {
 /// The front kills a keeper that is late by a fortieth of the TTL.
 #[test]
 #[ignore = "second tier: needs real time"]
+#[cfg(target_os = "linux")] // It needs setpriv.
 fn unkillable_command_is_named_after_an_outage_as_root() {
     assert_unkillable_is_named(|fleet| fleet.iter().for_each(RedisServer::kill));
 }

@@ -8,6 +8,7 @@ use crate::processes::{is_alive, send};
 use crate::support::{Process, Sandbox, finish};
 
 #[test]
+#[cfg(linux_side)] // Only a subreaper finds a daemon.
 fn remaining_processes_are_named_and_ended_before_the_release() {
     let sandbox = Sandbox::new();
     // A daemon in a session of its own, without a parent or an open file, that ignores SIGTERM.

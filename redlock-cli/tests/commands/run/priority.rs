@@ -65,6 +65,7 @@ fn stop(replica: Process) {
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
+#[cfg(target_os = "linux")] // Only Linux can slow the clock of a server.
 fn rollout_changes_the_leader_once() {
     let replicas = Replicas::new();
     let mut running: VecDeque<_> =
@@ -81,6 +82,7 @@ fn rollout_changes_the_leader_once() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // Only Linux can slow the clock of a server.
 fn highest_goes_first_and_equals_in_order() {
     let replicas = Replicas::new();
     let leader = replicas.start("leader", "0", SERVE, 0);
@@ -96,6 +98,7 @@ fn highest_goes_first_and_equals_in_order() {
 const CRASH: &str = "read go; exit 3";
 
 #[test]
+#[cfg(target_os = "linux")] // Only Linux can slow the clock of a server.
 fn crashed_leader_queues_behind_the_waiters() {
     let replicas = Replicas::new();
     let mut broken = replicas.start_with("broken", &["--priority", "9", "--restart"], CRASH, 0);
@@ -111,6 +114,7 @@ fn crashed_leader_queues_behind_the_waiters() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // Only Linux can slow the clock of a server.
 fn successful_leader_keeps_its_priority() {
     let replicas = Replicas::new();
     let mut first = replicas.start_with("first", &["--priority", "9", "--restart"], "read go", 0);
@@ -126,6 +130,7 @@ fn successful_leader_keeps_its_priority() {
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
+#[cfg(target_os = "linux")] // Only Linux can slow the clock of a server.
 fn health_file_remembers_a_failure() {
     for (signal, priority, expected) in [
         (None, "9", "healthy"),

@@ -64,6 +64,7 @@ fn an_upgrade_is_reported_as_a_wait_for_itself() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // Only Linux can slow the clock of a server.
 fn nested_reader_behind_a_writer_reports_the_deadlock() {
     let fleet = fleet_with_slow_clocks(1);
     let nested = format!("echo reading; cat; {} run -s -w 2 a true", env!("CARGO_BIN_EXE_redlock"));

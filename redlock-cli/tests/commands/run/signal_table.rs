@@ -215,29 +215,34 @@ fn holds_for_every_signal_of_a_row() {
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
+#[cfg(linux_side)] // Only `/proc` shows which process handles a signal.
 fn holds_behind_a_shell() {
     check_table(Setting::BehindShell, 1);
 }
 
 #[test]
 #[ignore = "second tier: needs much CPU time"]
+#[cfg(linux_side)] // Only Linux has PID namespaces.
 fn holds_as_pid_1_in_pid_namespace() {
     check_table(Setting::Pid1, 1);
 }
 
 #[test]
 #[ignore = "second tier: starts hundreds of processes"]
+#[cfg(linux_side)] // Only `/proc` shows which process handles a signal.
 fn holds_for_every_signal_behind_a_shell() {
     check_table(Setting::BehindShell, usize::MAX);
 }
 
 #[test]
 #[ignore = "second tier: starts hundreds of processes"]
+#[cfg(linux_side)] // Only Linux has PID namespaces.
 fn holds_for_every_signal_as_pid_1_in_pid_namespace() {
     check_table(Setting::Pid1, usize::MAX);
 }
 
 #[test]
+#[cfg(linux_side)] // Only Linux has PID namespaces.
 fn outer_proc_works_in_pid_namespace() {
     let sandbox = Sandbox::new();
     let script =
@@ -250,6 +255,7 @@ fn outer_proc_works_in_pid_namespace() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only Linux has PID namespaces.
 fn missing_proc_is_78_in_pid_namespace() {
     let hide = ["--mount", "sh", "-c", "mount -t tmpfs none /proc && exec \"$@\"", "sh"];
     let sandbox = Sandbox::new();

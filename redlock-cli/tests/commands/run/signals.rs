@@ -28,8 +28,9 @@ fn start_family(sandbox: &Sandbox, ttl: &str) -> (Process, [i32; 3]) {
 /// Waits for the lock `a` with a `redlock run`, and fails if one of these processes still runs then.
 pub(super) fn assert_none_runs(pids: &[i32], mut run: Command) {
     let pids: Vec<String> = pids.iter().map(i32::to_string).collect();
+    let state = if cfg!(linux_side) { "cut -d')' -f2 /proc/$pid/stat" } else { "ps -o stat= -p $pid" };
     let check = format!("for pid in {}; do", pids.join(" "))
-        + " case $(cut -d')' -f2 /proc/$pid/stat 2>/dev/null) in ''|' Z'*) ;; *) echo $pid runs;; esac; done";
+        + &format!(" case $({state} 2>/dev/null) in ''|' Z'*|Z*) ;; *) echo $pid runs;; esac; done");
     assert_eq!(finish(run.args(["a", "bash", "-c", &check])).exits(0).stdout, "");
 }
 
@@ -247,6 +248,7 @@ fn paused_service_suspends_nothing_else() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // The signal is that of systemd's watchdog.
 fn abort_reaches_the_service_and_frees_the_lock() {
     let sandbox = Sandbox::new();
     // The service hangs behind a wrapper, and has no handler for the watchdog's signal.

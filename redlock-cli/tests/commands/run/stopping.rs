@@ -34,8 +34,9 @@ fn stop_timeout_kills_all_before_the_release() {
 fn drain_behind_a_shell_outlasts_grace() {
     let service = "trap 'sleep 0.5; echo drained; exit' TERM; echo ready; while :; do sleep 0.05; done";
     for (wrapper, limit) in [
+        #[cfg(linux_side)] // Only `/proc` shows that cat is no service.
         ("sh -c \"$0\" | cat; echo next", &[][..]),
-        ("trap : EXIT; sh -c \"$0\"; echo next", &[]),
+        ("trap : EXIT; sh -c \"$0\"; echo next", &[][..]),
         ("trap exit TERM; sh -c \"$0\" & wait", &["--stop-timeout", "1h"]),
     ] {
         let sandbox = Sandbox::new();

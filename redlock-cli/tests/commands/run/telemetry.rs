@@ -99,6 +99,7 @@ fn metrics_are_readable_under_any_umask() {
 }
 
 #[test]
+#[cfg(target_os = "linux")] // It needs a private mount.
 fn broken_disk_of_metrics_stops_no_job_in_pid_namespace() {
     let sandbox = Sandbox::new();
     let run = sandbox.run(&["--metrics-file", "disk/a.prom", "a", "echo", "ran"]);

@@ -185,6 +185,7 @@ fn ctrl_c_reaches_a_command_that_has_left_the_group() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only `/proc` shows which process handles a signal.
 fn clean_up_outlasts_the_wrapper_after_ctrl_c() {
     let sandbox = Sandbox::new();
     // Without the signal, the service would be a left-over, and get SIGTERM after the grace.

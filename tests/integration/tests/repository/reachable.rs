@@ -21,7 +21,7 @@ fn marks_test(line: &str) -> bool {
 fn may_exclude(line: &str) -> bool {
     let Some(condition) = line.strip_prefix("#[cfg(").or(line.strip_prefix("#![cfg(")) else { return false };
     let holds = |term: &str| {
-        ["", "all", "any", "test", "unix", "target_os = \"linux\""].contains(&term)
+        ["", "all", "any", "test", "unix", "linux_side", "target_os = \"linux\""].contains(&term)
             || term.starts_with("feature = ")
     };
     let mut terms = condition.split(['(', ')', ',', ']']).map(str::trim);
@@ -40,6 +40,9 @@ fn add_compiled(file: &Path, folder: &Path, tests: &mut BTreeSet<Place>) {
         let item = line.trim();
         if item.starts_with("#[") || item.starts_with("#![") {
             let mut whole = item.to_owned();
+            if let Some(end) = whole.find("] // ") {
+                whole.truncate(end + 1);
+            }
             while !whole.contains(']') {
                 whole += lines.next().unwrap().1.trim();
             }

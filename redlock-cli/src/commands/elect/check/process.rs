@@ -11,14 +11,14 @@ use std::process::{Command, ExitCode, Stdio};
 
 use redlock::FencingToken;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process_group, wait};
+use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
 use crate::exit;
-use crate::supervise::{adopt_orphans, kill_orphans, this_program};
+use crate::supervise::{adopt_orphans, kill_orphans, this_program, track_group};
 
 /// The result of a check that has passed. Any other text is the reason of a failure.
 const PASSED: &str = "passed";
@@ -84,6 +84,7 @@ async fn run_until_cancelled(args: &Args, keeper: &mut UnixStream) -> io::Result
     let mut command = Command::new(&args.program);
     command.args(&args.arguments).stdin(Stdio::null()).stdout(Stdio::null()).process_group(0);
     let group = Pid::from_child(&command.spawn()?);
+    track_group(Some(group));
 
     let result = loop {
         match wait(WaitOptions::NOHANG) {
@@ -98,10 +99,6 @@ async fn run_until_cancelled(args: &Args, keeper: &mut UnixStream) -> io::Result
         }
     };
 
-    // Only Linux shows the descendants of a process.
-    if !cfg!(target_os = "linux") {
-        let _ = kill_process_group(group, Signal::KILL);
-    }
     Ok(result)
 }
 
