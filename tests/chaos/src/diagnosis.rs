@@ -1,7 +1,8 @@
 //! Explains violations from the Redis traffic. Nothing here is specific to one lock library.
 //!
-//! The `log` records the recent commands and replies of each client. A `trace` adds their meaning for a lock, and
-//! the holds and faults of the history. The modules of `cause` state only what the trace shows, or nothing.
+//! The `log` records the recent commands and replies of each client. A `trace` adds their meaning for a lock,
+//! and the holds and faults of the history. The modules of `cause` state only what the trace shows, or
+//! nothing.
 
 mod attempt;
 mod blocked;
@@ -28,11 +29,12 @@ use redlock_testkit::network::{Message, Network};
 
 use crate::history::{History, HoldId, IdleState};
 use crate::oracle::{Rule, Verdict, Violation};
+use attempt::Acquisition;
 use log::Log;
 use operation::Effect;
 use redact::Redactor;
-use timeline::Timeline;
-use trace::{Status, Trace};
+use timeline::{Hold, Timeline};
+use trace::{Access, Status, Trace};
 
 /// The number of violations of each rule that get an explanation.
 const MAX_EXPLAINED: usize = 10;
@@ -44,11 +46,20 @@ pub type Explanations = BTreeMap<usize, Explanation>;
 
 /// The first cause of each kind, with the index of its violation. The most frequent kind comes first.
 pub fn main_causes(explanations: &Explanations) -> Vec<(usize, &Cause)> {
-    let causes = || explanations.iter().filter_map(|(&index, one)| Some((index, one.cause.as_ref()?)));
-    let of_kind = |kind| causes().filter(move |(_, cause)| cause.kind == kind);
-    let mut first: Vec<_> = causes().filter(|&one| of_kind(one.1.kind).next() == Some(one)).collect();
-    first.sort_by_key(|(_, cause)| Reverse(of_kind(cause.kind).count()));
-    first
+    let mut first_causes = Vec::new();
+    let mut counts: BTreeMap<CauseKind, usize> = BTreeMap::new();
+
+    for (&index, explanation) in explanations {
+        let Some(cause) = &explanation.cause else { continue };
+
+        if !counts.contains_key(&cause.kind) {
+            first_causes.push((index, cause));
+        }
+        *counts.entry(cause.kind).or_default() += 1;
+    }
+
+    first_causes.sort_by_key(|(_, cause)| Reverse(counts[&cause.kind]));
+    first_causes
 }
 
 /// Identifies a violation across the verdicts of a growing history.
@@ -93,36 +104,42 @@ impl Diagnosis {
     /// Explains the new violations of an unfinished run, while their traffic and their keys still exist.
     pub fn save(&self, history: &History, verdict: &Verdict, urls: &[String]) {
         locked(&self.log).mark_read();
+
+        // Later events can withdraw a violation, or push it out of the first ones of its rule.
+        let mut violations = selected(verdict);
         let mut saved = locked(&self.saved);
-        let new: Vec<_> = selected(verdict).filter(|(_, one)| !saved.contains_key(&id(one))).collect();
-        saved.retain(|saved, _| selected(verdict).any(|(_, one)| id(one) == *saved));
-        if new.is_empty() {
+        saved.retain(|saved_id, _| violations.values().any(|violation| id(violation) == *saved_id));
+
+        violations.retain(|_, violation| !saved.contains_key(&id(violation)));
+        if violations.is_empty() {
             return;
         }
+
         let snapshot = locked(&self.log).snapshot();
         let trace = Trace::new(&snapshot, Timeline::new(history));
-        saved.extend(new.into_iter().map(|(_, one)| (id(one), self.explain_one(&trace, one, urls))));
+        for violation in violations.into_values() {
+            saved.insert(id(violation), self.explain_violation(&trace, violation, urls));
+        }
     }
 
-    /// The exclusive holds that extended or overwrote the key of another client, each with the time of that write.
+    /// The exclusive holds that extended or overwrote the key of another client, each with the time of that
+    /// write.
     pub fn foreign_renewals(&self, history: &History) -> Vec<(HoldId, u64)> {
         let snapshot = locked(&self.log).snapshot();
         let trace = Trace::new(&snapshot, Timeline::new(history));
-        let find = |hold: &timeline::Hold<'_>| {
-            let write = trace.between(hold.entered, hold.ended).iter().find(|one| {
-                (one.client, one.status) == (hold.client, Status::Applied)
-                    && one.owner.is_some_and(|owner| owner != hold.client)
-                    && matches!(one.operation.effect, Effect::Expire(_) | Effect::Overwrite(_))
-                    && trace.lock_key(hold) == Some(one.key())
-            })?;
-            // Holders may overwrite each other's data in a key that only looks like the lock.
-            let grants = attempt::Acquisition::find(&trace, *hold, write.key()).grants;
-            matches!(grants.first()?.operation.effect, Effect::Create(_)).then(|| (hold.id, write.executed()))
-        };
-        trace.timeline.holds.iter().filter(|hold| !hold.is_shared).filter_map(find).collect()
+
+        let mut renewals = Vec::new();
+        for hold in trace.timeline.holds.iter().filter(|hold| !hold.is_shared) {
+            if let Some(write) = foreign_renewal(&trace, hold) {
+                renewals.push((hold.id, write.executed()));
+            }
+        }
+
+        renewals
     }
 
-    /// The locks among `names` that clients have kept requesting since a time, and whose keys are on the nodes at `urls`.
+    /// The locks among `names` that clients have kept requesting since a time, and whose keys are on the
+    /// nodes at `urls`.
     pub(crate) fn blocked_locks(
         &self,
         history: &History,
@@ -131,7 +148,9 @@ impl Diagnosis {
         urls: &[String],
     ) -> BTreeMap<String, IdleState> {
         let snapshot = locked(&self.log).snapshot();
-        blocked::find(&Trace::new(&snapshot, Timeline::new(history)), names, since, urls)
+        let trace = Trace::new(&snapshot, Timeline::new(history));
+
+        blocked::find(&trace, names, since, urls)
     }
 
     /// Explains the first violations of each rule. The blocking keys are read from the nodes at `urls`.
@@ -139,45 +158,104 @@ impl Diagnosis {
         if verdict.is_good() {
             return Explanations::new();
         }
+
         let snapshot = locked(&self.log).snapshot();
-        let (trace, saved) = (Trace::new(&snapshot, Timeline::new(history)), locked(&self.saved));
-        let explain = |violation: &Violation| match saved.get(&id(violation)) {
-            Some(saved) if violation.rule == Rule::Liveness => saved.clone(),
-            // The log now has the commands after the violation, but it may have dropped earlier ones.
-            Some(saved) => Some(self.explain_one(&trace, violation, urls))
-                .filter(|new| new.cause.is_some() || trace.is_complete_since(0))
-                .unwrap_or_else(|| saved.clone()),
-            None => self.explain_one(&trace, violation, urls),
-        };
-        selected(verdict).map(|(index, violation)| (index, explain(violation))).collect()
+        let trace = Trace::new(&snapshot, Timeline::new(history));
+        let saved = locked(&self.saved);
+
+        let mut explanations = Explanations::new();
+        for (index, violation) in selected(verdict) {
+            let explanation = match saved.get(&id(violation)) {
+                Some(saved) => self.explain_again(&trace, violation, saved, urls),
+                None => self.explain_violation(&trace, violation, urls),
+            };
+            explanations.insert(index, explanation);
+        }
+
+        explanations
     }
 
-    fn explain_one(&self, trace: &Trace<'_>, violation: &Violation, urls: &[String]) -> Explanation {
+    /// Returns a new explanation, unless the `saved` one had better evidence.
+    fn explain_again(
+        &self,
+        trace: &Trace<'_>,
+        violation: &Violation,
+        saved: &Explanation,
+        urls: &[String],
+    ) -> Explanation {
+        // The blocking keys may be gone by now.
+        if violation.rule == Rule::Liveness {
+            return saved.clone();
+        }
+
+        // The log now has the commands after the violation, but it may have dropped earlier ones.
+        let explanation = self.explain_violation(trace, violation, urls);
+        if explanation.cause.is_none() && !trace.is_complete_since(0) {
+            return saved.clone();
+        }
+
+        explanation
+    }
+
+    fn explain_violation(&self, trace: &Trace<'_>, violation: &Violation, urls: &[String]) -> Explanation {
         let of_lock = violation.blocked_lock.as_ref().map(|name| trace.of_lock(name));
         let trace = of_lock.as_ref().unwrap_or(trace);
+
         let is_stuck = violation.rule == Rule::Liveness && violation.holds.is_empty();
         let keys = if is_stuck { keys::inspect(trace, urls) } else { Vec::new() };
+
         let holds = trace.timeline.holds_of(violation);
         let finding = cause::find(trace, violation, &holds, &keys);
         let (steps, scripts) = transcript::build(trace, violation, &holds, &finding.evidence);
+
         let mut explanation = Explanation {
             cause: finding.cause,
             notes: finding.notes,
             faults: trace.timeline.faults_at(violation, &holds),
-            blocking_keys: keys.iter().map(keys::Key::summary).collect(),
+            blocking_keys: keys.iter().map(keys::StoredKey::summary).collect(),
             steps,
             scripts,
         };
+
         self.redactor.clean(&mut explanation);
         explanation
     }
 }
 
-fn selected(verdict: &Verdict) -> impl Iterator<Item = (usize, &Violation)> {
-    verdict.rules.iter().flat_map(|result| {
-        let all = verdict.violations.iter().enumerate();
-        all.filter(|(_, violation)| violation.rule == result.rule).take(MAX_EXPLAINED)
-    })
+/// The first write with which a hold extended or overwrote the lock of another client.
+fn foreign_renewal<'t>(trace: &'t Trace<'t>, hold: &Hold<'t>) -> Option<&'t Access<'t>> {
+    let write = trace
+        .sent_by(hold.client, hold.entered, hold.ended)
+        .find(|access| renews_foreign_key(access) && trace.lock_key(hold) == Some(access.key()))?;
+
+    // Holders may overwrite each other's data in a key that only looks like the lock.
+    let acquisition = Acquisition::find(trace, *hold, write.key());
+    let grant = acquisition.grants.first()?;
+    if !matches!(grant.operation.effect, Effect::Create(_)) {
+        return None;
+    }
+
+    Some(write)
+}
+
+fn renews_foreign_key(access: &Access<'_>) -> bool {
+    let renews = matches!(access.operation.effect, Effect::Expire(_) | Effect::Overwrite(_));
+    let is_foreign = access.owner.is_some_and(|owner| owner != access.client);
+
+    renews && is_foreign && access.status == Status::Applied
+}
+
+/// The violations that get an explanation, by their index.
+fn selected(verdict: &Verdict) -> BTreeMap<usize, &Violation> {
+    let mut selected = BTreeMap::new();
+
+    for result in &verdict.rules {
+        let violations = verdict.violations.iter().enumerate();
+        let of_rule = violations.filter(|(_, violation)| violation.rule == result.rule);
+        selected.extend(of_rule.take(MAX_EXPLAINED));
+    }
+
+    selected
 }
 
 fn id(violation: &Violation) -> ViolationId {

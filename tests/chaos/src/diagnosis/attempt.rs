@@ -12,15 +12,24 @@ pub(super) type Round<'t> = Vec<&'t Access<'t>>;
 /// A round ends where a node is asked again, or where the value changes.
 pub(super) fn rounds<'t>(accesses: impl Iterator<Item = &'t Access<'t>>) -> Vec<Round<'t>> {
     let mut rounds: Vec<Round<'t>> = Vec::new();
+
     for access in accesses {
-        let fits =
-            |one: &&Access<'_>| one.node != access.node && one.operation.value == access.operation.value;
-        match rounds.last_mut().filter(|round| round.iter().all(fits)) {
-            Some(round) => round.push(access),
-            None => rounds.push(vec![access]),
+        match rounds.last_mut() {
+            Some(round) if continues_round(round, access) => round.push(access),
+            _ => rounds.push(vec![access]),
         }
     }
+
     rounds
+}
+
+fn continues_round(round: &[&Access<'_>], next: &Access<'_>) -> bool {
+    round.iter().all(|access| access.node != next.node && access.operation.value == next.operation.value)
+}
+
+/// The time at which the earliest of some commands was sent.
+pub(super) fn first_sent(round: &[&Access<'_>]) -> Option<u64> {
+    round.iter().map(|access| access.sent).min()
 }
 
 pub(super) fn applied<'t>(round: &[&'t Access<'t>]) -> Round<'t> {
@@ -42,36 +51,62 @@ impl Votes {
     pub(super) fn count(trace: &Trace<'_>, round: &[&Access<'_>], voters: usize, until: u64) -> Self {
         let mut votes = Self::default();
         for access in round {
-            *match access.status {
-                _ if access.delivered.is_none_or(|at| at > until) => &mut votes.silent,
-                Status::Applied => &mut votes.granted,
-                Status::Refused => &mut votes.refused,
-                Status::Error => &mut votes.errors,
-                Status::NoReply => &mut votes.silent,
-                Status::Unknown => &mut votes.unknown,
-            } += 1;
+            votes.add_reply(access, until);
         }
-        let Some(first) = round.first().filter(|_| voters > 1) else { return votes };
+
+        // A lock on a single node lacks no other vote.
+        if voters <= 1 {
+            return votes;
+        }
+
         // A client may wait before it connects again.
+        let Some(first) = round.first() else { return votes };
         let from = first.sent.saturating_sub(trace.timeline.ttl / 4);
-        for node in (0..voters).filter(|&node| round.iter().all(|access| access.node != node)) {
-            let is_cut = trace.timeline.may_be_unreachable(first.client, node, from, until);
-            *if is_cut { &mut votes.silent } else { &mut votes.not_asked } += 1;
+
+        for node in 0..voters {
+            if round.iter().any(|access| access.node == node) {
+                continue;
+            }
+
+            if trace.timeline.may_be_unreachable(first.client, node, from, until) {
+                votes.silent += 1;
+            } else {
+                votes.not_asked += 1;
+            }
         }
+
         votes
+    }
+
+    fn add_reply(&mut self, access: &Access<'_>, until: u64) {
+        let status = if access.is_delivered_by(until) { access.status } else { Status::NoReply };
+
+        match status {
+            Status::Applied => self.granted += 1,
+            Status::Refused => self.refused += 1,
+            Status::Error => self.errors += 1,
+            Status::NoReply => self.silent += 1,
+            Status::Unknown => self.unknown += 1,
+        }
     }
 
     /// The votes other than grants, in words.
     pub(super) fn others(&self) -> String {
-        let parts = [
+        let counts = [
             (self.refused, "refused"),
             (self.errors, "replied with an error"),
             (self.silent, "did not reply"),
             (self.not_asked, if self.not_asked == 1 { "was not asked" } else { "were not asked" }),
         ];
-        let parts =
-            parts.iter().filter(|(nodes, _)| *nodes > 0).map(|(nodes, verb)| format!("{nodes} {verb}"));
-        parts.collect::<Vec<_>>().join(", ")
+
+        let mut parts = Vec::new();
+        for (nodes, verb) in counts {
+            if nodes > 0 {
+                parts.push(format!("{nodes} {verb}"));
+            }
+        }
+
+        parts.join(", ")
     }
 }
 
@@ -89,48 +124,19 @@ pub(super) struct Acquisition<'t> {
 
 impl<'t> Acquisition<'t> {
     pub(super) fn find(trace: &'t Trace<'t>, hold: Hold<'t>, key: Key<'t>) -> Self {
-        let previous = trace.timeline.hold_before(hold.client, hold.entered).map_or(0, |hold| hold.entered);
-        let is_own = |access: &&Access<'_>| access.client == hold.client && access.key() == key;
-        let recent = trace.between(previous, hold.entered).iter().filter(is_own);
-        // A process can pass a lock between its tasks without a command.
-        let from = if recent.clone().any(Access::is_acquire) { previous } else { 0 };
-        let own: Vec<_> = trace.between(from, hold.entered).iter().filter(is_own).collect();
-        let is_usable = |index: usize, grant: &Access<'_>| {
-            let releases = |later: &&Access<'_>| {
-                let is_same_owner =
-                    later.operation.value.is_none_or(|value| Some(value) == grant.operation.value);
-                later.node == grant.node && later.operation.effect == Effect::Delete && is_same_owner
-            };
-            grant.is_grant()
-                && grant.delivered.is_some_and(|at| at <= hold.entered)
-                && !own[index + 1..].iter().any(releases)
-        };
-        // The latest usable grant names the attempt, because other tasks of the process may have tried since.
-        let latest = (0..own.len()).rfind(|&index| is_usable(index, own[index])).map(|index| own[index]);
-        let anchor = latest
-            .or_else(|| own.iter().copied().rfind(|access| access.is_acquire() && access.sent >= previous));
-        let same_value = |access: &Access<'_>| {
-            anchor.is_some_and(|anchor| anchor.operation.value == access.operation.value)
-        };
-        // Some clients use another value on each node.
-        let last_round = own.iter().rev().filter(|access| access.is_acquire()).take(2);
-        let is_value_per_node = matches!(&last_round.collect::<Vec<_>>()[..], [one, other]
-            if one.node != other.node && one.operation.value != other.operation.value);
-        let mut by_node = BTreeMap::new();
-        for (index, &access) in own.iter().enumerate().rev() {
-            let may_acquire = access.is_acquire() || access.operation.effect == Effect::Unknown;
-            if anchor.is_none() || !may_acquire || !(same_value(access) || is_value_per_node) {
-                continue;
-            }
-            let entry = by_node.entry(access.node).or_insert((access, is_usable(index, access)));
-            if !entry.1 && is_usable(index, access) {
-                *entry = (access, true);
+        let commands = CommandsBeforeEntry::new(trace, &hold, key);
+
+        let mut attempt = Round::new();
+        let mut grants = Round::new();
+        for position in commands.attempt_by_node().into_values() {
+            let request = commands.accesses[position];
+            attempt.push(request);
+            if commands.is_usable_grant(position) {
+                grants.push(request);
             }
         }
-        let grants: Round<'t> =
-            by_node.values().filter(|(_, is_usable)| *is_usable).map(|(one, _)| *one).collect();
-        let (attempt, voters): (Round<'t>, _) =
-            (by_node.values().map(|(one, _)| *one).collect(), trace.voters(key));
+
+        let voters = trace.voters(key);
         let votes = Votes::count(trace, &attempt, voters, hold.entered);
         Self { hold, key, voters, attempt, grants, votes }
     }
@@ -139,7 +145,90 @@ impl<'t> Acquisition<'t> {
         self.voters / 2 + 1
     }
 
+    /// Whether the grants are too few, even if each reply with an unknown meaning was one.
+    pub(super) fn lacks_majority(&self) -> bool {
+        self.grants.len() + self.votes.unknown < self.majority()
+    }
+
     pub(super) fn value(&self) -> Option<&'t str> {
         self.grants.first().and_then(|grant| grant.operation.value)
     }
+}
+
+/// The commands on the key of a lock that a client sent before it entered.
+struct CommandsBeforeEntry<'t> {
+    accesses: Vec<&'t Access<'t>>,
+    previous_entry: u64,
+    entered: u64,
+}
+
+impl<'t> CommandsBeforeEntry<'t> {
+    fn new(trace: &'t Trace<'t>, hold: &Hold<'_>, key: Key<'_>) -> Self {
+        let previous_entry = trace.timeline.previous_entry(hold);
+
+        // A process can pass a lock between its tasks without a command.
+        let has_asked = trace.on_key(hold.client, key, previous_entry, hold.entered).any(Access::is_acquire);
+        let from = if has_asked { previous_entry } else { 0 };
+
+        let accesses = trace.on_key(hold.client, key, from, hold.entered).collect();
+        Self { accesses, previous_entry, entered: hold.entered }
+    }
+
+    /// The position of each node's part in the attempt: its latest usable grant, or else its latest request.
+    fn attempt_by_node(&self) -> BTreeMap<usize, usize> {
+        let Some(anchor) = self.anchor() else { return BTreeMap::new() };
+        let has_value_per_node = self.has_value_per_node();
+
+        let mut by_node = BTreeMap::new();
+        for (position, access) in self.accesses.iter().enumerate().rev() {
+            let may_acquire = access.is_acquire() || access.operation.effect == Effect::Unknown;
+            let is_same_attempt = has_value_per_node || access.operation.value == anchor.operation.value;
+            if !may_acquire || !is_same_attempt {
+                continue;
+            }
+
+            let chosen = by_node.entry(access.node).or_insert(position);
+            if self.is_usable_grant(position) && !self.is_usable_grant(*chosen) {
+                *chosen = position;
+            }
+        }
+
+        by_node
+    }
+
+    /// The request whose value identifies the attempt.
+    fn anchor(&self) -> Option<&'t Access<'t>> {
+        // The latest usable grant comes first, because other tasks of the process may have tried since.
+        if let Some(position) = (0..self.accesses.len()).rfind(|&position| self.is_usable_grant(position)) {
+            return Some(self.accesses[position]);
+        }
+
+        self.accesses
+            .iter()
+            .copied()
+            .rfind(|access| access.is_acquire() && access.sent >= self.previous_entry)
+    }
+
+    /// Some clients use another value on each node.
+    fn has_value_per_node(&self) -> bool {
+        let mut requests = self.accesses.iter().filter(|access| access.is_acquire());
+        let Some(last) = requests.next_back() else { return false };
+        let Some(previous) = requests.next_back() else { return false };
+
+        last.node != previous.node && last.operation.value != previous.operation.value
+    }
+
+    /// Whether a command is a grant that the client had received, and not released, when it entered.
+    fn is_usable_grant(&self, position: usize) -> bool {
+        let access = self.accesses[position];
+        if !access.is_grant() || !access.is_delivered_by(self.entered) {
+            return false;
+        }
+
+        !self.accesses[position + 1..].iter().any(|later| releases(later, access))
+    }
+}
+
+fn releases(access: &Access<'_>, grant: &Access<'_>) -> bool {
+    access.node == grant.node && access.is_delete() && access.may_have_value_of(grant)
 }

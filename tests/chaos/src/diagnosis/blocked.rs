@@ -1,4 +1,5 @@
-//! Tells a blocked lock from one that is no longer used: clients keep requesting it, and the nodes have its key.
+//! Tells a blocked lock from one that is no longer used: clients keep requesting it, and the nodes have its
+//! key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,28 +15,57 @@ pub(super) fn find(
     since: u64,
     urls: &[String],
 ) -> BTreeMap<String, IdleState> {
-    let (timeline, locks) = (&trace.timeline, trace.locks_by_key());
-    let mut requests = BTreeMap::<_, Vec<_>>::new();
-    for access in trace.between(since, u64::MAX).iter().filter(|access| may_be_refused_request(access)) {
-        if let Some(&name) = locks.get(access.operation.key).filter(|&name| names.contains(name)) {
-            requests.entry(name).or_default().push(access);
+    let locks = trace.locks_by_key();
+
+    let mut requests_by_lock = BTreeMap::<_, Vec<_>>::new();
+    for access in trace.between(since, u64::MAX) {
+        let Some(&name) = locks.get(access.operation.key) else { continue };
+        if names.contains(name) && may_be_refused_request(access) {
+            requests_by_lock.entry(name).or_default().push(access);
         }
     }
-    let state = |requests: &[&Access<'_>]| {
-        let (first, last) = (requests.first()?.sent, requests.last()?.sent);
-        // A single attempt may be about to succeed.
-        if last.saturating_sub(first) < timeline.ttl / 2 || last < since.midpoint(timeline.end) {
-            return None;
+
+    let mut blocked = BTreeMap::new();
+    for (name, requests) in requests_by_lock {
+        if let Some(state) = blocked_state(trace, &requests, since, urls) {
+            blocked.insert(name.to_owned(), state);
         }
-        // The longer keys of a script are counters and queues.
-        let key = requests.iter().map(|access| access.key()).min_by_key(|key| key.name.len())?;
-        let (found, voters) = (keys::read(key, urls), trace.voters(key));
-        let lasting =
-            found.iter().filter(|key| key.ttl_millis.is_none_or(|ttl| ttl > timeline.run.max_ttl_millis));
-        let state = if 2 * lasting.count() >= voters { IdleState::Stuck } else { IdleState::Blocked };
-        (2 * found.len() >= voters).then_some(state)
-    };
-    requests.into_iter().filter_map(|(name, requests)| Some((name.to_owned(), state(&requests)?))).collect()
+    }
+
+    blocked
+}
+
+/// The state of the lock with these requests. `None` unless it is blocked.
+fn blocked_state(
+    trace: &Trace<'_>,
+    requests: &[&Access<'_>],
+    since: u64,
+    urls: &[String],
+) -> Option<IdleState> {
+    let timeline = &trace.timeline;
+    let first_sent = requests.first()?.sent;
+    let last_sent = requests.last()?.sent;
+
+    // A single attempt may be about to succeed.
+    let is_repeated = last_sent.saturating_sub(first_sent) >= timeline.ttl / 2;
+    let is_still_wanted = last_sent >= since.midpoint(timeline.end);
+    if !is_repeated || !is_still_wanted {
+        return None;
+    }
+
+    // The longer keys of a script are counters and queues.
+    let key = requests.iter().map(|access| access.key()).min_by_key(|key| key.name.len())?;
+    let copies = keys::read(key, urls);
+    if !trace.prevents_majority(key, copies.len()) {
+        return None;
+    }
+
+    let lasting = copies.iter().filter(|copy| copy.outlasts(timeline.run.max_ttl_millis)).count();
+    if trace.prevents_majority(key, lasting) {
+        return Some(IdleState::Stuck);
+    }
+
+    Some(IdleState::Blocked)
 }
 
 fn may_be_refused_request(access: &Access<'_>) -> bool {
@@ -46,17 +76,31 @@ fn may_be_refused_request(access: &Access<'_>) -> bool {
     }
 }
 
-/// The lock that a key belongs to. Its name is made of whole words of the key. The last and then longest match counts.
+/// The lock that a key belongs to. Its name is made of whole words of the key. The last and then longest
+/// match counts.
 pub(super) fn lock_of<'n>(key: &str, names: &BTreeSet<&'n str>) -> Option<&'n str> {
     // This library's counters and markers exist without a holder.
     if key.starts_with("#redlock:") {
         return None;
     }
-    let separators = || key.match_indices(|one: char| !one.is_alphanumeric());
-    separators().map(|(at, _)| at).chain([key.len()]).rev().find_map(|end| {
-        let mut starts = [0].into_iter().chain(separators().map(|(at, separator)| at + separator.len()));
-        starts.find_map(|start| names.get(key.get(start..end)?).copied())
-    })
+
+    let mut word_starts = vec![0];
+    let mut word_ends = Vec::new();
+    for (index, separator) in key.match_indices(|character: char| !character.is_alphanumeric()) {
+        word_ends.push(index);
+        word_starts.push(index + separator.len());
+    }
+    word_ends.push(key.len());
+
+    for &end in word_ends.iter().rev() {
+        for &start in word_starts.iter().take_while(|&&start| start <= end) {
+            if let Some(name) = names.get(&key[start..end]) {
+                return Some(name);
+            }
+        }
+    }
+
+    None
 }
 
 #[cfg(test)]
@@ -66,6 +110,7 @@ mod tests {
     #[test]
     fn key_belongs_to_one_lock() {
         let names = BTreeSet::from(["job", "nightly-job", "order-1", "app"]);
+
         for (key, lock) in [
             ("app:job", Some("job")),
             ("{job}→lock", Some("job")),

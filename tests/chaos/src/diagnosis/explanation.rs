@@ -2,7 +2,11 @@
 //!
 //! Its texts contain no passwords and no control characters. Times are seconds since the start of the run.
 
+use std::time::Duration;
+
 use serde::Serialize;
+
+use crate::text::readable;
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Explanation {
@@ -92,6 +96,7 @@ impl ActiveFault {
     pub fn describe(&self) -> String {
         let Self { kind, target, detail, from_seconds: from, to_seconds } = self;
         let detail = if detail.is_empty() { String::new() } else { format!(" ({detail})") };
+
         match to_seconds {
             Some(to) => format!("{kind} of {target}{detail}, from {from:.3} s to {to:.3} s"),
             None => format!("{kind} of {target}{detail}, at {from:.3} s"),
@@ -112,10 +117,10 @@ pub struct BlockingKey {
 
 impl BlockingKey {
     pub fn ttl(&self) -> String {
-        self.ttl_millis.map_or_else(
-            || "no TTL".to_owned(),
-            |millis| format!("TTL {}", crate::text::readable(std::time::Duration::from_millis(millis))),
-        )
+        match self.ttl_millis {
+            Some(millis) => format!("TTL {}", readable(Duration::from_millis(millis))),
+            None => "no TTL".to_owned(),
+        }
     }
 }
 

@@ -12,12 +12,14 @@ const IGNORED: [&str; 15] = [
     "ACL", "AUTH", "CLIENT", "CLUSTER", "COMMAND", "CONFIG", "ECHO", "FUNCTION", "HELLO", "INFO", "PING",
     "QUIT", "ROLE", "SCRIPT", "SENTINEL",
 ];
+
 /// The estimated bytes of an exchange, apart from its words and its reply.
 const EXCHANGE_BYTES: usize = 320;
 /// The estimated bytes of a word or a value, apart from its text.
 const ITEM_BYTES: usize = 48;
 /// The bytes of a value with the longest text.
 const VALUE_BYTES: usize = ITEM_BYTES + 100;
+
 const MAX_SCRIPTS: usize = 128;
 const MAX_CONNECTIONS: usize = 4096;
 
@@ -52,10 +54,24 @@ impl Exchange {
         self.forwarded.unwrap_or(u64::MAX)
     }
 
+    /// Whether the reply had reached the client by this time.
+    pub(super) fn is_delivered_by(&self, time: u64) -> bool {
+        self.delivered.is_some_and(|delivered| delivered <= time)
+    }
+
+    pub(super) fn is_unknown_command(&self) -> bool {
+        self.reply.as_ref().is_some_and(|reply| reply.is_unknown_command())
+    }
+
+    /// The estimated memory.
     fn bytes(&self) -> usize {
         let words: usize = self.command.arguments.iter().map(|word| ITEM_BYTES + word.len()).sum();
         let reply = self.reply.as_ref().map_or(0, |reply| reply.values.len() * VALUE_BYTES);
-        EXCHANGE_BYTES + self.command.name.len() + words + reply
+
+        // A client can put its values into the source, so each command may have its own script.
+        let script = self.script.as_ref().map_or(0, |script| script.bytes());
+
+        EXCHANGE_BYTES + self.command.name.len() + words + reply + script
     }
 }
 
@@ -70,10 +86,15 @@ pub(super) struct Log {
     /// Each client has its own buffer, so a flood of one client does not evict the commands of another.
     clients: Vec<Buffer>,
     bytes_per_client: usize,
-    /// The scripts by their SHA-1, each with the time of its last use.
-    scripts: HashMap<String, (Arc<LuaScript>, u64)>,
+    /// The scripts by their SHA-1.
+    scripts: HashMap<String, CachedScript>,
     /// The database of each connection that has sent `SELECT`.
     databases: BTreeMap<u64, u32>,
+}
+
+struct CachedScript {
+    script: Arc<LuaScript>,
+    last_used: u64,
 }
 
 #[derive(Default)]
@@ -100,14 +121,20 @@ impl Log {
 
     pub(super) fn record(&mut self, message: &Message) {
         let is_new = message.stage == Stage::Received && message.reply.is_none();
+
+        // This comes first, because the ignored command `SCRIPT LOAD` has the source of later calls.
         let script = if is_new { self.script(message) } else { None };
+
         let name = message.command.name.as_str();
         if IGNORED.contains(&name) || name.ends_with("SUBSCRIBE") {
             return;
         }
+
         if is_new && name == "SELECT" {
-            return self.select(message);
+            self.select(message);
+            return;
         }
+
         let Some(buffer) = self.clients.get_mut(message.client) else { return };
         if is_new {
             buffer.push(Exchange {
@@ -126,6 +153,7 @@ impl Log {
         } else {
             buffer.update(message);
         }
+
         buffer.shrink_to(self.bytes_per_client);
     }
 
@@ -134,13 +162,16 @@ impl Log {
     }
 
     pub(super) fn mark_read(&mut self) {
-        self.clients.iter_mut().for_each(|buffer| buffer.unread_bytes = 0);
+        for buffer in &mut self.clients {
+            buffer.unread_bytes = 0;
+        }
     }
 
     pub(super) fn snapshot(&self) -> Snapshot {
         let mut exchanges: Vec<_> =
             self.clients.iter().flat_map(|buffer| &buffer.exchanges).cloned().collect();
         exchanges.sort_by_key(|exchange| exchange.sent);
+
         Snapshot {
             exchanges,
             dropped_until: self.clients.iter().map(|buffer| buffer.dropped_until).collect(),
@@ -151,6 +182,7 @@ impl Log {
         if let Some(database) = message.command.arguments.first().and_then(|word| word.parse().ok()) {
             self.databases.insert(message.connection, database);
         }
+
         if self.databases.len() > MAX_CONNECTIONS {
             self.databases.pop_first();
         }
@@ -165,40 +197,55 @@ impl Log {
             }
             None => return None,
         };
-        if let Some(source) = message.source.as_ref().filter(|_| !self.scripts.contains_key(&sha)) {
-            if self.scripts.len() == MAX_SCRIPTS {
-                let oldest = self.scripts.iter().min_by_key(|(_, (_, used))| *used)?.0.clone();
-                self.scripts.remove(&oldest);
-            }
-            self.scripts.insert(sha.clone(), (Arc::new(LuaScript::parse(source)), 0));
+        let now = message.at.as_nanos();
+
+        if let Some(cached) = self.scripts.get_mut(&sha) {
+            cached.last_used = now;
+            return Some(Arc::clone(&cached.script));
         }
-        let (script, used) = self.scripts.get_mut(&sha)?;
-        *used = message.at.as_nanos();
-        Some(Arc::clone(script))
+
+        let source = message.source.as_ref()?;
+        if self.scripts.len() == MAX_SCRIPTS {
+            self.evict_oldest_script();
+        }
+
+        let script = Arc::new(LuaScript::parse(source));
+        self.scripts.insert(sha, CachedScript { script: Arc::clone(&script), last_used: now });
+        Some(script)
+    }
+
+    fn evict_oldest_script(&mut self) {
+        let Some((sha, _)) = self.scripts.iter().min_by_key(|(_, cached)| cached.last_used) else { return };
+        let sha = sha.clone();
+        self.scripts.remove(&sha);
     }
 }
 
 impl Buffer {
     fn push(&mut self, exchange: Exchange) {
         self.unfinished.insert(address(&exchange.command), self.dropped + self.exchanges.len());
-        self.add_bytes(charge(&exchange));
+        self.add_bytes(exchange.bytes());
         self.exchanges.push_back(exchange);
     }
 
     fn update(&mut self, message: &Message) {
-        let (address, at) = (address(&message.command), Some(message.at.as_nanos()));
+        let address = address(&message.command);
         let Some(position) = self.unfinished.get(&address) else { return };
         let exchange = &mut self.exchanges[position - self.dropped];
+        let at = message.at.as_nanos();
+
         match (message.stage, &message.reply) {
-            (_, None) => exchange.forwarded = at,
+            (_, None) => exchange.forwarded = Some(at),
             (Stage::Received, Some(reply)) => {
-                let before = exchange.bytes();
-                (exchange.reply, exchange.replied) = (Some(Arc::clone(reply)), at);
-                let added = exchange.bytes().saturating_sub(before);
+                let bytes_before = exchange.bytes();
+                exchange.reply = Some(Arc::clone(reply));
+                exchange.replied = Some(at);
+
+                let added = exchange.bytes().saturating_sub(bytes_before);
                 self.add_bytes(added);
             }
             (Stage::Forwarded, Some(_)) => {
-                exchange.delivered = at;
+                exchange.delivered = Some(at);
                 self.unfinished.remove(&address);
             }
         }
@@ -210,20 +257,15 @@ impl Buffer {
     }
 
     fn shrink_to(&mut self, limit: usize) {
-        while self.bytes > limit
-            && let Some(oldest) = self.exchanges.pop_front()
-        {
+        while self.bytes > limit {
+            let Some(oldest) = self.exchanges.pop_front() else { return };
+
             self.unfinished.remove(&address(&oldest.command));
-            self.bytes = self.bytes.saturating_sub(charge(&oldest));
+            self.bytes = self.bytes.saturating_sub(oldest.bytes());
             self.dropped += 1;
             self.dropped_until = self.dropped_until.max(oldest.sent);
         }
     }
-}
-
-/// The bytes of an exchange. A client can put its values into the source, so each command may have its own script.
-fn charge(exchange: &Exchange) -> usize {
-    exchange.bytes() + exchange.script.as_ref().map_or(0, |script| script.bytes())
 }
 
 /// All stages of an exchange share one allocation of the command.

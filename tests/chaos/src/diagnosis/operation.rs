@@ -10,6 +10,9 @@ const READS: [&str; 10] =
 const KEYLESS: [&str; 10] =
     ["DISCARD", "EXEC", "KEYS", "MULTI", "PUBLISH", "SCAN", "SPUBLISH", "TIME", "WAIT", "WAITAOF"];
 
+const MILLISECOND: u64 = 1_000_000;
+const SECOND: u64 = 1_000 * MILLISECOND;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Ttl {
     None,
@@ -44,16 +47,22 @@ pub(super) struct Operation<'a> {
 impl<'a> Operation<'a> {
     /// `name` is in upper case.
     pub(super) fn parse(name: &str, arguments: &[&'a str]) -> Option<Self> {
-        let (&key, rest) = arguments.split_first().filter(|_| !KEYLESS.contains(&name))?;
-        let word = |index: usize| rest.get(index).copied().filter(|&word| word != UNKNOWN);
+        if KEYLESS.contains(&name) {
+            return None;
+        }
+
+        let (&key, rest) = arguments.split_first()?;
+        let first = known_word(rest, 0);
+        let second = known_word(rest, 1);
+
         let (effect, value) = match name {
-            "SET" => (set(rest.get(1..).unwrap_or_default()), word(0)),
-            "SETNX" | "MSETNX" => (Effect::Create(Ttl::None), word(0)),
-            "GETSET" => (Effect::Overwrite(Ttl::None), word(0)),
-            "SETEX" => (Effect::Overwrite(ttl(word(0), SECOND)), word(1)),
-            "PSETEX" => (Effect::Overwrite(ttl(word(0), MILLISECOND)), word(1)),
-            "EXPIRE" => (Effect::Expire(ttl(word(0), SECOND)), None),
-            "PEXPIRE" => (Effect::Expire(ttl(word(0), MILLISECOND)), None),
+            "SET" => (effect_of_set(rest.get(1..).unwrap_or_default()), first),
+            "SETNX" | "MSETNX" => (Effect::Create(Ttl::None), first),
+            "GETSET" => (Effect::Overwrite(Ttl::None), first),
+            "SETEX" => (Effect::Overwrite(parse_ttl(first, SECOND)), second),
+            "PSETEX" => (Effect::Overwrite(parse_ttl(first, MILLISECOND)), second),
+            "EXPIRE" => (Effect::Expire(parse_ttl(first, SECOND)), None),
+            "PEXPIRE" => (Effect::Expire(parse_ttl(first, MILLISECOND)), None),
             "EXPIREAT" | "PEXPIREAT" => (Effect::Expire(Ttl::Unknown), None),
             "PERSIST" => (Effect::Expire(Ttl::None), None),
             "DEL" | "UNLINK" | "GETDEL" => (Effect::Delete, None),
@@ -61,7 +70,12 @@ impl<'a> Operation<'a> {
             _ if READS.contains(&name) => (Effect::Read, None),
             _ => (Effect::Unknown, None),
         };
+
         Some(Self { key, effect, value, checks_owner: false })
+    }
+
+    pub(super) const fn unknown(key: &'a str) -> Self {
+        Self { key, effect: Effect::Unknown, value: None, checks_owner: false }
     }
 
     pub(super) const fn ttl(&self) -> Option<Ttl> {
@@ -71,30 +85,61 @@ impl<'a> Operation<'a> {
         }
     }
 
+    /// The TTL that it sets, if that is known and finite.
+    pub(super) const fn ttl_nanos(&self) -> Option<u64> {
+        match self.ttl() {
+            Some(Ttl::Nanos(ttl)) => Some(ttl),
+            _ => None,
+        }
+    }
+
     pub(super) const fn sets_key(&self) -> bool {
         matches!(self.effect, Effect::Create(_) | Effect::Overwrite(_))
     }
 }
 
-const MILLISECOND: u64 = 1_000_000;
-const SECOND: u64 = 1_000 * MILLISECOND;
-
-fn set(options: &[&str]) -> Effect {
-    let position = |name: &str| options.iter().position(|word| word.eq_ignore_ascii_case(name));
-    let after = |name: &str, unit| position(name).map(|index| ttl(options.get(index + 1).copied(), unit));
-    let is_unknown = ["EXAT", "PXAT", "KEEPTTL"].into_iter().any(|name| position(name).is_some());
-    let ttl = after("PX", MILLISECOND).or_else(|| after("EX", SECOND));
-    let has_hidden_option =
-        options.iter().filter(|&&word| word == UNKNOWN).count() > usize::from(ttl == Some(Ttl::Unknown));
-    let ttl = ttl.unwrap_or(if is_unknown || has_hidden_option { Ttl::Unknown } else { Ttl::None });
-    match position("NX") {
-        Some(_) => Effect::Create(ttl),
-        None if has_hidden_option || position("IFEQ").is_some() => Effect::Unknown,
-        None => Effect::Overwrite(ttl),
-    }
+pub(super) fn known_word<'a>(words: &[&'a str], index: usize) -> Option<&'a str> {
+    words.get(index).copied().filter(|&word| word != UNKNOWN)
 }
 
-fn ttl(amount: Option<&str>, unit: u64) -> Ttl {
-    let amount = amount.and_then(|word| word.parse::<i64>().ok());
-    amount.map_or(Ttl::Unknown, |amount| Ttl::Nanos(amount.max(0).unsigned_abs().saturating_mul(unit)))
+fn effect_of_set(options: &[&str]) -> Effect {
+    let relative_ttl = ttl_option(options, "PX", MILLISECOND).or_else(|| ttl_option(options, "EX", SECOND));
+    let has_other_ttl = ["EXAT", "PXAT", "KEEPTTL"].into_iter().any(|name| has_option(options, name));
+
+    // One unknown word may be the amount of the TTL. Any other one could be `NX` or a TTL.
+    let unknown_words = options.iter().filter(|&&word| word == UNKNOWN).count();
+    let unknown_amounts = usize::from(relative_ttl == Some(Ttl::Unknown));
+    let has_hidden_option = unknown_words > unknown_amounts;
+
+    let ttl = match relative_ttl {
+        Some(ttl) => ttl,
+        None if has_other_ttl || has_hidden_option => Ttl::Unknown,
+        None => Ttl::None,
+    };
+
+    if has_option(options, "NX") {
+        return Effect::Create(ttl);
+    }
+    if has_hidden_option || has_option(options, "IFEQ") {
+        return Effect::Unknown;
+    }
+
+    Effect::Overwrite(ttl)
+}
+
+fn has_option(options: &[&str], name: &str) -> bool {
+    options.iter().any(|word| word.eq_ignore_ascii_case(name))
+}
+
+fn ttl_option(options: &[&str], name: &str, unit: u64) -> Option<Ttl> {
+    let index = options.iter().position(|word| word.eq_ignore_ascii_case(name))?;
+    Some(parse_ttl(known_word(options, index + 1), unit))
+}
+
+fn parse_ttl(word: Option<&str>, unit: u64) -> Ttl {
+    let Some(word) = word else { return Ttl::Unknown };
+    let Ok(amount) = word.parse::<i64>() else { return Ttl::Unknown };
+
+    // A negative TTL has ended already.
+    Ttl::Nanos(amount.max(0).unsigned_abs().saturating_mul(unit))
 }

@@ -18,6 +18,18 @@ pub(super) enum End<'t> {
     Unknown,
 }
 
+impl<'t> End<'t> {
+    pub(super) const fn access(self) -> Option<&'t Access<'t>> {
+        match self {
+            Self::Expired(access)
+            | Self::Deleted(access)
+            | Self::Overwritten(access)
+            | Self::FoundFree(access) => Some(access),
+            Self::Unknown => None,
+        }
+    }
+}
+
 /// The end of a holder's key on one node.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Loss<'t> {
@@ -32,6 +44,12 @@ pub(super) struct Loss<'t> {
     pub(super) foreign_release: Option<&'t Access<'t>>,
 }
 
+impl Loss<'_> {
+    pub(super) const fn was_renewed(&self) -> bool {
+        self.last_write.index != self.grant.index
+    }
+}
+
 /// The losses of a holder up to a time. The first is the one that left it without a majority.
 ///
 /// Returns `None` if the holder kept a majority, or never had one.
@@ -40,75 +58,110 @@ pub(super) fn losses<'t>(
     acquisition: &Acquisition<'t>,
     until: u64,
 ) -> Option<Vec<Loss<'t>>> {
-    let mut grants = acquisition.grants.clone();
     // A grant also protects the holder if its reply came too late.
-    let is_late_grant = |access: &&&Access<'_>| {
-        access.is_grant() && access.delivered.is_none_or(|at| at > acquisition.hold.entered)
-    };
-    grants.extend(acquisition.attempt.iter().filter(is_late_grant));
-    let mut losses: Vec<_> = grants.iter().filter_map(|grant| follow(trace, grant, until)).collect();
+    let mut grants = acquisition.grants.clone();
+    for &access in &acquisition.attempt {
+        if access.is_grant() && !access.is_delivered_by(acquisition.hold.entered) {
+            grants.push(access);
+        }
+    }
+    let spare_grants = grants.len().checked_sub(acquisition.majority())?;
+
     // A paused node runs a command long after the proxy has forwarded it.
+    let mut losses: Vec<_> = grants.iter().filter_map(|grant| follow(trace, grant, until)).collect();
     losses.retain(|loss| loss.at <= until.saturating_add(trace.timeline.tolerance()));
+    if losses.len() <= spare_grants {
+        return None;
+    }
+
+    // The earliest losses cost only the spare grants. The next one ends the majority.
     losses.sort_by_key(|loss| loss.at);
-    let fatal = grants.len().checked_sub(acquisition.majority())? + 1;
-    losses.get(fatal - 1)?;
-    losses.swap(0, fatal - 1);
+    losses.swap(0, spare_grants);
     Some(losses)
 }
 
+/// The end of the key that one node granted. `None` if the key lasted up to the time `until`.
 fn follow<'t>(trace: &'t Trace<'t>, grant: &'t Access<'t>, until: u64) -> Option<Loss<'t>> {
-    let is_later = |access: &&Access<'_>| {
-        let is_in_time = (grant.order()..=until).contains(&access.order());
-        access.node == grant.node && access.index != grant.index && is_in_time && access.key() == grant.key()
-    };
-    let mut later: Vec<_> = trace.between(0, until).iter().filter(is_later).collect();
-    later.sort_by_key(|access| access.order());
-    let mut key = OwnedKey {
-        grant,
-        last_write: grant,
-        last_expiry: grant,
-        is_certain: grant.operation.ttl().is_some(),
-        foreign_release: None,
-    };
-    for access in later {
-        if let Some(loss) = key.expiry(trace, access.order()).filter(|_| !key.is_renewed_by(access)) {
-            return Some(loss);
+    let mut key = OwnedKey::new(grant);
+
+    for access in later_accesses(trace, grant, until) {
+        // A confirmed renewal shows that the key still existed, whatever the estimate says.
+        if let Some(expiry) = key.expiry(trace, access.order())
+            && !key.is_renewed_by(access)
+        {
+            return Some(expiry);
         }
-        if let Some(end) = key.apply(access) {
-            // The proxy sees a reply a moment after the node has started the TTL.
-            let expired = key.expiry(trace, access.executed().saturating_add(trace.timeline.tolerance()));
-            let expired = expired.filter(|_| matches!(end, End::FoundFree(_)));
-            let at = access.executed();
-            return Some(
-                expired.map_or_else(|| key.loss(at, end), |loss| Loss { at: loss.at.min(at), ..loss }),
-            );
+
+        let Some(end) = key.apply(access) else { continue };
+        let at = access.executed();
+
+        // The proxy sees a reply a moment after the node has started the TTL, so a key seems to expire early.
+        if matches!(end, End::FoundFree(_))
+            && let Some(expiry) = key.expiry(trace, at.saturating_add(trace.timeline.tolerance()))
+        {
+            return Some(Loss { at: expiry.at.min(at), ..expiry });
         }
+
+        return Some(key.loss(at, end));
     }
+
     key.expiry(trace, until)
 }
 
+/// The accesses to the key of a grant that followed it, in the order of its node.
+fn later_accesses<'t>(trace: &'t Trace<'t>, grant: &Access<'_>, until: u64) -> Vec<&'t Access<'t>> {
+    let mut later = Vec::new();
+    for access in trace.on_node(grant.node, grant.key(), 0, until) {
+        if access.index != grant.index && (grant.order()..=until).contains(&access.order()) {
+            later.push(access);
+        }
+    }
+
+    later.sort_by_key(|access| access.order());
+    later
+}
+
+/// A holder's key on one node, while it lasts. [`Loss`] describes the common fields.
 struct OwnedKey<'t> {
     grant: &'t Access<'t>,
     last_write: &'t Access<'t>,
-    last_expiry: &'t Access<'t>,
+    /// The last command of any client that set the TTL.
+    last_ttl_write: &'t Access<'t>,
     is_certain: bool,
     foreign_release: Option<&'t Access<'t>>,
 }
 
 impl<'t> OwnedKey<'t> {
-    const fn loss(&self, at: u64, end: End<'t>) -> Loss<'t> {
-        let Self { grant, last_write, is_certain, foreign_release, .. } = *self;
-        Loss { at, end, grant, last_write, is_certain, foreign_release }
+    const fn new(grant: &'t Access<'t>) -> Self {
+        let is_certain = grant.operation.ttl().is_some();
+        Self { grant, last_write: grant, last_ttl_write: grant, is_certain, foreign_release: None }
     }
 
+    const fn loss(&self, at: u64, end: End<'t>) -> Loss<'t> {
+        Loss {
+            at,
+            end,
+            grant: self.grant,
+            last_write: self.last_write,
+            is_certain: self.is_certain,
+            foreign_release: self.foreign_release,
+        }
+    }
+
+    /// The loss of the key, if its TTL has ended by `now`. The TTL of the run stands in for an unknown one.
     fn expiry(&self, trace: &Trace<'_>, now: u64) -> Option<Loss<'t>> {
-        let (ttl, end) = match self.last_expiry.operation.ttl() {
+        let (ttl, end) = match self.last_ttl_write.operation.ttl() {
             Some(Ttl::None) if self.is_certain => return None,
-            Some(Ttl::Nanos(ttl)) if self.is_certain => (ttl, End::Expired(self.last_expiry)),
+            Some(Ttl::Nanos(ttl)) if self.is_certain => (ttl, End::Expired(self.last_ttl_write)),
             _ => (trace.timeline.ttl, End::Unknown),
         };
-        let at = self.last_expiry.executed().saturating_add(ttl);
-        (at <= now).then(|| self.loss(at, end))
+
+        let expires_at = self.last_ttl_write.executed().saturating_add(ttl);
+        if expires_at > now {
+            return None;
+        }
+
+        Some(self.loss(expires_at, end))
     }
 
     /// Whether the node confirmed that the key still had the holder's value.
@@ -119,48 +172,64 @@ impl<'t> OwnedKey<'t> {
     }
 
     fn is_own(&self, access: &Access<'_>) -> bool {
-        let value = access.operation.value;
-        access.client == self.grant.client && (value.is_none() || value == self.grant.operation.value)
+        access.client == self.grant.client && access.may_have_value_of(self.grant)
     }
 
-    fn apply(&mut self, access: &'t Access<'t>) -> Option<End<'t>> {
-        let (operation, is_own) = (access.operation, self.is_own(access));
-        let is_other_owner = operation.checks_owner
+    fn expects_other_owner(&self, access: &Access<'_>) -> bool {
+        access.operation.checks_owner
             && access.client != self.grant.client
-            && operation.value != self.grant.operation.value;
-        let is_refusal = matches!(operation.effect, Effect::Create(_)) && access.status == Status::Refused;
+            && access.operation.value != self.grant.operation.value
+    }
+
+    /// Applies the node's next command, and returns the end of the key if the command causes or reveals it.
+    fn apply(&mut self, access: &'t Access<'t>) -> Option<End<'t>> {
+        let effect = access.operation.effect;
+        let is_own = self.is_own(access);
+
+        // The key still exists, so no earlier release has deleted it.
+        let is_refusal = matches!(effect, Effect::Create(_)) && access.status == Status::Refused;
         if is_refusal || self.is_renewed_by(access) {
             self.foreign_release = None;
         }
-        match (operation.effect, access.status) {
-            (Effect::Read, _) => {
-                let is_gone =
-                    !access.is_script() && access.command.name == "GET" && access.result == Some(&Value::Nil);
-                return is_gone.then_some(End::FoundFree(access));
-            }
-            (_, Status::Refused | Status::Error) => {}
-            (Effect::Delete, Status::Applied | Status::Unknown) if is_other_owner => {
+
+        match (effect, access.status) {
+            (Effect::Read, _) if reads_missing_key(access) => return Some(End::FoundFree(access)),
+            (Effect::Read, _) | (_, Status::Refused | Status::Error) => {}
+
+            // The conditions of these commands should leave the key alone.
+            (Effect::Delete, Status::Applied | Status::Unknown) if self.expects_other_owner(access) => {
                 self.foreign_release.get_or_insert(access);
             }
-            (Effect::Delete | Effect::Expire(_), _) if is_other_owner => {}
+            (Effect::Delete | Effect::Expire(_), _) if self.expects_other_owner(access) => {}
             (Effect::Create(_), Status::NoReply) if !is_own => {}
+
+            (Effect::Create(_) | Effect::Overwrite(_) | Effect::Expire(_), Status::Applied) if is_own => {
+                self.renew(access);
+            }
+            (Effect::Expire(_), Status::Applied) => self.last_ttl_write = access,
+
             (Effect::Delete, Status::Applied) => return Some(End::Deleted(access)),
-            (Effect::Expire(_), Status::Applied) => {
-                self.last_expiry = access;
-                self.last_write = if is_own { access } else { self.last_write };
-            }
-            (Effect::Create(_) | Effect::Overwrite(_), Status::Applied) if is_own => {
-                (self.last_write, self.last_expiry) = (access, access);
-            }
             (Effect::Overwrite(_), Status::Applied) => return Some(End::Overwritten(access)),
             (Effect::Create(_), Status::Applied) => return Some(End::FoundFree(access)),
+
+            // The effect is unknown. The holder's own command may have been a renewal.
             _ => {
                 self.is_certain = false;
                 if is_own && access.reply.is_some() {
-                    (self.last_write, self.last_expiry) = (access, access);
+                    self.renew(access);
                 }
             }
         }
+
         None
     }
+
+    const fn renew(&mut self, write: &'t Access<'t>) {
+        self.last_write = write;
+        self.last_ttl_write = write;
+    }
+}
+
+fn reads_missing_key(access: &Access<'_>) -> bool {
+    !access.is_script() && access.command.name == "GET" && access.result == Some(&Value::Nil)
 }

@@ -1,6 +1,6 @@
 //! The holds and faults of a history, in the form that explanations need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::ActiveFault;
 use crate::fault::FaultKind;
@@ -24,6 +24,33 @@ pub(super) struct Hold<'a> {
     pub(super) valid_until: u64,
 }
 
+impl<'a> Hold<'a> {
+    const fn requested(client: usize, id: HoldId, name: &'a str, is_shared: bool, at: u64) -> Self {
+        Self { client, id, name, is_shared, token: None, entered: at, ended: at, valid_until: at }
+    }
+
+    const fn apply(&mut self, at: u64, event: &ClientEvent) {
+        match event {
+            ClientEvent::Acquired { token, valid_until, .. } => {
+                self.entered = at;
+                self.token = *token;
+                self.valid_until = *valid_until;
+            }
+            ClientEvent::Holds { valid_until, .. } => self.valid_until = *valid_until,
+            // The hold has ended with the start of its release.
+            ClientEvent::Released { .. } => return,
+            _ => {}
+        }
+
+        self.ended = at;
+    }
+
+    /// Whether the client has certainly reported the validity. An earlier end can be the tool's own estimate.
+    pub(super) const fn has_reported_validity(&self) -> bool {
+        self.valid_until > self.ended
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct Fault<'a> {
     pub(super) kind: FaultKind,
@@ -35,7 +62,11 @@ pub(super) struct Fault<'a> {
 
 impl Fault<'_> {
     pub(super) fn to(&self) -> u64 {
-        self.repaired.unwrap_or(if self.kind.lasts() { u64::MAX } else { self.from })
+        match self.repaired {
+            Some(repaired) => repaired,
+            None if self.kind.lasts() => u64::MAX,
+            None => self.from,
+        }
     }
 
     pub(super) fn overlaps(&self, from: u64, to: u64) -> bool {
@@ -57,65 +88,13 @@ pub(super) struct Timeline<'a> {
 
 impl<'a> Timeline<'a> {
     pub(super) fn new(history: &'a History) -> Self {
-        let (mut holds, mut faults) = (Vec::<Hold<'a>>::new(), BTreeMap::new());
-        let (mut open, mut acquired) = (BTreeMap::new(), Vec::new());
-        for event in &history.events {
-            match event {
-                Event::Client { at, client, what: ClientEvent::Wants { hold, name, shared } } => {
-                    open.insert((*client, *hold), holds.len());
-                    acquired.push(false);
-                    let (client, id, is_shared, at) = (*client, *hold, *shared, *at);
-                    holds.push(Hold {
-                        client,
-                        id,
-                        name,
-                        is_shared,
-                        token: None,
-                        entered: at,
-                        ended: at,
-                        valid_until: at,
-                    });
-                }
-                Event::Client { at, client, what } => {
-                    let Some(&index) = what.hold().and_then(|hold| open.get(&(*client, hold))) else {
-                        continue;
-                    };
-                    let hold = &mut holds[index];
-                    match what {
-                        ClientEvent::Acquired { token, valid_until, .. } => {
-                            (hold.entered, hold.token, hold.valid_until) = (*at, *token, *valid_until);
-                            acquired[index] = true;
-                        }
-                        ClientEvent::Holds { valid_until, .. } => hold.valid_until = *valid_until,
-                        ClientEvent::LateWork { .. } => acquired[index] = true,
-                        // The release is over by then.
-                        ClientEvent::Released { .. } => continue,
-                        _ => {}
-                    }
-                    hold.ended = *at;
-                }
-                Event::Run { at, what: RunEvent::Fault { id, kind, target, detail } } => {
-                    let fault =
-                        |kind| (*id, Fault { kind, target: *target, detail, from: *at, repaired: None });
-                    faults.extend(kind.parse().map(fault));
-                }
-                Event::Run { at, what: RunEvent::Healed { id } } => {
-                    faults.entry(*id).and_modify(|fault| fault.repaired = Some(*at));
-                }
-                // A fault that could not be injected explains nothing.
-                Event::Run { what: RunEvent::Failed { id, .. }, .. } => drop(faults.remove(id)),
-                Event::Run { .. } => {}
-            }
-        }
-        let mut holds: Vec<_> =
-            holds.into_iter().zip(acquired).filter_map(|(hold, is)| is.then_some(hold)).collect();
-        holds.sort_by_key(|hold| hold.entered);
-        let mut faults: Vec<_> = faults.into_values().collect();
-        faults.sort_by_key(|fault| fault.from);
         let (start, end) = history.span();
-        Self { run: &history.run, holds, faults, ttl: from_millis(history.run.ttl_millis), start, end }
+        let ttl = from_millis(history.run.ttl_millis);
+
+        Self { run: &history.run, holds: read_holds(history), faults: read_faults(history), ttl, start, end }
     }
 
+    /// The seconds since the start of the run, in whole microseconds.
     pub(super) fn seconds(&self, at: u64) -> f64 {
         (at.saturating_sub(self.start) / 1_000) as f64 / 1e6
     }
@@ -125,16 +104,17 @@ impl<'a> Timeline<'a> {
         format!("{:.3} s", self.seconds(at))
     }
 
-    /// A restarted client numbers its holds from 0 again, so the latest match counts.
     pub(super) fn holds_of(&self, violation: &Violation) -> Vec<Hold<'a>> {
-        let find = |&(client, id): &(usize, HoldId)| {
-            let is_match = |hold: &&Hold<'_>| hold.client == client && hold.id == id;
-            self.holds
-                .iter()
-                .filter(|hold| hold.entered <= violation.span.1.max(violation.span.0))
-                .rfind(is_match)
-        };
-        violation.holds.iter().filter_map(find).copied().collect()
+        let (from, to) = violation.span;
+
+        let mut holds = Vec::new();
+        for &(client, id) in &violation.holds {
+            // A restarted client numbers its holds from 0 again, so the latest match counts.
+            let mut matching = self.holds.iter().filter(|hold| hold.client == client && hold.id == id);
+            holds.extend(matching.rfind(|hold| hold.entered <= to.max(from)));
+        }
+
+        holds
     }
 
     /// The last hold that a client entered before a time.
@@ -143,10 +123,34 @@ impl<'a> Timeline<'a> {
         earlier.iter().rfind(|hold| hold.client == client)
     }
 
+    /// The time at which the same client entered its previous hold, or 0.
+    pub(super) fn previous_entry(&self, hold: &Hold<'_>) -> u64 {
+        self.hold_before(hold.client, hold.entered).map_or(0, |previous| previous.entered)
+    }
+
+    /// Whether a client was within its latest hold at this time.
+    pub(super) fn is_working(&self, client: usize, time: u64) -> bool {
+        self.hold_before(client, time).is_some_and(|hold| hold.ended > time)
+    }
+
+    /// Whether the latest hold of a client reached into an interval.
+    pub(super) fn worked_between(&self, client: usize, from: u64, to: u64) -> bool {
+        self.hold_before(client, to).is_some_and(|hold| hold.ended >= from)
+    }
+
     /// The end of the validity that a client reported. Without reports, `valid_until` only follows the work.
     pub(super) fn claim(&self, hold: &Hold<'_>) -> Option<u64> {
-        let is_reported = |other: &Hold<'_>| other.name == hold.name && other.valid_until > other.ended;
-        (hold.valid_until != hold.ended && self.holds.iter().any(is_reported)).then_some(hold.valid_until)
+        if hold.valid_until == hold.ended {
+            return None;
+        }
+
+        let is_reported =
+            self.holds.iter().any(|other| other.name == hold.name && other.has_reported_validity());
+        if !is_reported {
+            return None;
+        }
+
+        Some(hold.valid_until)
     }
 
     /// The error of a time that the proxies measured for an event on a node.
@@ -154,51 +158,132 @@ impl<'a> Timeline<'a> {
         self.ttl / 20
     }
 
+    /// The faults of a target that were in effect in an interval, in the order of their starts.
+    pub(super) fn faults_of(
+        &self,
+        target: Target,
+        from: u64,
+        to: u64,
+    ) -> impl DoubleEndedIterator<Item = &Fault<'a>> {
+        self.faults.iter().filter(move |fault| fault.target == target && fault.overlaps(from, to))
+    }
+
     /// The longest pause of a client in an interval, as its start and its end.
     pub(super) fn pause(&self, client: usize, from: u64, to: u64) -> Option<(u64, u64)> {
-        let is_pause = |fault: &&Fault<'_>| {
-            fault.kind.pauses_client() && fault.target == Target::Client(client) && fault.overlaps(from, to)
-        };
-        let pauses = self.faults.iter().filter(is_pause).map(|fault| (fault.from, fault.to().min(self.end)));
-        pauses.max_by_key(|(from, to)| to.saturating_sub(*from))
+        self.faults_of(Target::Client(client), from, to)
+            .filter(|fault| fault.kind.pauses_client())
+            .map(|pause| (pause.from, pause.to().min(self.end)))
+            .max_by_key(|&(start, end)| end.saturating_sub(start))
     }
 
     /// The last fault in an interval in which a node may have lost a key.
     pub(super) fn data_loss(&self, node: usize, from: u64, to: u64) -> Option<FaultKind> {
-        let is_cause = |fault: &&Fault<'_>| {
+        for fault in self.faults.iter().rev().filter(|fault| fault.target == Target::Node(node)) {
+            if !fault.kind.may_lose_data() && !fault.kind.moves_clock() {
+                continue;
+            }
+
             // A replica misses the writes before its promotion, and a promotion takes a while.
-            let from = from.saturating_sub(if fault.kind.lasts() { 0 } else { self.ttl / 2 });
-            fault.overlaps(from, to) && (fault.kind.may_lose_data() || fault.kind.moves_clock())
-        };
-        self.faults.iter().filter(|one| one.target == Target::Node(node)).rfind(is_cause).map(|one| one.kind)
+            let margin = if fault.kind.lasts() { 0 } else { self.ttl / 2 };
+            if fault.overlaps(from.saturating_sub(margin), to) {
+                return Some(fault.kind);
+            }
+        }
+
+        None
     }
 
     /// Whether a fault may have kept a client's commands from the proxy of a node.
     pub(super) fn may_be_unreachable(&self, client: usize, node: usize, from: u64, to: u64) -> bool {
         let targets = [Target::Client(client), Target::Node(node), Target::Way { client, node }];
-        let blocks = |fault: &Fault<'_>| !fault.kind.pauses_client() && !fault.kind.waits_for_step();
-        self.faults
-            .iter()
-            .any(|fault| blocks(fault) && targets.contains(&fault.target) && fault.overlaps(from, to))
+        let mut faults = targets.into_iter().flat_map(|target| self.faults_of(target, from, to));
+
+        // Pauses and late messages only delay a command.
+        faults.any(|fault| !fault.kind.pauses_client() && !fault.kind.waits_for_step())
     }
 
-    /// The faults during a violation, and those of the TTL before it. A failure of liveness gets the last faults.
+    /// The faults during a violation, and those of the TTL before it.
     pub(super) fn faults_at(&self, violation: &Violation, holds: &[Hold<'_>]) -> Vec<ActiveFault> {
-        let (from, to) = (violation.span.0, violation.span.1.max(violation.span.0));
-        let from = match self.holds.iter().rfind(|hold| hold.entered <= from) {
-            Some(last) if holds.is_empty() => last.entered,
-            _ => from,
-        };
-        let mut faults: Vec<_> =
-            self.faults.iter().filter(|fault| fault.overlaps(from.saturating_sub(self.ttl), to)).collect();
-        faults.truncate(if holds.is_empty() { MAX_FAULTS / 3 } else { MAX_FAULTS });
-        let summary = |fault: &Fault<'_>| ActiveFault {
+        let (mut from, to) = violation.span;
+        let to = to.max(from);
+
+        // A failure of liveness has no holds. It began when the last client entered.
+        if holds.is_empty()
+            && let Some(last) = self.holds.iter().rfind(|hold| hold.entered <= from)
+        {
+            from = last.entered;
+        }
+
+        let limit = if holds.is_empty() { MAX_FAULTS / 3 } else { MAX_FAULTS };
+        let faults = self.faults.iter().filter(|fault| fault.overlaps(from.saturating_sub(self.ttl), to));
+        faults.take(limit).map(|fault| self.summary(fault)).collect()
+    }
+
+    fn summary(&self, fault: &Fault<'_>) -> ActiveFault {
+        ActiveFault {
             kind: fault.kind.to_string(),
             target: fault.target.to_string(),
             detail: fault.detail.to_owned(),
             from_seconds: self.seconds(fault.from),
             to_seconds: fault.repaired.map(|at| self.seconds(at)),
-        };
-        faults.into_iter().map(summary).collect()
+        }
     }
+}
+
+/// The requests that led to work, in the order of their entries.
+fn read_holds(history: &History) -> Vec<Hold<'_>> {
+    let mut requests = Vec::new();
+    let mut index_by_id = BTreeMap::new();
+    let mut entered = BTreeSet::new();
+
+    for event in &history.events {
+        let Event::Client { at, client, what } = event else { continue };
+        let Some(id) = what.hold() else { continue };
+
+        if let ClientEvent::Wants { name, shared, .. } = what {
+            index_by_id.insert((*client, id), requests.len());
+            requests.push(Hold::requested(*client, id, name, *shared, *at));
+            continue;
+        }
+
+        let Some(&index) = index_by_id.get(&(*client, id)) else { continue };
+        requests[index].apply(*at, what);
+        if matches!(what, ClientEvent::Acquired { .. } | ClientEvent::LateWork { .. }) {
+            entered.insert(index);
+        }
+    }
+
+    let mut holds: Vec<_> = entered.into_iter().map(|index| requests[index]).collect();
+    holds.sort_by_key(|hold| hold.entered);
+    holds
+}
+
+/// The injected faults, in the order of their starts.
+fn read_faults(history: &History) -> Vec<Fault<'_>> {
+    let mut by_id = BTreeMap::new();
+
+    for event in &history.events {
+        let Event::Run { at, what } = event else { continue };
+
+        match what {
+            RunEvent::Fault { id, kind, target, detail } => {
+                let Ok(kind) = kind.parse() else { continue };
+                by_id.insert(*id, Fault { kind, target: *target, detail, from: *at, repaired: None });
+            }
+            RunEvent::Healed { id } => {
+                if let Some(fault) = by_id.get_mut(id) {
+                    fault.repaired = Some(*at);
+                }
+            }
+            // A fault that could not be injected explains nothing.
+            RunEvent::Failed { id, .. } => {
+                by_id.remove(id);
+            }
+            _ => {}
+        }
+    }
+
+    let mut faults: Vec<_> = by_id.into_values().collect();
+    faults.sort_by_key(|fault| fault.from);
+    faults
 }

@@ -1,10 +1,9 @@
 //! The reason why a key was free, although no command and no expiry accounts for that.
 
 use super::overlap::{has_same_value, same_value};
-use super::{Finding, expiry, nodes};
+use super::{Finding, nodes};
 use crate::diagnosis::CauseKind;
 use crate::diagnosis::attempt::{Acquisition, rounds};
-use crate::diagnosis::operation::Effect;
 use crate::diagnosis::ownership::Loss;
 use crate::diagnosis::trace::{Access, Status, Trace};
 use crate::fault::FaultKind;
@@ -17,18 +16,27 @@ pub(super) fn find<'t>(
     access: &'t Access<'t>,
     losses: &[&Loss<'t>],
 ) -> Option<Finding> {
-    // A fault on one node does not explain the same loss on the others.
-    let mut spared: Vec<_> = losses.iter().copied().filter(|loss| fault(trace, loss).is_none()).collect();
     // Only a plain command shows for certain that the key was gone.
-    spared.retain(|loss| loss.is_certain && !access.is_script());
-    ineffective_owner_check(holder, &spared)
-        .or_else(|| ineffective_renewal(trace, holder, &spared))
-        .or_else(|| lost_by_node(trace, holder, access, losses))
-        .or_else(|| {
-            let effect = format!("the script took client {} for the owner of {}", access.client, holder.key);
-            let is_same = access.operation.checks_owner && has_same_value(holder, access);
-            is_same.then(|| same_value(holder, access.client, &effect))
-        })
+    if !access.is_script()
+        && let Some(finding) = ineffective_script(trace, holder, losses)
+    {
+        return Some(finding);
+    }
+
+    lost_by_node(trace, holder, access, losses).or_else(|| mistaken_owner(holder, access))
+}
+
+/// A release or a renewal that does not do what its source suggests.
+fn ineffective_script<'t>(
+    trace: &'t Trace<'t>,
+    holder: &Acquisition<'t>,
+    losses: &[&Loss<'t>],
+) -> Option<Finding> {
+    // A fault on one node does not explain the same loss on the others.
+    let unexplained: Vec<_> =
+        losses.iter().copied().filter(|loss| loss.is_certain && fault(trace, loss).is_none()).collect();
+
+    ineffective_owner_check(holder, &unexplained).or_else(|| ineffective_renewal(trace, holder, &unexplained))
 }
 
 /// The fault in which the node may have lost the key.
@@ -38,13 +46,18 @@ fn fault(trace: &Trace<'_>, loss: &Loss<'_>) -> Option<FaultKind> {
 
 fn ineffective_owner_check<'t>(holder: &Acquisition<'t>, losses: &[&Loss<'t>]) -> Option<Finding> {
     // A renewal without effect could explain the loss too.
-    let unrenewed = losses.iter().filter(|loss| loss.last_write.index == loss.grant.index);
+    let unrenewed = losses.iter().filter(|loss| !loss.was_renewed());
     let mut releases: Vec<_> = unrenewed.filter_map(|loss| loss.foreign_release).collect();
-    let (client, victim, key) = (releases.first()?.client, holder.hold.client, holder.key);
+
+    let client = releases.first()?.client;
     releases.retain(|release| release.client == client);
+
+    let victim = holder.hold.client;
+    let key = holder.key;
     let place = nodes(releases.iter().map(|release| release.node));
     let text = format!(
-        "client {client}'s release script deleted client {victim}'s key {key} on {place}, although the key had another value: the script's owner check has no effect"
+        "client {client}'s release script deleted client {victim}'s key {key} on {place}, although the key \
+         had another value: the script's owner check has no effect"
     );
     Some(Finding::new(CauseKind::IneffectiveOwnerCheck, text, releases))
 }
@@ -54,36 +67,53 @@ fn ineffective_renewal<'t>(
     holder: &Acquisition<'t>,
     losses: &[&Loss<'t>],
 ) -> Option<Finding> {
-    let (client, key, tolerance) = (holder.hold.client, holder.key, trace.timeline.tolerance());
-    let on_node = |loss: &Loss<'t>| {
-        let node = loss.grant.node;
-        let all = trace.between(loss.grant.sent, loss.at).iter();
-        all.filter(move |access| access.node == node && access.key() == key)
-    };
-    let is_renewal = |access: &Access<'_>| {
-        let extends = matches!(access.operation.effect, Effect::Expire(_)) || access.is_acquire();
-        access.client == client && extends && access.status == Status::Applied
-    };
-    let original_expiry = |loss: &Loss<'t>| {
-        let expiry = loss.grant.executed().saturating_add(expiry::ttl(loss.grant)?);
-        let saw_key = |access: &Access<'_>| access.is_acquire() && access.status == Status::Refused;
-        let outlived =
-            on_node(loss).any(|one| saw_key(one) && one.order() > expiry.saturating_add(tolerance));
-        let was_renewed = loss.foreign_release.is_none() && loss.last_write.index != loss.grant.index;
-        (was_renewed && !outlived && expiry <= loss.at.saturating_add(tolerance))
-            .then_some(expiry.min(loss.at))
-    };
-    let expired: Vec<_> = losses.iter().copied().filter(|loss| original_expiry(loss).is_some()).collect();
+    let expired: Vec<_> =
+        losses.iter().copied().filter(|loss| original_expiry(trace, loss).is_some()).collect();
     let first = *expired.first()?;
-    let renewals = rounds(on_node(first).filter(|one| is_renewal(one) && one.index != first.grant.index));
+    let grant = first.grant;
+
+    let client = holder.hold.client;
+    let key = holder.key;
+    let accesses = trace.on_node(grant.node, key, grant.sent, first.at);
+    let renewals = rounds(accesses.filter(|access| renews(access, grant)));
+
     let text = format!(
-        "client {client}'s key {key} expired at {} with its original TTL of {}, although {} had run {}: the renewal does not extend the TTL",
-        trace.timeline.time(original_expiry(first)?),
-        between(0, expiry::ttl(first.grant)?),
+        "client {client}'s key {key} expired at {} with its original TTL of {}, although {} had run {}: the \
+         renewal does not extend the TTL",
+        trace.timeline.time(original_expiry(trace, first)?),
+        between(0, grant.operation.ttl_nanos()?),
         nodes(expired.iter().map(|loss| loss.grant.node)),
         count(renewals.len(), "renewal", "renewals"),
     );
     Some(Finding::new(CauseKind::IneffectiveRenewal, text, renewals.into_iter().flatten()))
+}
+
+fn renews(access: &Access<'_>, grant: &Access<'_>) -> bool {
+    let sets_ttl = access.operation.ttl().is_some() && access.status == Status::Applied;
+    sets_ttl && access.client == grant.client && access.index != grant.index
+}
+
+/// The end of the grant's own TTL, if the key seems to have expired then in spite of a renewal.
+fn original_expiry(trace: &Trace<'_>, loss: &Loss<'_>) -> Option<u64> {
+    if !loss.was_renewed() || loss.foreign_release.is_some() {
+        return None;
+    }
+
+    let grant = loss.grant;
+    let tolerance = trace.timeline.tolerance();
+    let expiry = grant.expires_at()?;
+    if expiry > loss.at.saturating_add(tolerance) {
+        return None;
+    }
+
+    // A later refusal shows that the key outlived that TTL.
+    let accesses = trace.on_node(grant.node, grant.key(), grant.sent, loss.at);
+    let mut refusals = accesses.filter(|access| access.is_acquire() && access.status == Status::Refused);
+    if refusals.any(|refusal| refusal.order() > expiry.saturating_add(tolerance)) {
+        return None;
+    }
+
+    Some(expiry.min(loss.at))
 }
 
 fn lost_by_node(
@@ -92,7 +122,6 @@ fn lost_by_node(
     access: &Access<'_>,
     losses: &[&Loss<'_>],
 ) -> Option<Finding> {
-    let (client, victim, key) = (access.client, holder.hold.client, holder.key);
     let kind = fault(trace, losses.first()?)?;
     let event = match kind {
         FaultKind::Amnesia => "a restart without data",
@@ -102,10 +131,26 @@ fn lost_by_node(
         _ if kind.moves_clock() => "a change of the clock",
         _ => "a failover",
     };
+
+    let client = access.client;
+    let victim = holder.hold.client;
+    let key = holder.key;
     let place =
         nodes(losses.iter().filter(|loss| fault(trace, loss) == Some(kind)).map(|loss| loss.grant.node));
+
     let text = format!(
-        "{place} lost client {victim}'s key {key} in {event}, and client {client} found it free before its TTL had ended"
+        "{place} lost client {victim}'s key {key} in {event}, and client {client} found it free before its \
+         TTL had ended"
     );
     Some(Finding::new(CauseKind::NodeLostKey, text, []))
+}
+
+/// The key was not free, but a script accepted it because both clients use the same value.
+fn mistaken_owner(holder: &Acquisition<'_>, access: &Access<'_>) -> Option<Finding> {
+    if !access.operation.checks_owner || !has_same_value(holder, access) {
+        return None;
+    }
+
+    let consequence = format!("the script took client {} for the owner of {}", access.client, holder.key);
+    Some(same_value(holder, access.client, &consequence))
 }

@@ -2,9 +2,9 @@
 
 use redlock_testkit::network::Value;
 
-use super::{Finding, elapsed, nodes, overlap};
+use super::{Finding, nodes, overlap};
 use crate::diagnosis::CauseKind;
-use crate::diagnosis::attempt::{Acquisition, Round, rounds};
+use crate::diagnosis::attempt::{Acquisition, Round, first_sent, rounds};
 use crate::diagnosis::operation::{Effect, Ttl};
 use crate::diagnosis::ownership::{End, losses};
 use crate::diagnosis::timeline::Hold;
@@ -22,38 +22,54 @@ struct Source<'t> {
     round: Round<'t>,
 }
 
+impl<'t> Source<'t> {
+    fn find(trace: &'t Trace<'t>, hold: Hold<'t>) -> Option<Self> {
+        let token = hold.token?;
+
+        // A client that only reads the counter may add 1 by itself.
+        Self::with_reply(trace, hold, Effect::Increment, token)
+            .or_else(|| Self::with_reply(trace, hold, Effect::Read, token))
+            .or_else(|| Self::with_reply(trace, hold, Effect::Read, token.checked_sub(1)?))
+    }
+
+    /// The last command with this effect and this reply, between the client's previous entry and this one.
+    fn with_reply(trace: &'t Trace<'t>, hold: Hold<'t>, effect: Effect, reply: u64) -> Option<Self> {
+        let token = hold.token?;
+        let accesses = trace.sent_by(hold.client, trace.timeline.previous_entry(&hold), hold.entered);
+        let rounds = rounds(accesses.filter(|access| access.operation.effect == effect));
+
+        for round in rounds.into_iter().rev() {
+            if let Some(&access) = round.iter().find(|access| number(access) == Some(reply)) {
+                return Some(Self { hold, token, access, round });
+            }
+        }
+
+        None
+    }
+}
+
 pub(super) fn find<'t>(trace: &'t Trace<'t>, earlier: Hold<'t>, later: Hold<'t>) -> Option<Finding> {
-    let (client, token) = (later.client, later.token?);
     let Some(source) = Source::find(trace, later) else { return without_source(trace, later) };
     let previous = Source::find(trace, earlier);
-    let acquisition = trace.lock_key(&later).map(|key| Acquisition::find(trace, later, key));
-    let counter = source.access.key();
-    let finding = acquisition.and_then(|acquisition| wrong_time(trace, &source, &acquisition, earlier));
-    let finding = finding.or_else(|| reset(trace, &source, previous.as_ref()?)).or_else(|| {
-        let highest = source.round.iter().filter(|one| one.delivered.is_some_and(|at| at < later.entered));
-        let highest = highest.filter_map(|access| number(access)).max()?;
-        let text = format!(
-            "client {client} took token {token}, although another node had returned {highest} for {counter}"
-        );
-        (highest > token && highest > earlier.token?)
-            .then(|| Finding::new(CauseKind::TokenNotHighest, text, []))
-    });
-    let finding = finding.or_else(|| differ(trace, &source, previous.as_ref()?)).or_else(|| {
-        let text = format!(
-            "client {client} derived token {token} from a read of {counter}, which does not increment it"
-        );
-        (source.access.operation.effect == Effect::Read)
-            .then(|| Finding::new(CauseKind::TokenNotIncremented, text, []))
-    });
-    let Some(mut finding) = finding else {
-        // Two holders at once take their tokens in any order.
-        return (earlier.ended > later.entered)
-            .then(|| overlap::find(trace, [earlier, later], later.entered))?;
-    };
-    finding
-        .evidence
-        .extend([Some(&source), previous.as_ref()].into_iter().flatten().map(|source| source.access.index));
-    Some(finding)
+
+    let finding = wrong_time(trace, &source, earlier)
+        .or_else(|| counter_reset(trace, &source, previous.as_ref()?))
+        .or_else(|| not_highest(&source, earlier))
+        .or_else(|| counters_differ(trace, &source, previous.as_ref()?))
+        .or_else(|| not_incremented(&source));
+
+    if let Some(mut finding) = finding {
+        finding.add_evidence([source.access]);
+        finding.add_evidence(previous.map(|previous| previous.access));
+        return Some(finding);
+    }
+
+    // Two holders at once take their tokens in any order.
+    if earlier.ended > later.entered {
+        return overlap::find(trace, [earlier, later], later.entered);
+    }
+
+    None
 }
 
 fn number(access: &Access<'_>) -> Option<u64> {
@@ -64,134 +80,196 @@ fn number(access: &Access<'_>) -> Option<u64> {
     }
 }
 
-/// The commands of a client between its previous entry and this one.
-fn before_entry<'t>(trace: &'t Trace<'t>, hold: Hold<'t>) -> impl Iterator<Item = &'t Access<'t>> {
-    let previous = trace.timeline.hold_before(hold.client, hold.entered).map_or(0, |hold| hold.entered);
-    trace.between(previous, hold.entered).iter().filter(move |access| access.client == hold.client)
-}
+fn without_source(trace: &Trace<'_>, hold: Hold<'_>) -> Option<Finding> {
+    let client = hold.client;
+    let token = hold.token?;
 
-impl<'t> Source<'t> {
-    fn find(trace: &'t Trace<'t>, hold: Hold<'t>) -> Option<Self> {
-        let token = hold.token?;
-        let find = |effect, expected: u64| {
-            let all = rounds(before_entry(trace, hold).filter(|access| access.operation.effect == effect));
-            all.into_iter().rev().find_map(|round| {
-                let access = *round.iter().find(|access| number(access) == Some(expected))?;
-                Some(Self { hold, token, access, round })
-            })
-        };
-        find(Effect::Increment, token)
-            .or_else(|| find(Effect::Read, token))
-            .or_else(|| find(Effect::Read, token.checked_sub(1)?))
+    let accesses: Vec<_> = trace.sent_by(client, 0, hold.entered).collect();
+    if accesses.is_empty() || accesses.iter().any(|access| may_return_counter(access)) {
+        return None;
     }
+
+    // The token may come from the clock of a node.
+    if trace.exchanges.iter().any(|exchange| exchange.command.name == "TIME") {
+        return None;
+    }
+
+    let text = format!(
+        "client {client} did not get token {token} from Redis: it never read or incremented a counter"
+    );
+    Some(Finding::new(CauseKind::TokenNotFromRedis, text, []))
 }
 
-fn without_source<'t>(trace: &'t Trace<'t>, hold: Hold<'t>) -> Option<Finding> {
-    let may_count = |access: &Access<'_>| {
-        let is_array = access.reply.as_ref().is_some_and(|reply| reply.is_aggregate);
-        is_array
-            || number(access).is_some_and(|number| number > 1)
-            || matches!(access.operation.effect, Effect::Increment | Effect::Unknown)
-    };
-    let mut own =
-        trace.between(0, hold.entered).iter().filter(|access| access.client == hold.client).peekable();
-    let asks_time = trace.exchanges.iter().any(|exchange| exchange.command.name == "TIME");
-    (own.peek().is_some() && !own.any(may_count) && !asks_time).then(|| {
-        let (client, token) = (hold.client, hold.token.unwrap_or_default());
-        let text = format!(
-            "client {client} did not get token {token} from Redis: it never read or incremented a counter"
-        );
-        Finding::new(CauseKind::TokenNotFromRedis, text, [])
-    })
+fn may_return_counter(access: &Access<'_>) -> bool {
+    if matches!(access.operation.effect, Effect::Increment | Effect::Unknown) {
+        return true;
+    }
+
+    // The replies 0 and 1 usually mean failure and success.
+    let is_array = access.reply.as_ref().is_some_and(|reply| reply.is_aggregate);
+    is_array || number(access).is_some_and(|number| number > 1)
 }
 
-fn wrong_time<'t>(
-    trace: &'t Trace<'t>,
-    source: &Source<'t>,
-    acquisition: &Acquisition<'t>,
-    earlier: Hold<'t>,
-) -> Option<Finding> {
-    let (client, token, taken) = (source.hold.client, source.token, source.access.executed());
-    let asked = acquisition.grants.iter().map(|grant| grant.sent).min()?;
-    let grants = acquisition.grants.iter().copied();
+/// A token that was taken before the lock, or used after its expiry.
+fn wrong_time<'t>(trace: &'t Trace<'t>, source: &Source<'t>, earlier: Hold<'t>) -> Option<Finding> {
+    let key = trace.lock_key(&source.hold)?;
+    let acquisition = Acquisition::find(trace, source.hold, key);
+    let asked_at = first_sent(&acquisition.grants)?;
+    let taken_at = source.access.executed();
+
+    let client = source.hold.client;
+    let token = source.token;
     let other = if earlier.client == client {
         "another of its tasks".to_owned()
     } else {
         format!("client {}", earlier.client)
     };
-    if taken < asked && taken < earlier.entered {
-        let gap = elapsed(taken, asked)?;
+
+    if taken_at < asked_at && taken_at < earlier.entered {
+        let gap = between(taken_at, asked_at);
         let text = format!(
-            "client {client} took token {token} before it asked for the lock, and {other} held the lock in between ({gap})"
+            "client {client} took token {token} before it asked for the lock, and {other} held the lock in \
+             between ({gap})"
         );
-        return Some(Finding::new(CauseKind::TokenBeforeLock, text, grants));
+        return Some(Finding::new(CauseKind::TokenBeforeLock, text, acquisition.grants));
     }
-    let loss = losses(trace, acquisition, earlier.entered)?[0];
-    (matches!(loss.end, End::Expired(_)) && loss.at < source.hold.entered).then(|| {
-        let late = between(loss.at, source.hold.entered);
-        let text = format!("client {client} started work {late} after its key had expired, with token {token}, and {other} held the lock in between");
-        Finding::new(CauseKind::TokenAfterExpiry, text, grants)
-    })
+
+    let fatal = losses(trace, &acquisition, earlier.entered)?[0];
+    if !matches!(fatal.end, End::Expired(_)) || fatal.at >= source.hold.entered {
+        return None;
+    }
+
+    let late = between(fatal.at, source.hold.entered);
+    let text = format!(
+        "client {client} started work {late} after its key had expired, with token {token}, and {other} \
+         held the lock in between"
+    );
+    Some(Finding::new(CauseKind::TokenAfterExpiry, text, acquisition.grants))
 }
 
 /// A counter that went back on one node.
-fn reset<'t>(trace: &'t Trace<'t>, source: &Source<'t>, previous: &Source<'t>) -> Option<Finding> {
+fn counter_reset<'t>(trace: &'t Trace<'t>, source: &Source<'t>, previous: &Source<'t>) -> Option<Finding> {
     let counter = source.access.key();
-    let went_back = |new: &&'t Access<'t>| {
-        let old = previous.round.iter().find(|old| old.node == new.node && old.key() == counter)?;
-        let is_lower = number(new)? < number(old)?
-            || number(new) == number(old) && new.operation.effect == Effect::Increment;
-        (is_lower && old.executed() < new.executed()).then_some((*old, *new))
-    };
-    let pairs: Vec<_> = source.round.iter().filter_map(went_back).collect();
-    let &(old, new) = pairs.first()?;
-    let writes = trace.between(old.sent, new.executed()).iter().filter(|access| {
-        access.node == new.node
-            && access.key() == counter
-            && access.status == Status::Applied
-            && access.index != new.index
-    });
-    let has_expired = |access: &Access<'_>| matches!(access.operation.ttl(), Some(Ttl::Nanos(ttl)) if access.executed().saturating_add(ttl / 10 * 9) <= new.executed());
-    let write =
-        writes.clone().rfind(|access| access.operation.effect == Effect::Delete || has_expired(access));
-    let write = write
-        .or_else(|| writes.clone().rfind(|access| matches!(access.operation.effect, Effect::Overwrite(_))));
-    let fault = trace.timeline.faults.iter().rfind(|fault| {
-        fault.kind.loses_data()
-            && fault.target == Target::Node(new.node)
-            && fault.overlaps(old.sent, new.executed())
-    });
-    let reason = match (fault, write) {
-        (Some(fault), _) => format!(", after the fault `{}`", fault.kind),
-        (None, Some(write)) => match write.operation.ttl() {
-            Some(Ttl::Nanos(ttl)) if has_expired(write) => {
-                format!(", because client {} had given it a TTL of {}", write.client, between(0, ttl))
-            }
-            Some(_) => format!(", after client {} had overwritten it", write.client),
-            None => format!(", because client {} had deleted it", write.client),
-        },
-        (None, None) => String::new(),
-    };
-    let (place, from, to) = (nodes(pairs.iter().map(|(_, new)| new.node)), number(old)?, number(new)?);
-    let text = format!("the token counter {counter} returned {to} after {from} on {place}{reason}");
+
+    let mut resets = Vec::new();
+    for &new in &source.round {
+        if let Some(&old) = previous.round.iter().find(|old| old.node == new.node && old.key() == counter)
+            && went_back(old, new)
+        {
+            resets.push((old, new));
+        }
+    }
+
+    let &(old, new) = resets.first()?;
+    let place = nodes(resets.iter().map(|(_, new)| new.node));
+    let mut text =
+        format!("the token counter {counter} returned {} after {} on {place}", number(new)?, number(old)?);
+
+    let write = resetting_write(trace, old, new);
+    let mut faults = trace.timeline.faults_of(Target::Node(new.node), old.sent, new.executed());
+    if let Some(fault) = faults.rfind(|fault| fault.kind.loses_data()) {
+        text += &format!(", after the fault `{}`", fault.kind);
+    } else if let Some(write) = write {
+        text += &format!(", {}", describe_reset(write, new.executed()));
+    }
+
     Some(Finding::new(CauseKind::CounterReset, text, write))
 }
 
+fn went_back(old: &Access<'_>, new: &Access<'_>) -> bool {
+    let Some(old_number) = number(old) else { return false };
+    let Some(new_number) = number(new) else { return false };
+    if old.executed() >= new.executed() {
+        return false;
+    }
+
+    // A read may return the same number again, but an increment must not.
+    match new.operation.effect {
+        Effect::Increment => new_number <= old_number,
+        _ => new_number < old_number,
+    }
+}
+
+/// The last write that removed a counter between two of its replies, or else the last one that overwrote it.
+fn resetting_write<'t>(trace: &'t Trace<'t>, old: &Access<'_>, new: &Access<'_>) -> Option<&'t Access<'t>> {
+    let writes: Vec<_> = trace
+        .on_node(old.node, old.key(), old.sent, new.executed())
+        .filter(|access| access.status == Status::Applied && access.index != new.index)
+        .collect();
+
+    let removal = writes.iter().rfind(|write| write.is_delete() || may_have_expired(write, new.executed()));
+    let overwrite = writes.iter().rfind(|write| matches!(write.operation.effect, Effect::Overwrite(_)));
+    removal.or(overwrite).copied()
+}
+
+/// Whether nine tenths of a write's TTL have passed. The rest allows for the error of the measured times.
+fn may_have_expired(write: &Access<'_>, now: u64) -> bool {
+    let Some(ttl) = write.operation.ttl_nanos() else { return false };
+    write.executed().saturating_add(ttl / 10 * 9) <= now
+}
+
+fn describe_reset(write: &Access<'_>, now: u64) -> String {
+    let client = write.client;
+
+    match write.operation.ttl() {
+        Some(Ttl::Nanos(ttl)) if may_have_expired(write, now) => {
+            format!("because client {client} had given it a TTL of {}", between(0, ttl))
+        }
+        Some(_) => format!("after client {client} had overwritten it"),
+        None => format!("because client {client} had deleted it"),
+    }
+}
+
+/// A client that ignored a reply with which its token would have been in order.
+fn not_highest(source: &Source<'_>, earlier: Hold<'_>) -> Option<Finding> {
+    let received =
+        source.round.iter().filter(|access| access.delivered.is_some_and(|at| at < source.hold.entered));
+    let highest = received.filter_map(|access| number(access)).max()?;
+    if highest <= source.token || highest <= earlier.token? {
+        return None;
+    }
+
+    let text = format!(
+        "client {} took token {}, although another node had returned {highest} for {}",
+        source.hold.client,
+        source.token,
+        source.access.key()
+    );
+    Some(Finding::new(CauseKind::TokenNotHighest, text, []))
+}
+
+fn not_incremented(source: &Source<'_>) -> Option<Finding> {
+    if source.access.operation.effect != Effect::Read {
+        return None;
+    }
+
+    let text = format!(
+        "client {} derived token {} from a read of {}, which does not increment it",
+        source.hold.client,
+        source.token,
+        source.access.key()
+    );
+    Some(Finding::new(CauseKind::TokenNotIncremented, text, []))
+}
+
 /// Two tokens from the counters of different nodes.
-fn differ<'t>(trace: &'t Trace<'t>, source: &Source<'t>, previous: &Source<'t>) -> Option<Finding> {
-    let (counter, old, new) = (source.access.key(), previous.access, source.access);
+fn counters_differ(trace: &Trace<'_>, source: &Source<'_>, previous: &Source<'_>) -> Option<Finding> {
+    let old = previous.access;
+    let new = source.access;
+    let counter = new.key();
     if old.key() != counter || old.node == new.node {
         return None;
     }
-    let is_write_back = |access: &&Access<'_>| {
-        access.client == old.client
-            && access.key() == counter
-            && (access.operation.sets_key() || access.operation.effect == Effect::Unknown)
-    };
-    let is_stored = trace.between(old.sent, previous.hold.ended).iter().any(|access| is_write_back(&access));
-    let reason = if is_stored { "" } else { ", and the first token was not written back to the other nodes" };
+
+    let may_be_stored = trace
+        .on_key(old.client, counter, old.sent, previous.hold.ended)
+        .any(|access| access.operation.sets_key() || access.operation.effect == Effect::Unknown);
+    let reason =
+        if may_be_stored { "" } else { ", and the first token was not written back to the other nodes" };
+
     let text = format!(
-        "the token counter {counter} differs between the nodes: client {} got token {} from node {}, then client {} got {} from node {}{reason}",
+        "the token counter {counter} differs between the nodes: client {} got token {} from node {}, then \
+         client {} got {} from node {}{reason}",
         old.client, previous.token, old.node, new.client, source.token, new.node
     );
     Some(Finding::new(CauseKind::CountersDiffer, text, []))
