@@ -15,15 +15,18 @@
   const left = () => one('.label', chart).offsetWidth;
   const plot = () => chart.offsetWidth - left();
   const view = () => scroller.clientWidth - left();
-  // The whole run is as wide as the view, and wider where that is narrow.
-  const base = () => Math.max(view(), parseFloat(getComputedStyle(chart).minWidth) - left());
+  // At first the run is as wide as the view. In a narrow view it is wider, because the labels of faults need room.
+  const minWidth = parseFloat(getComputedStyle(chart).minWidth);
+  const base = () => Math.max(view(), minWidth - left());
 
   // A zoom sets the width. Browsers limit that, and a microsecond is the finest useful step.
   let zoom = 1;
   const most = () => Math.max(1, Math.min(4e6, span * 400) / base());
   const zoomTo = (wanted, time, pixel) => {
-    zoom = Math.min(most(), Math.max(1, wanted));
-    chart.style.width = zoom === 1 ? '' : `${left() + base() * zoom}px`;
+    const least = view() / base();
+    zoom = Math.min(most(), Math.max(least, wanted));
+    chart.classList.toggle('compact', zoom < 1);
+    chart.style.width = zoom === 1 || zoom === least ? '' : `${left() + base() * zoom}px`;
     scroller.scrollLeft = time / span * plot() - pixel;
     later();
   };
@@ -55,7 +58,10 @@
         x: `${Math.max(bar.x, from + 5) / span * 100}%`, dx: 3, y: bar.y + bar.height / 2 + 3.5, class: bar.name,
       }, bar.text)));
     }
-    const about = view() / scale / 11, power = 10 ** Math.floor(Math.log10(about));
+    // A narrow view gets fewer ticks, so that their labels stay apart.
+    const tickPixels = Math.max(view() / 11, 56);
+    const about = tickPixels / scale;
+    const power = 10 ** Math.floor(Math.log10(about));
     const step = [1, 2, 5, 10].map((factor) => factor * power).find((each) => each >= about);
     const digits = Math.max(0, 3 - Math.floor(Math.log10(step) + 1e-9));
     const ticks = [];
@@ -153,5 +159,9 @@
     tip.style.top = `${event.clientY + 18 + room.height > innerHeight ? event.clientY - room.height - 10 : event.clientY + 18}px`;
   });
   chart.addEventListener('pointerleave', () => { tip.hidden = hair.hidden = true; });
+
+  // A narrow view shows only a part of the run. It opens at the violation that the top of the page describes.
+  const mainViolation = one('#explanation a.place');
+  if (mainViolation) zoomTo(1, Number(mainViolation.dataset.from), view() / 2);
   draw();
 })();
