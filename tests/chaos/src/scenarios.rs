@@ -1,12 +1,16 @@
 //! The known failures of Redlock, by name, on real servers.
 //!
-//! Each scenario is a sequence of events that breaks another lock library, or this one without a safeguard. The lock
-//! then has two holders, is lost, or blocks all clients. With all safeguards, every scenario passes.
+//! Each scenario is a sequence of events that breaks another lock library, or this one without a safeguard.
+//! The lock then has two holders, is lost, or blocks all clients. With all safeguards, every scenario passes.
+//!
+//! A function named `check_*` returns the [`Finding`] about the lock.
+//! An `Err` only means that the scenario could not finish.
 
 mod aof;
 mod clocks;
 mod elections;
 mod ensembles;
+mod fixture;
 mod fleets;
 mod handing_over;
 mod holders;
@@ -19,7 +23,6 @@ mod periods;
 mod processes;
 mod readers;
 mod replies;
-mod scene;
 mod sharing;
 mod tokens;
 mod topologies;
@@ -34,7 +37,7 @@ use redlock_testkit::rivals;
 use redlock_testkit::support::{LIMIT, LONG};
 
 use crate::fleet;
-use scene::{NAME, Scene};
+use fixture::{Fixture, NAME};
 
 /// An error that kept a scenario from finishing. This says nothing about the lock.
 pub type SceneError = Box<dyn Error + Send + Sync>;
@@ -75,20 +78,28 @@ pub struct Scenario {
 
 #[derive(Debug, Clone, Copy)]
 enum Play {
-    On(fn(&Scene) -> Result),
+    /// The scenario gets a fleet with proxies.
+    OnFixture(fn(&Fixture) -> Result),
     /// The scenario starts its own servers.
-    OnItsOwn(fn(Protections) -> Result),
+    Standalone(fn(Protections) -> Result),
 }
 
 /// A scenario on three Redis nodes, with a TTL of four seconds.
-const fn scenario(name: &'static str, play: fn(&Scene) -> Result) -> Scenario {
-    let (ttl, play) = (Duration::from_secs(4), Play::On(play));
-    Scenario { name, about: "", source: "", kills: &[], on: None, nodes: 3, ttl, play }
+const fn scenario(name: &'static str, play: fn(&Fixture) -> Result) -> Scenario {
+    Scenario {
+        name,
+        about: "",
+        source: "",
+        kills: &[],
+        on: None,
+        nodes: 3,
+        ttl: Duration::from_secs(4),
+        play: Play::OnFixture(play),
+    }
 }
 
 /// A scenario that starts its own servers.
-const fn on_its_own(name: &'static str, play: fn(Protections) -> Result) -> Scenario {
-    let ttl = Duration::ZERO;
+const fn standalone(name: &'static str, play: fn(Protections) -> Result) -> Scenario {
     Scenario {
         name,
         about: "",
@@ -96,8 +107,8 @@ const fn on_its_own(name: &'static str, play: fn(Protections) -> Result) -> Scen
         kills: &[],
         on: Some("its own"),
         nodes: 0,
-        ttl,
-        play: Play::OnItsOwn(play),
+        ttl: Duration::ZERO,
+        play: Play::Standalone(play),
     }
 }
 
@@ -126,24 +137,27 @@ impl Scenario {
         Self { ttl: Duration::from_millis(millis), ..self }
     }
 
-    /// Makes it independent of the machine's speed: no lock or quarantine ends, and no healthy node times out.
+    /// Makes the scenario independent of the machine's speed: no lock or quarantine ends, and no healthy node
+    /// times out.
     const fn patient(self) -> Self {
         Self { ttl: LONG, ..self }
     }
 
-    /// Runs the scenario on a new fleet of one of [`KINDS`], unless it needs other servers. `program` is the path of
-    /// `redlock-chaos`, which runs the clients that need their own process.
+    /// Runs the scenario on a new fleet of one of [`KINDS`], unless it needs other servers.
+    /// `program` is the path of `redlock-chaos`, which runs the clients that need their own process.
     pub fn play(&self, fleet: &str, program: &Path, protections: Protections) -> Result<Outcome> {
         if !KINDS.contains(&fleet) {
             return Err(Unplayed::Strangers.into());
         }
+
         let started = Instant::now();
         let finding = match self.play {
-            Play::On(play) => {
+            Play::OnFixture(play) => {
                 let fleet = fleet::open(self.on.unwrap_or(fleet), self.nodes)?;
-                play(&Scene::start(fleet, self.ttl, protections, program)?)?
+                let fixture = Fixture::start(fleet, self.ttl, protections, program)?;
+                play(&fixture)?
             }
-            Play::OnItsOwn(play) => play(protections)?,
+            Play::Standalone(play) => play(protections)?,
         };
         Ok(Outcome { finding, took: started.elapsed() })
     }
@@ -154,6 +168,12 @@ impl Scenario {
 pub enum Finding {
     Good,
     Bad(String),
+}
+
+impl Finding {
+    pub const fn is_good(&self) -> bool {
+        matches!(self, Self::Good)
+    }
 }
 
 /// The result of a scenario, and its duration including the start of the servers.
@@ -167,6 +187,7 @@ pub struct Outcome {
 /// The fleets for scenarios that need no particular store.
 pub const KINDS: [&str; 2] = ["process", "docker"];
 
+/// Every scenario, ordered by theme.
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
     let themes = [
         processes::SCENARIOS,
@@ -189,72 +210,78 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         readers::SCENARIOS,
         periods::SCENARIOS,
     ];
+
     themes.into_iter().flatten()
 }
 
-impl Finding {
-    pub const fn is_good(&self) -> bool {
-        matches!(self, Self::Good)
-    }
+fn bad(description: impl Into<String>) -> Result {
+    Ok(Finding::Bad(description.into()))
 }
 
-fn bad(what: impl Into<String>) -> Result {
-    Ok(Finding::Bad(what.into()))
-}
-
-fn bad_if(is_bad: bool, what: impl Into<String>) -> Result {
-    if is_bad { bad(what) } else { Ok(Finding::Good) }
+fn bad_if(is_bad: bool, description: impl Into<String>) -> Result {
+    if is_bad { bad(description) } else { Ok(Finding::Good) }
 }
 
 /// Holds the lock without renewal, injects a fault, and checks that a second client is refused.
-fn two_hold(scene: &Scene, fail: impl FnOnce() -> Result<()>) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let guard = scene.hold(&locks)?;
-    if scene.is_patient() {
-        scene.await_lock_everywhere()?;
-        fail()?;
-        scene.await_connections(&other)?;
-        return keeps_out(scene, &guard, &other.lock(NAME));
+fn check_exclusion_after(fixture: &Fixture, inject_fault: impl FnOnce() -> Result<()>) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = fixture.acquire_unrenewed(&locks)?;
+
+    if fixture.is_patient() {
+        fixture.await_lock_everywhere()?;
+
+        inject_fault()?;
+        fixture.await_connections(&other)?;
+
+        return check_refused(fixture, &guard, &other.lock(NAME));
     }
-    fail()?;
+
+    inject_fault()?;
     if !guard.is_valid() {
         return Err(Unplayed::TooSlow("the nodes had failed").into());
     }
-    gets_in(&guard, &other)
+
+    check_refused_until_expiry(&guard, &other)
 }
 
-/// Whether the rival is refused. The held lock must be renewed, or the scene patient.
-fn keeps_out(scene: &Scene, held: &LockGuard, rival: &Lock) -> Result {
-    scene.insist(rival).map_or(Ok(Finding::Good), |second| both_hold(held, &second))
+/// Whether the rival is refused. The held lock must be renewed, or the fixture patient.
+fn check_refused(fixture: &Fixture, held: &LockGuard, rival: &Lock) -> Result {
+    match fixture.keep_trying(rival) {
+        Some(second) => check_no_overlap(held, &second),
+        None => Ok(Finding::Good),
+    }
 }
 
 /// Fails if the other client acquires the lock before the guard expires.
-fn gets_in(guard: &LockGuard, other: &Locks) -> Result {
-    let gets_in = rivals::gets_in(guard, other);
+fn check_refused_until_expiry(guard: &LockGuard, other: &Locks) -> Result {
+    let overlaps = rivals::gets_in(guard, other);
     let left = guard.remaining();
-    bad_if(gets_in, format!("two clients hold the lock: the first one is valid for another {left:.0?}"))
+    bad_if(overlaps, format!("two clients hold the lock: the first one is valid for another {left:.0?}"))
 }
 
 /// Fails if both guards are valid now.
-fn both_hold(one: &LockGuard, other: &LockGuard) -> Result {
+fn check_no_overlap(one: &LockGuard, other: &LockGuard) -> Result {
     let left = one.remaining();
-    let what = format!("two clients believe that they hold the lock, one for another {left:.0?}");
-    bad_if(one.is_valid() && other.is_valid(), what)
+    let description = format!("two clients believe that they hold the lock, one for another {left:.0?}");
+    bad_if(one.is_valid() && other.is_valid(), description)
 }
 
 /// Returns the result of a client's thread.
-fn joined<T>(client: JoinHandle<T>) -> Result<T> {
+fn join_client<T>(client: JoinHandle<T>) -> Result<T> {
     client.join().map_err(|_| "a client has panicked".into())
 }
 
 /// Runs a client on its own thread. Returns `None` after a timeout.
-fn by_itself<T: Send + 'static>(
-    scene: &Scene,
+fn run_with_timeout<T: Send + 'static>(
+    fixture: &Fixture,
     client: impl FnOnce() -> T + Send + 'static,
 ) -> Result<Option<T>> {
     let client = thread::spawn(client);
-    match scene.eventually("a client comes to an end", || Ok(client.is_finished())) {
+
+    match fixture.eventually("a client comes to an end", || Ok(client.is_finished())) {
+        Ok(()) => join_client(client).map(Some),
         Err(error) if error.is::<Unplayed>() => Ok(None),
-        result => result.and_then(|()| joined(client).map(Some)),
+        Err(error) => Err(error),
     }
 }

@@ -4,16 +4,20 @@ use std::process::Command;
 use std::time::SystemTime;
 
 use futures::executor::block_on;
-use redlock::Protections;
+use redlock::node::Incarnation;
 use redlock::testing::servers::{ClockStep, RedisServer};
+use redlock::{LockGuard, Locks, LocksBuilder, Protections};
 use redlock_testkit::network::Network;
 use redlock_testkit::rivals::{builder_of, hold};
 use redlock_testkit::support::{LIMIT, LONG, poll};
 
-use super::{Finding, Result, Scenario, Unplayed, both_hold, on_its_own};
+use super::{Finding, Result, Scenario, Unplayed, check_no_overlap, standalone};
 
-pub(super) const SCENARIOS: &[Scenario] = &[on_its_own("idle-clone", idle_clone)
-    .about("a clone of a server idles, then takes over its address, and grants a lock that it has never seen")
+pub(super) const SCENARIOS: &[Scenario] = &[standalone("idle-clone", idle_clone)
+    .about(
+        "a clone of a server idles, then takes over its address, \
+             and grants a lock that it has never seen",
+    )
     .source("docs/guarantees.md: restart without quarantine")
     .kills(&["aof_replay"])];
 
@@ -22,37 +26,65 @@ fn idle_clone(protections: Protections) -> Result {
     let options = RedisServer::options().persistent().clock_shim(shim);
     let servers = [options.start()?, options.start()?];
     let [original, clone] = &servers;
+
     let network = Network::start(&[original.address()], 1)?;
     let proxy = network.proxy(0, 0);
     let url = format!("redis://{}", proxy.reached_at());
-    let client = || builder_of(vec![url.clone()], LONG).trust_aof(true).protections(protections);
 
     // Backdates the start of the clone by one maxExpiration.
-    servers.iter().try_for_each(|server| server.step_clock(ClockStep::Back(LONG)))?;
-    block_on(block_on(client().init())?.shutdown(LIMIT));
-    clone.kill();
-    // Redis 6 has a file, and later versions have a folder.
-    let paths = ["appendonly.aof", "appendonlydir"].map(|name| original.directory().join(name));
-    let aof = paths.iter().filter(|path| path.exists());
-    if !Command::new("cp").arg("-R").args(aof).arg(clone.directory()).status()?.success() {
-        return Err("cp could not copy the append only file".into());
+    for server in &servers {
+        server.step_clock(ClockStep::Back(LONG))?;
     }
-    clone.restart()?;
-    servers.iter().try_for_each(|server| server.set_clock(SystemTime::now()))?;
 
-    let holder = block_on(client().build())?;
+    let operator = block_on(trusting_builder(&url, protections).init())?;
+    block_on(operator.shutdown(LIMIT));
+    drop(operator);
+
+    clone.kill();
+    copy_aof(original, clone)?;
+    clone.restart()?;
+    for server in &servers {
+        server.set_clock(SystemTime::now())?;
+    }
+
+    // The clone never sees this lock.
+    let holder = block_on(trusting_builder(&url, protections).build())?;
     let guard = hold(&holder);
     let earlier = holder.nodes()[0].incarnation();
+
     original.kill();
     proxy.lead_to(&clone.address());
 
-    let other = block_on(client().build())?;
-    let attempt = || {
-        let has_new_marker = other.nodes()[0].incarnation().is_some_and(|now| Some(now) != earlier);
-        match block_on(other.lock("a").try_acquire()) {
-            Ok(Some(rival)) => Some(both_hold(&guard, &rival)),
-            _ => has_new_marker.then_some(Ok(Finding::Good)),
-        }
-    };
-    poll(LIMIT, attempt, Option::is_some).ok_or(Unplayed::NotWithin("the clone is judged"))?
+    let other = block_on(trusting_builder(&url, protections).build())?;
+    let finding = poll(LIMIT, || try_on_clone(&guard, &other, earlier), Option::is_some);
+    finding.ok_or(Unplayed::NotWithin("the clone is judged"))?
+}
+
+fn trusting_builder(url: &str, protections: Protections) -> LocksBuilder {
+    builder_of(vec![url.to_owned()], LONG).trust_aof(true).protections(protections)
+}
+
+fn copy_aof(from: &RedisServer, to: &RedisServer) -> Result<()> {
+    // Redis 6 has a file, and later versions have a folder.
+    let paths = ["appendonly.aof", "appendonlydir"].map(|name| from.directory().join(name));
+    let existing = paths.iter().filter(|path| path.exists());
+
+    let status = Command::new("cp").arg("-R").args(existing).arg(to.directory()).status()?;
+    if !status.success() {
+        return Err("cp could not copy the append only file".into());
+    }
+    Ok(())
+}
+
+/// Tries the held lock once. Returns `None` until the client has got it, or has judged the clone.
+fn try_on_clone(held: &LockGuard, other: &Locks, earlier: Option<Incarnation>) -> Option<Result> {
+    // A refusal proves something only if the clone had its new marker before the attempt.
+    let current = other.nodes()[0].incarnation();
+    let has_new_marker = current.is_some() && current != earlier;
+
+    match block_on(other.lock("a").try_acquire()) {
+        Ok(Some(rival)) => Some(check_no_overlap(held, &rival)),
+        _ if has_new_marker => Some(Ok(Finding::Good)),
+        _ => None,
+    }
 }

@@ -9,94 +9,120 @@ use futures::executor::block_on;
 use redlock::{Lock, LockGuard, Locks};
 use redlock_testkit::support::LIMIT;
 
-use super::scene::{NAME, built, token_of};
-use super::tokens::{forget_one_by_one, rises};
-use super::{Result, Scenario, Scene, bad, bad_if, scenario};
+use super::fixture::{NAME, build_client, token_of};
+use super::tokens::{check_tokens_rise, forget_one_by_one};
+use super::{Fixture, Result, Scenario, bad, bad_if, scenario};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("handed-over", handed_over)
         .about("a guard stays valid after a hand-over, or shares its token with the next holder")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
-        .patient().kills(&["handoff_hold", "handoff_token"]),
+        .patient()
+        .kills(&["handoff_hold", "handoff_token"]),
     scenario("handed-over-late", handed_over_late)
         .about("a lock that is about to run out is handed on, and the next one has no time to act")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
-        .patient().kills(&["handoff_validity"]),
+        .patient()
+        .kills(&["handoff_validity"]),
     scenario("handed-over-for-ever", handed_over_for_ever)
         .about("the tasks of one process keep handing a lock over, and another process starves")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
-        .ttl(3_000).kills(&["handoff_bound"]),
+        .ttl(3_000)
+        .kills(&["handoff_bound"]),
     scenario("forgotten-span", forgotten_span)
-        .about("nodes lose their counters under a lock that is handed on later, and another process gets tokens of its span again")
+        .about(
+            "nodes lose their counters under a lock that is handed on later, \
+             and another process gets tokens of its span again",
+        )
         .source("our own randomized checker")
-        .patient().kills(&["fence_top"]),
+        .patient()
+        .kills(&["fence_top"]),
 ];
 
 /// A client whose lock never gets too old to be handed over.
-fn unbounded(scene: &Scene) -> Result<Locks> {
-    let mut protections = scene.protections;
+fn client_without_handoff_bound(fixture: &Fixture) -> Result<Locks> {
+    let mut protections = fixture.protections();
     protections.handoff_bound = false;
-    scene.connect(scene.builder(0)?.protections(protections))
+    fixture.connect(fixture.builder(0)?.protections(protections))
 }
 
-fn handed_over(scene: &Scene) -> Result {
-    let locks = unbounded(scene)?;
-    let guard = scene.acquire(&locks)?;
-    let (former, token) = (guard.held(), token_of(&guard)?);
+fn handed_over(fixture: &Fixture) -> Result {
+    let locks = client_without_handoff_bound(fixture)?;
+    let guard = fixture.acquire(&locks)?;
+    let former = guard.held();
+    let token = token_of(&guard)?;
+
     let next = hand_over(&locks.lock(NAME), guard)?;
     if former.is_valid() {
         return bad("two tasks hold the lock");
     }
-    rises(token, token_of(&next)?)
+
+    check_tokens_rise(token, token_of(&next)?)
 }
 
-fn handed_over_late(scene: &Scene) -> Result {
-    let locks = unbounded(scene)?;
+fn handed_over_late(fixture: &Fixture) -> Result {
+    let locks = client_without_handoff_bound(fixture)?;
+
     // This TTL is shorter than the next holder needs.
-    let short = locks.lock(NAME).ttl(scene.ttl() / 4);
+    let short = locks.lock(NAME).ttl(fixture.ttl() / 4);
     let guard = block_on(short.wait_at_most(LIMIT).acquire())?;
+
     let next = hand_over(&locks.lock(NAME).renew_at_most(Duration::from_nanos(1)), guard)?;
     let left = next.remaining();
-    bad_if(left < scene.ttl() / 3, format!("the next one has {left:.0?} to act"))
+    bad_if(left < fixture.ttl() / 3, format!("the next one has {left:.0?} to act"))
 }
 
-fn handed_over_for_ever(scene: &Scene) -> Result {
-    let (locks, other) = (built(scene.builder(0)?.handoff(2))?, scene.locks(1)?);
-    let guard = scene.acquire(&locks)?;
+fn handed_over_for_ever(fixture: &Fixture) -> Result {
+    let locks = build_client(fixture.builder(0)?.handoff(2))?;
+    let other = fixture.client(1)?;
+    let guard = fixture.acquire(&locks)?;
+
+    // The first poll puts each task into the queue of this process.
     let lock = locks.lock(NAME);
-    let mut line: Vec<_> = (0..60).map(|_| lock.acquire().boxed()).collect();
-    if line.iter_mut().any(|waiting| waiting.now_or_never().is_some()) {
-        return Err("a waiter has got what is held".into());
+    let mut queue: Vec<_> = (0..60).map(|_| lock.acquire().boxed()).collect();
+    for waiting in &mut queue {
+        if waiting.now_or_never().is_some() {
+            return Err("a waiter has got what is held".into());
+        }
     }
-    let had_its_turn = AtomicBool::new(false);
+
+    let other_has_acquired = AtomicBool::new(false);
     thread::scope(|scope| {
-        let before = scene.requests_run(0)?;
+        let before = fixture.requests_run(0)?;
         scope.spawn(|| {
             let guard = block_on(other.lock(NAME).wait_at_most(LIMIT).acquire());
-            had_its_turn.store(guard.is_ok(), Ordering::SeqCst);
+            other_has_acquired.store(guard.is_ok(), Ordering::SeqCst);
         });
-        scene.eventually("the other process waits", || Ok(scene.requests_run(0)? > before))?;
+        fixture.eventually("the other process waits", || Ok(fixture.requests_run(0)? > before))?;
+
         block_on(guard.release())?;
-        let mut was_in_between = false;
-        for waiting in line {
+        let mut other_came_between = false;
+        for waiting in queue {
             let guard = block_on(waiting)?;
-            was_in_between |= had_its_turn.load(Ordering::SeqCst);
+            other_came_between |= other_has_acquired.load(Ordering::SeqCst);
             block_on(guard.release())?;
         }
-        bad_if(!was_in_between, "another process waits until no task of this one waits any more")
+
+        bad_if(!other_came_between, "another process waits until no task of this one waits any more")
     })
 }
 
-fn forgotten_span(scene: &Scene) -> Result {
-    let (locks, other) = (unbounded(scene)?, scene.locks(1)?);
-    (0..scene.nodes()).try_for_each(|node| scene.count_ahead(node))?;
-    let guard = scene.acquire(&locks)?;
-    scene.eventually("every node has granted", || Ok(scene.with_lock()? == scene.nodes()))?;
-    forget_one_by_one(scene, &guard)?;
+fn forgotten_span(fixture: &Fixture) -> Result {
+    let locks = client_without_handoff_bound(fixture)?;
+    let other = fixture.client(1)?;
+    for node in 0..fixture.nodes() {
+        fixture.count_ahead(node)?;
+    }
+
+    let guard = fixture.acquire(&locks)?;
+    fixture.eventually("every node has granted", || Ok(fixture.nodes_with_lock()? == fixture.nodes()))?;
+
+    forget_one_by_one(fixture, &guard)?;
     let next = hand_over(&locks.lock(NAME), guard)?;
     let token = token_of(&next)?;
     block_on(next.release())?;
-    rises(token, scene.token(&other)?)
+
+    check_tokens_rise(token, fixture.draw_token(&other)?)
 }
 
 /// Releases the guard while a task of the same process waits for `lock`. Returns that task's guard.
@@ -105,6 +131,7 @@ fn hand_over(lock: &Lock, guard: LockGuard) -> Result<LockGuard> {
     if (&mut waiting).now_or_never().is_some() {
         return Err("a waiter has got what is held".into());
     }
+
     block_on(guard.release())?;
     Ok(block_on(waiting)?)
 }

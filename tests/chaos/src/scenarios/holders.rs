@@ -10,8 +10,8 @@ use redlock::node::{AcquireRequest, ExtendRequest, Reply};
 use redlock::{ExtendError, Instant, LockGuard, LockName, Locks, OwnerToken, Ttl};
 use redlock_testkit::network::Direction;
 
-use super::scene::{KEY, NAME};
-use super::{Result, Scenario, Scene, bad, bad_if, both_hold, scenario};
+use super::fixture::{KEY, NAME};
+use super::{Fixture, Result, Scenario, bad, bad_if, check_no_overlap, scenario};
 use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -30,7 +30,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .patient()
         .kills(&["restore_new_only", "lost_on_majority"]),
     scenario("restarted-and-held-in-between", restarted_and_held_in_between)
-        .about("the only node restarts empty, another client holds the lock, and the first holder never learns of it")
+        .about(
+            "the only node restarts empty, another client holds the lock, \
+             and the first holder never learns of it",
+        )
         .source("this library up to 0.2.4, without the restart guard")
         .nodes(1)
         .patient()
@@ -51,67 +54,85 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .patient(),
 ];
 
-fn deleted_and_taken(scene: &Scene) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let guard = held_and_deleted(scene, &locks)?;
+fn deleted_and_taken(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = acquire_and_delete(fixture, &locks)?;
+
     // The holder cannot know of the loss yet, but must detect it at its next renewal.
-    let rival = scene.hold(&other)?;
+    let rival = fixture.acquire_unrenewed(&other)?;
     let _ = block_on(guard.extend());
-    both_hold(&guard, &rival)
+    check_no_overlap(&guard, &rival)
 }
 
 /// Acquires the lock, and deletes its key on two of three nodes.
-pub(super) fn held_and_deleted(scene: &Scene, locks: &Locks) -> Result<LockGuard> {
-    let guard = scene.acquire(locks)?;
-    scene.eventually("the lock is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
+pub(super) fn acquire_and_delete(fixture: &Fixture, locks: &Locks) -> Result<LockGuard> {
+    let guard = fixture.acquire(locks)?;
+    fixture.await_lock_everywhere()?;
+
     for node in 0..2 {
-        scene.command(node, &["DEL", KEY])?;
+        fixture.command(node, &["DEL", KEY])?;
     }
     Ok(guard)
 }
 
-fn deleted_and_held_in_between(scene: &Scene) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let guard = held_and_deleted(scene, &locks)?;
-    block_on(scene.acquire(&other)?.release())?;
+fn deleted_and_held_in_between(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let guard = acquire_and_delete(fixture, &locks)?;
+
+    block_on(fixture.acquire(&other)?.release())?;
     let _ = block_on(guard.extend());
     bad_if(guard.is_valid(), "a holder believes in its lock after another client has held it")
 }
 
-fn restarted_and_held_in_between(scene: &Scene) -> Result {
-    let unguarded = |client| scene.connect(scene.builder(client)?.restart_guard(false));
-    let locks = unguarded(0)?;
-    let guard = scene.hold(&locks)?;
+fn restarted_and_held_in_between(fixture: &Fixture) -> Result {
+    let locks = unguarded_client(fixture, 0)?;
+    let guard = fixture.acquire_unrenewed(&locks)?;
 
-    scene.act(0, Action::Kill)?;
-    scene.act(0, Action::StartEmpty)?;
-    block_on(scene.acquire(&unguarded(1)?)?.release())?;
+    fixture.act(0, Action::Kill)?;
+    fixture.act(0, Action::StartEmpty)?;
+    let other = unguarded_client(fixture, 1)?;
+    block_on(fixture.acquire(&other)?.release())?;
+    drop(other);
 
-    scene.eventually("the node decides a renewal", || {
+    fixture.eventually("the node decides a renewal", || {
         Ok(!matches!(block_on(guard.extend()), Err(ExtendError::Failed { .. })))
     })?;
+
     bad_if(guard.is_valid(), "a holder believes in its lock after another client has held it")
 }
 
-fn shortened(scene: &Scene) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let (name, little) = (LockName::new(NAME)?, Ttl::new(Duration::from_millis(200))?);
+fn unguarded_client(fixture: &Fixture, client: usize) -> Result<Locks> {
+    fixture.connect(fixture.builder(client)?.restart_guard(false))
+}
+
+fn shortened(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+
+    let name = LockName::new(NAME)?;
+    let short_ttl = Ttl::new(Duration::from_millis(200))?;
     let owner = OwnerToken::from_bytes([9; OwnerToken::BYTES]);
-    let promised = Instant::now().saturating_add(scene.ttl());
+    let promised = Instant::now().saturating_add(fixture.ttl());
+
+    // Each node grants the full TTL, and then gets an extension with a much shorter one.
     for node in locks.nodes() {
-        let acquire = AcquireRequest::new(name.clone(), owner, Ttl::new(scene.ttl())?, promised);
-        let extend = ExtendRequest::new(name.clone(), owner, little, promised);
-        for reply in
-            [block_on(Arc::clone(node).acquire(acquire))?, block_on(Arc::clone(node).extend(extend))?]
-        {
+        let acquire = AcquireRequest::new(name.clone(), owner, Ttl::new(fixture.ttl())?, promised);
+        let extend = ExtendRequest::new(name.clone(), owner, short_ttl, promised);
+        let acquired = block_on(Arc::clone(node).acquire(acquire))?;
+        let extended = block_on(Arc::clone(node).extend(extend))?;
+
+        for reply in [acquired, extended] {
             if !matches!(reply, Reply::Granted(_)) {
                 return Err(format!("its owner is told {reply:?}").into());
             }
         }
     }
-    thread::sleep(little.get());
+
+    thread::sleep(short_ttl.get());
     bad_if(
-        scene.insist(&other.lock(NAME)).is_some(),
+        fixture.keep_trying(&other.lock(NAME)).is_some(),
         "another client holds the lock before the time that was promised",
     )
 }
@@ -119,39 +140,55 @@ fn shortened(scene: &Scene) -> Result {
 /// A busy machine delays some notifications, but not all of this many.
 const LOCKS: u32 = 30;
 
-fn told_late(scene: &Scene) -> Result {
-    let locks = scene.locks(0)?;
+fn told_late(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+
     let mut guards = Vec::new();
     for number in 0..LOCKS {
         // Different ends give each loss its own chance of getting the CPU. Slow acquires spread them further.
-        let ttl = scene.ttl() - Duration::from_millis(10) * (LOCKS - 1 - number);
+        let ttl = fixture.ttl() - Duration::from_millis(10) * (LOCKS - 1 - number);
         guards.push(block_on(locks.lock(format!("a-{number}")).ttl(ttl).acquire())?);
     }
+
     // A cut is immediate. Pausing containers can take longer than the locks last.
-    scene.cut(0, Direction::Requests);
-    let told = block_on(join_all(guards.iter().map(|guard| async move {
-        guard.lost().await;
-        Instant::now() < guard.valid_until()
-    })));
-    let in_time = told.into_iter().filter(|&in_time| in_time).count();
-    bad_if(in_time == 0, format!("none of {LOCKS} holders was notified before its validity ended"))
+    fixture.cut(0, Direction::Requests);
+
+    let in_time = block_on(join_all(guards.iter().map(is_notified_in_time)));
+    bad_if(
+        !in_time.contains(&true),
+        format!("none of {LOCKS} holders was notified before its validity ended"),
+    )
 }
 
-fn failed_extension(scene: &Scene) -> Result {
-    let locks = scene.locks(0)?;
-    let guard = scene.acquire(&locks)?;
-    scene.eventually("every node has the lock", || Ok(scene.with_lock()? == scene.nodes()))?;
-    (0..2).for_each(|node| scene.proxy(0, node).cut(Direction::Requests));
-    let failed = block_on(guard.extend());
-    let (is_valid, left) = (guard.is_valid(), scene.with_lock()?);
-    match failed {
+/// Waits for the loss of a lock, and returns whether its validity has yet to end.
+async fn is_notified_in_time(guard: &LockGuard) -> bool {
+    guard.lost().await;
+    Instant::now() < guard.valid_until()
+}
+
+fn failed_extension(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let guard = fixture.acquire(&locks)?;
+    fixture.eventually("every node has the lock", || Ok(fixture.nodes_with_lock()? == fixture.nodes()))?;
+
+    for node in 0..2 {
+        fixture.proxy(0, node).cut(Direction::Requests);
+    }
+
+    let extension = block_on(guard.extend());
+    let is_valid = guard.is_valid();
+    let left = fixture.nodes_with_lock()?;
+
+    match extension {
         Err(ExtendError::Failed { .. }) => {}
         result => return bad(format!("an extension without a majority says {result:?}")),
     }
-    if !is_valid || left < scene.nodes() {
+
+    if !is_valid || left < fixture.nodes() {
         return bad(format!("after one extension that failed {left} of 3 nodes have the lock"));
     }
-    scene.mend(0)?;
-    scene.eventually("it is extended", || Ok(block_on(guard.extend()).is_ok() || !guard.is_valid()))?;
+
+    fixture.mend(0)?;
+    fixture.eventually("it is extended", || Ok(block_on(guard.extend()).is_ok() || !guard.is_valid()))?;
     bad_if(!guard.is_valid(), "the lock is lost although the nodes came back in time")
 }

@@ -5,8 +5,8 @@ use futures::future::join;
 use redlock::{AcquireError, BuildError, Locks};
 use redlock_testkit::network::Direction;
 
-use super::scene::{NAME, built};
-use super::{Finding, Result, Scenario, Scene, SceneError, bad, bad_if, by_itself, scenario};
+use super::fixture::{NAME, build_client};
+use super::{Finding, Fixture, Result, Scenario, bad, bad_if, run_with_timeout, scenario};
 use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
@@ -19,12 +19,18 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("rslock 0.7 (still pending after 20 s)")
         .patient(),
     scenario("even-split", even_split)
-        .about("with two of four nodes each, two clients hang for ever, or both believe that half of the nodes is enough")
+        .about(
+            "with two of four nodes each, two clients hang for ever, \
+             or both believe that half of the nodes is enough",
+        )
         .source("node-redlock (hangs for ever)")
         .nodes(4)
         .patient(),
     scenario("majority-down", majority_down)
-        .about("without a majority a client waits for ever, or says no more than that it failed, and leaves keys on the others")
+        .about(
+            "without a majority a client waits for ever, or says no more than that it failed, \
+             and leaves keys on the others",
+        )
         .source("redlock-rs (keys stay), node-redlock (the error)")
         .patient(),
     scenario("two-addresses", two_addresses)
@@ -33,22 +39,25 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .patient(),
 ];
 
-fn slow_node(scene: &Scene) -> Result {
-    let locks = scene.locks(0)?;
-    scene.proxy(0, 1).cut(Direction::Both);
-    without_it(scene, move || Ok(locks))
+fn slow_node(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    fixture.proxy(0, 1).cut(Direction::Both);
+    check_ignores_silent_node(fixture, move || Ok(locks))
 }
 
-fn black_hole(scene: &Scene) -> Result {
-    scene.proxy(0, 1).cut(Direction::Both);
-    let builder = scene.builder(0)?;
-    without_it(scene, move || Ok(built(builder)?))
+fn black_hole(fixture: &Fixture) -> Result {
+    fixture.proxy(0, 1).cut(Direction::Both);
+    let builder = fixture.builder(0)?;
+    check_ignores_silent_node(fixture, move || Ok(build_client(builder)?))
 }
 
 /// The proxy stays cut throughout, so a client that waits for that node cannot pass.
-fn without_it(scene: &Scene, locks: impl FnOnce() -> Result<redlock::Locks> + Send + 'static) -> Result {
-    let done: Option<Result<()>> = by_itself(scene, move || {
-        let locks = locks()?;
+fn check_ignores_silent_node(
+    fixture: &Fixture,
+    connect: impl FnOnce() -> Result<Locks> + Send + 'static,
+) -> Result {
+    let done: Option<Result<()>> = run_with_timeout(fixture, move || {
+        let locks = connect()?;
         for _ in 0..5 {
             let guard = block_on(locks.lock(NAME).acquire())?;
             block_on(guard.extend())?;
@@ -56,61 +65,76 @@ fn without_it(scene: &Scene, locks: impl FnOnce() -> Result<redlock::Locks> + Se
         }
         Ok(())
     })?;
-    Ok(match done {
-        Some(result) => result.map(|()| Finding::Good)?,
-        None => Finding::Bad("a client waits for a node that never answers".to_owned()),
-    })
+
+    match done {
+        Some(Ok(())) => Ok(Finding::Good),
+        Some(Err(error)) => Err(error),
+        None => bad("a client waits for a node that never answers"),
+    }
 }
 
-fn even_split(scene: &Scene) -> Result {
-    let clients = [scene.locks(0)?, scene.locks(1)?];
+fn even_split(fixture: &Fixture) -> Result {
+    let clients = [fixture.client(0)?, fixture.client(1)?];
     for (client, nodes) in [(0, [2, 3]), (1, [0, 1])] {
-        nodes.into_iter().for_each(|node| scene.proxy(client, node).cut(Direction::Both));
+        for node in nodes {
+            fixture.proxy(client, node).cut(Direction::Both);
+        }
     }
+
     let locks = clients.clone();
-    let both = by_itself(scene, move || {
+    let attempts = run_with_timeout(fixture, move || {
         let [one, other] = locks.map(|locks| locks.lock(NAME));
         block_on(join(one.try_acquire(), other.try_acquire()))
     })?;
-    match both {
+
+    match attempts {
         None => return bad("a client never learns that it has too few nodes"),
         Some((Ok(Some(_)), _) | (_, Ok(Some(_)))) => {
             return bad("a client holds a lock with half of the nodes");
         }
         Some(_) => {}
     }
-    scene.mend(0)?;
-    scene.mend(1)?;
-    let acquire = |locks: &Locks| block_on(scene.acquire(locks)?.release()).map_err(SceneError::from);
-    clients.iter().try_for_each(acquire)?;
+
+    // Both clients must recover after the split.
+    fixture.mend(0)?;
+    fixture.mend(1)?;
+    for locks in &clients {
+        block_on(fixture.acquire(locks)?.release())?;
+    }
     Ok(Finding::Good)
 }
 
-fn majority_down(scene: &Scene) -> Result {
-    let locks = scene.locks(0)?;
-    scene.act_on(0..2, Action::Kill)?;
+fn majority_down(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    fixture.act_on(0..2, Action::Kill)?;
+
     let lock = locks.lock(NAME);
-    let tried = by_itself(scene, move || block_on(lock.try_acquire()))?;
-    match tried {
+    let attempt = run_with_timeout(fixture, move || block_on(lock.try_acquire()))?;
+    match attempt {
         Some(Err(AcquireError::Unavailable { .. })) => {}
         Some(result) => return bad(format!("without a majority a client is told {result:?}")),
         None => return bad("without a majority a client waits for ever"),
     }
+
     // The TTL outlasts this wait, so only a release can remove the key.
-    let left = scene.eventually("nothing is left", || Ok(!scene.has_lock(2)?));
-    bad_if(left.is_err(), "a node keeps a lock that nobody holds")
+    let cleaned_up = fixture.eventually("nothing is left", || Ok(!fixture.has_lock(2)?));
+    bad_if(cleaned_up.is_err(), "a node keeps a lock that nobody holds")
 }
 
-fn two_addresses(scene: &Scene) -> Result {
+fn two_addresses(fixture: &Fixture) -> Result {
     // The second address leads to the first server, which must accept its password.
-    let (config, second) = (scene.config(0), scene.proxy(0, 1).reached_at());
+    let config = fixture.config(0);
+    let second = fixture.proxy(0, 1).reached_at();
     let login = config.split_once(&format!("@{second}")).map_or("", |(before, _)| before);
     let password = login.rsplit_once(':').map_or("", |(_, password)| password);
-    scene.command(0, &["ACL", "SETUSER", "locker", &format!(">{password}")])?;
-    scene.lead(0, 1, 0);
+
+    fixture.command(0, &["ACL", "SETUSER", "locker", &format!(">{password}")])?;
+    fixture.redirect(0, 1, 0);
+
     // The start needs both addresses for its quorum, so it waits for both.
-    scene.proxy(0, 2).cut(Direction::Both);
-    match built(scene.builder(0)?) {
+    fixture.proxy(0, 2).cut(Direction::Both);
+
+    match build_client(fixture.builder(0)?) {
         Err(BuildError::SameServer { .. }) => Ok(Finding::Good),
         Err(error) => Err(error.into()),
         Ok(_) => bad("two addresses of one server count as two nodes"),

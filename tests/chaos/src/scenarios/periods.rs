@@ -12,16 +12,16 @@ use redlock::{AcquireError, Lock, LockGuard, Locks};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::LIMIT;
 
-use super::scene::{NAME, RECORD, arrivals};
-use super::{Finding, Result, Scenario, Scene, bad, bad_if, scenario};
+use super::fixture::{NAME, RECORD, arrivals};
+use super::{Finding, Fixture, Result, Scenario, bad, bad_if, scenario};
 use crate::fleet::Action;
 
 const SOURCE: &str = "docs/protocol.md: once per period";
 /// A link applies the faults of these operations to period records.
 const READ: Op = Op::Inspect;
 const WRITE: Op = Op::Release;
-/// A delay that is longer than a stall of the machine, and shorter than the node timeout of a patient scene.
-const SLOW: Duration = Duration::from_secs(5);
+/// This is longer than a stall of the machine, and shorter than the node timeout of a patient fixture.
+const SLOW_REPLY_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("period-forgotten", period_forgotten)
@@ -61,9 +61,9 @@ fn job(locks: &Locks) -> Lock {
 }
 
 /// Returns `None` if the job is not due.
-fn start(scene: &Scene, locks: &Locks) -> Result<Option<LockGuard>> {
+fn start_job(fixture: &Fixture, locks: &Locks) -> Result<Option<LockGuard>> {
     let mut guard = None;
-    scene.eventually("the job is started or skipped", || {
+    fixture.eventually("the job is started or skipped", || {
         match block_on(job(locks).acquire()) {
             Err(AcquireError::NotDue(_)) => {}
             Err(error) if error.is_unavailable() => return Ok(false),
@@ -74,124 +74,164 @@ fn start(scene: &Scene, locks: &Locks) -> Result<Option<LockGuard>> {
     Ok(guard)
 }
 
-fn await_record_everywhere(scene: &Scene) -> Result<()> {
-    (0..scene.nodes()).try_for_each(|node| {
-        scene.eventually("every node has the record", || {
-            Ok(scene.command(node, &["EXISTS", RECORD])?.as_u64() == Some(1))
-        })
-    })
+fn await_record_everywhere(fixture: &Fixture) -> Result<()> {
+    for node in 0..fixture.nodes() {
+        fixture.eventually("every node has the record", || fixture.has_key(node, RECORD))?;
+    }
+    Ok(())
 }
 
-fn period_forgotten(scene: &Scene) -> Result {
-    let (first, other) = (scene.locks(0)?, scene.locks(1)?);
-    let Some(_guard) = start(scene, &first)? else { return bad("a new job is skipped") };
-    scene.cut(0, Direction::Requests);
-    for node in 0..scene.nodes() {
-        scene.act(node, Action::Kill)?;
-        scene.act(node, Action::StartEmpty)?;
-        scene.eventually("the client has reconnected", || {
+fn period_forgotten(fixture: &Fixture) -> Result {
+    let first = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let Some(_guard) = start_job(fixture, &first)? else { return bad("a new job is skipped") };
+    fixture.cut(0, Direction::Requests);
+
+    for node in 0..fixture.nodes() {
+        fixture.act(node, Action::Kill)?;
+        fixture.act(node, Action::StartEmpty)?;
+        fixture.eventually("the client has reconnected", || {
             Ok(block_on(other.nodes()[node].clone().probe()).is_ok())
         })?;
-        if start(scene, &other)?.is_some() {
+
+        if start_job(fixture, &other)?.is_some() {
             return bad(format!("the job runs again after the restart of node {node}"));
         }
     }
     Ok(Finding::Good)
 }
 
-fn reset_undone(scene: &Scene) -> Result {
-    let host = scene.locks(0)?;
-    let (operator, links) = scene.locks_over_links(1)?;
-    drop(start(scene, &host)?);
-    await_record_everywhere(scene)?;
+fn reset_undone(fixture: &Fixture) -> Result {
+    let host = fixture.client(0)?;
+    let (operator, links) = fixture.client_over_links(1)?;
+    drop(start_job(fixture, &host)?);
+    await_record_everywhere(fixture)?;
+
     links[0].set(Fault::refuse());
     if block_on(job(&operator).reset_period())?.is_none() {
         return bad("the reset finds no period");
     }
-    scene.act(1, Action::Kill)?;
-    bad_if(start(scene, &host)?.is_none(), "the job is skipped after its reset")
+
+    // The remaining majority includes the node that has missed the reset.
+    fixture.act(1, Action::Kill)?;
+    bad_if(start_job(fixture, &host)?.is_none(), "the job is skipped after its reset")
 }
 
-fn record_on_minority(scene: &Scene) -> Result {
-    let (host, links) = scene.locks_over_links(0)?;
-    links[1..].iter().for_each(|link| link.set_for(WRITE, Fault::refuse()));
+fn record_on_minority(fixture: &Fixture) -> Result {
+    let (host, links) = fixture.client_over_links(0)?;
+    for link in &links[1..] {
+        link.set_for(WRITE, Fault::refuse());
+    }
+
     let has_run = block_on(job(&host).acquire()).is_ok();
-    links.iter().for_each(|link| link.set(Fault::none()));
+    for link in &links {
+        link.set(Fault::none());
+    }
+
     if !has_run && block_on(host.period(NAME)).is_ok_and(|period| period.is_some()) {
         return bad("a start that has failed uses up the period");
     }
+
     // The next start does not see the first record, or its cancellation.
     links[0].set(Fault::refuse());
-    if start(scene, &host)?.is_some() && has_run {
+    if start_job(fixture, &host)?.is_some() && has_run {
         return bad("the job runs twice, because one node was enough for its first start");
     }
+
     links[0].set(Fault::none());
     bad_if(
-        start(scene, &host)?.is_some(),
+        start_job(fixture, &host)?.is_some(),
         "the job runs twice, because an old cancellation outranks its start",
     )
 }
 
-fn record_on_slowest(scene: &Scene) -> Result {
-    let (host, links) = scene.locks_over_links(0)?;
-    drop(start(scene, &host)?);
-    await_record_everywhere(scene)?;
-    (1..scene.nodes()).try_for_each(|node| scene.command(node, &["DEL", RECORD]).map(drop))?;
-    links[0].set_for(READ, Fault::delay(Duration::ZERO, SLOW));
-    bad_if(start(scene, &host)?.is_some(), "the job runs twice, although a node still has its record")
+fn record_on_slowest(fixture: &Fixture) -> Result {
+    let (host, links) = fixture.client_over_links(0)?;
+    drop(start_job(fixture, &host)?);
+    await_record_everywhere(fixture)?;
+
+    for node in 1..fixture.nodes() {
+        fixture.command(node, &["DEL", RECORD])?;
+    }
+
+    links[0].set_for(READ, Fault::delay(Duration::ZERO, SLOW_REPLY_DELAY));
+    bad_if(start_job(fixture, &host)?.is_some(), "the job runs twice, although a node still has its record")
 }
 
 /// A node, and its first write of a period record.
 #[derive(Debug)]
-struct Recorder(Arc<dyn Node>, OnceLock<PeriodRequest>);
+struct Recorder {
+    node: Arc<dyn Node>,
+    first_write: OnceLock<PeriodRequest>,
+}
 
 impl wrapper::NodeWrapper for Recorder {
     fn inner(&self) -> &Arc<dyn Node> {
-        &self.0
+        &self.node
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         if request.write.is_some() {
-            self.1.get_or_init(|| request.clone());
+            self.first_write.get_or_init(|| request.clone());
         }
-        Arc::clone(&self.0).period(request)
+
+        Arc::clone(&self.node).period(request)
     }
 }
 
-fn late_record(scene: &Scene) -> Result {
-    let (host, nodes) = scene.locks_over(0, |node| Arc::new(Recorder(node, OnceLock::new())))?;
+fn late_record(fixture: &Fixture) -> Result {
+    let (host, recorders) =
+        fixture.client_over(0, |node| Arc::new(Recorder { node, first_write: OnceLock::new() }))?;
     // A write waits only for the nodes whose reads have counted.
-    scene.eventually("every node counts", || Ok(block_on(host.readiness()).granting() == scene.nodes()))?;
+    fixture
+        .eventually("every node counts", || Ok(block_on(host.readiness()).granting() == fixture.nodes()))?;
+
     block_on(job(&host).reset_period())?;
-    let has_run = start(scene, &host)?.is_some();
-    for Recorder(node, write) in nodes.iter().map(Arc::as_ref) {
-        let Some(write) = write.get() else { return bad("the reset has left out a node") };
-        block_on(Arc::clone(node).period(write.clone()))?;
+    let has_run = start_job(fixture, &host)?.is_some();
+
+    // The write of the reset arrives a second time.
+    for recorder in &recorders {
+        let Some(write) = recorder.first_write.get() else { return bad("the reset has left out a node") };
+        block_on(Arc::clone(&recorder.node).period(write.clone()))?;
     }
-    bad_if(has_run && start(scene, &host)?.is_some(), "the job runs twice after one reset")
+
+    bad_if(has_run && start_job(fixture, &host)?.is_some(), "the job runs twice after one reset")
 }
 
-/// Polls an acquisition until its reads have reached the nodes. The returned future says whether the job starts.
+/// Polls an acquisition until its reads have reached the nodes.
+/// The returned future says whether the job starts.
 fn paused_after_read(
-    scene: &Scene,
+    fixture: &Fixture,
     (locks, links): &(Locks, Vec<Arc<FaultyNode>>),
 ) -> Result<impl Future<Output = bool> + use<>> {
     const DELAY: Duration = Duration::from_millis(100);
-    links.iter().for_each(|link| link.set_for(READ, Fault::delay(Duration::ZERO, DELAY)));
+
+    for link in links {
+        link.set_for(READ, Fault::delay(Duration::ZERO, DELAY));
+    }
+
     let attempt = job(locks).renew_at_most(Duration::from_nanos(1)).acquire();
     let starts = attempt.map(|result| result.is_ok()).shared();
-    scene.eventually("the record is read", || {
-        Ok(links.iter().any(|link| !arrivals(link, READ).is_empty())
-            || starts.clone().now_or_never().is_some())
+    fixture.eventually("the record is read", || {
+        if links.iter().any(|link| !arrivals(link, READ).is_empty()) {
+            return Ok(true);
+        }
+
+        // The acquisition advances only while it is polled.
+        Ok(starts.clone().now_or_never().is_some())
     })?;
+
     thread::sleep(DELAY);
     Ok(starts)
 }
 
-fn paused_starter(scene: &Scene) -> Result {
-    let (host, other) = (scene.locks_over_links(0)?, scene.locks_over_links(1)?);
-    let first = paused_after_read(scene, &host)?;
-    scene.eventually("the first lock has expired", || Ok(scene.with_lock()? == 0))?;
-    let second = paused_after_read(scene, &other)?;
+fn paused_starter(fixture: &Fixture) -> Result {
+    let host = fixture.client_over_links(0)?;
+    let other = fixture.client_over_links(1)?;
+
+    let first = paused_after_read(fixture, &host)?;
+    fixture.eventually("the first lock has expired", || Ok(fixture.nodes_with_lock()? == 0))?;
+    let second = paused_after_read(fixture, &other)?;
+
     bad_if(block_on(first) && block_on(second), "two clients start the job in one period")
 }

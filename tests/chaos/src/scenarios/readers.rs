@@ -7,8 +7,8 @@ use futures::executor::block_on;
 use redlock::{Lock, LockGuard, Locks};
 use redlock_testkit::support::LIMIT;
 
-use super::scene::{KEY, NAME};
-use super::{Result, Scenario, Scene, keeps_out, scenario};
+use super::fixture::{KEY, NAME};
+use super::{Fixture, Result, Scenario, check_refused, scenario};
 
 const SOURCE: &str = "docs/protocol.md: shared locks";
 
@@ -40,45 +40,71 @@ fn reader(locks: &Locks) -> Lock {
     locks.lock(NAME).shared().renew_at_most(Duration::from_nanos(1)).wait_at_most(LIMIT)
 }
 
-fn first_reader(scene: &Scene, locks: &Locks) -> Result<LockGuard> {
+fn first_reader(fixture: &Fixture, locks: &Locks) -> Result<LockGuard> {
     let guard = block_on(reader(locks).acquire())?;
-    scene.await_lock_everywhere()?;
+    fixture.await_lock_everywhere()?;
     Ok(guard)
 }
 
-fn reader_after_writer(scene: &Scene) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    keeps_out(scene, &scene.hold(&locks)?, &reader(&other))
+/// Lets another reader acquire and release the lock.
+fn join_and_leave(locks: &Locks) -> Result<()> {
+    let guard = block_on(reader(locks).acquire())?;
+    block_on(guard.finish());
+    Ok(())
 }
 
-fn short_reader(scene: &Scene) -> Result {
-    const SHORT: Duration = Duration::from_secs(1);
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let long = first_reader(scene, &locks)?;
-    let _short = block_on(reader(&locks).ttl(SHORT).acquire())?;
-    thread::sleep(SHORT);
-    keeps_out(scene, &long, &other.lock(NAME))
+fn reader_after_writer(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+
+    let writer = fixture.acquire_unrenewed(&locks)?;
+    check_refused(fixture, &writer, &reader(&other))
 }
 
-fn reader_leaves(scene: &Scene) -> Result {
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let first = first_reader(scene, &locks)?;
-    block_on(block_on(reader(&other).acquire())?.finish());
-    keeps_out(scene, &first, &other.lock(NAME))
+fn short_reader(fixture: &Fixture) -> Result {
+    const SHORT_TTL: Duration = Duration::from_secs(1);
+
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let long = first_reader(fixture, &locks)?;
+
+    let _short = block_on(reader(&locks).ttl(SHORT_TTL).acquire())?;
+    thread::sleep(SHORT_TTL);
+    check_refused(fixture, &long, &other.lock(NAME))
 }
 
-fn readers_of_other_clock(scene: &Scene) -> Result {
-    const HOUR_IN_MILLIS: u64 = 3_600_000;
-    let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
-    let first = first_reader(scene, &locks)?;
-    for node in 0..scene.nodes() {
-        let value = scene.command(node, &["GET", KEY])?.into_string().unwrap_or_default();
-        // The line after the header has the reader's owner, end and description.
-        let end = value.lines().nth(1).and_then(|entry| entry.split(' ').nth(1));
-        let end = end.ok_or("a shared key has no reader")?;
-        let earlier = (end.parse::<u64>()? - HOUR_IN_MILLIS).to_string();
-        scene.command(node, &["SET", KEY, &value.replacen(end, &earlier, 1), "XX", "KEEPTTL"])?;
+fn reader_leaves(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let first = first_reader(fixture, &locks)?;
+
+    join_and_leave(&other)?;
+    check_refused(fixture, &first, &other.lock(NAME))
+}
+
+fn readers_of_other_clock(fixture: &Fixture) -> Result {
+    let locks = fixture.client(0)?;
+    let other = fixture.client(1)?;
+    let first = first_reader(fixture, &locks)?;
+
+    for node in 0..fixture.nodes() {
+        backdate_reader(fixture, node)?;
     }
-    block_on(block_on(reader(&other).acquire())?.finish());
-    keeps_out(scene, &first, &other.lock(NAME))
+
+    join_and_leave(&other)?;
+    check_refused(fixture, &first, &other.lock(NAME))
+}
+
+/// Moves the stored end of the first reader an hour back, and keeps the key's expiry.
+fn backdate_reader(fixture: &Fixture, node: usize) -> Result<()> {
+    const HOUR_IN_MILLIS: u64 = 3_600_000;
+
+    // The line after the header has the reader's owner, end and description.
+    let value = fixture.command(node, &["GET", KEY])?.into_string().unwrap_or_default();
+    let end = value.lines().nth(1).and_then(|entry| entry.split(' ').nth(1));
+    let end = end.ok_or("a shared key has no reader")?;
+
+    let earlier = (end.parse::<u64>()? - HOUR_IN_MILLIS).to_string();
+    fixture.command(node, &["SET", KEY, &value.replacen(end, &earlier, 1), "XX", "KEEPTTL"])?;
+    Ok(())
 }

@@ -4,7 +4,7 @@ use futures::executor::block_on;
 use redlock_testkit::network::Treatment;
 use redlock_testkit::support::LIMIT;
 
-use super::{Finding, Result, Scenario, Scene, both_hold, scenario};
+use super::{Finding, Fixture, Result, Scenario, check_no_overlap, scenario};
 
 pub(super) const SCENARIOS: &[Scenario] = &[scenario("repeated-reply", repeated_reply)
     .about("the grant of a free lock arrives twice, and its copy counts as the grant of a held one")
@@ -13,19 +13,23 @@ pub(super) const SCENARIOS: &[Scenario] = &[scenario("repeated-reply", repeated_
     .patient()
     .kills(&["reply_id"])];
 
-fn repeated_reply(scene: &Scene) -> Result {
-    let guard = scene.acquire(&scene.locks(0)?)?;
+fn repeated_reply(fixture: &Fixture) -> Result {
+    let guard = fixture.acquire(&fixture.client(0)?)?;
+
     // A probe of the node may get the copy instead.
     for trial in 0..5 {
-        let (locks, free) = (scene.locks(1)?, format!("free-{trial}"));
+        let locks = fixture.client(1)?;
+        let free = format!("free-{trial}");
+
         let name = free.clone();
-        scene.proxy(1, 0).falsify(move |request| match request.get(3) {
+        fixture.proxy(1, 0).falsify(move |request| match request.get(3) {
             Some(key) if key.ends_with(&name) => Treatment::Repeat,
             _ => Treatment::Pass,
         });
+
         let _free = block_on(locks.lock(free).wait_at_most(LIMIT).acquire())?;
-        if let Some(rival) = scene.take(&locks) {
-            return both_hold(&guard, &rival);
+        if let Some(rival) = fixture.try_acquire(&locks) {
+            return check_no_overlap(&guard, &rival);
         }
     }
     Ok(Finding::Good)

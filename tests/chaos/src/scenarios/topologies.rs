@@ -13,51 +13,69 @@ use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer, Serve
 use redlock::{Instant, LockName, OwnerToken, Protections, Ttl};
 use redlock_testkit::support::{LIMIT, poll, steady_sentinels};
 
-use super::{Finding, Result, Scenario, bad_if, on_its_own};
+use super::{Finding, Result, Scenario, bad, bad_if, standalone};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
-    on_its_own("stale-sentinel", stale_sentinel)
-        .about("a client asks one sentinel, which has missed a failover, and locks at a master that nobody else uses")
+    standalone("stale-sentinel", stale_sentinel)
+        .about(
+            "a client asks one sentinel, which has missed a failover, \
+             and locks at a master that nobody else uses",
+        )
         .source("clients of Sentinel that take the first answer; Redis' guidelines for clients of Sentinel")
-        .ttl(1_000).kills(&["sentinel_majority"]),
-    on_its_own("promoted-replica", promoted_replica)
-        .about("a holder renews at its old master after a replica was promoted, so its key ends early on the new master")
+        .ttl(1_000)
+        .kills(&["sentinel_majority"]),
+    standalone("promoted-replica", promoted_replica)
+        .about(
+            "a holder renews at its old master after a replica was promoted, \
+             so its key ends early on the new master",
+        )
         .source("our own tests of SENTINEL FAILOVER")
-        .ttl(60_000).kills(&["planned_failover"]),
-    on_its_own("moved-slot", moved_slot)
+        .ttl(60_000)
+        .kills(&["planned_failover"]),
+    standalone("moved-slot", moved_slot)
         .about("a client releases at a Cluster's new master, while the old one may still execute the acquire")
         .source("our own review; clients of Cluster that repeat commands elsewhere")
-        .ttl(60_000).kills(&["settle_everywhere"]),
-    on_its_own("two-clusters", two_clusters)
+        .ttl(60_000)
+        .kills(&["settle_everywhere"]),
+    standalone("two-clusters", two_clusters)
         .about("a client's seeds belong to two Clusters, and it locks in the one that replies first")
         .source("clients of Cluster that take the slots from any seed")
-        .ttl(60_000).kills(&["one_store"]),
+        .ttl(60_000)
+        .kills(&["one_store"]),
 ];
 
 /// The time within which a client without the safeguard shows the failure.
-const PATIENCE: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn stale_sentinel(protections: Protections) -> Result {
     let sentinels = RedisSentinels::start()?;
     let stale = RedisServer::start()?;
     let name = RedisSentinels::MASTER_NAME;
-    let (misled, port) = (sentinels.sentinel(0), stale.port().to_string());
+
+    // One sentinel names another master, and is the only one that replies at first.
+    let misled = sentinels.sentinel(0);
+    let port = stale.port().to_string();
     misled.command(&["SENTINEL", "REMOVE", name])?;
     misled.command(&["SENTINEL", "MONITOR", name, "127.0.0.1", &port, "2"])?;
     let others = [1, 2].map(|index| sentinels.sentinel(index));
-    others.iter().try_for_each(|sentinel| sentinel.pause())?;
+    for sentinel in &others {
+        sentinel.pause()?;
+    }
 
     let env = real_env()?;
     let config = RedisConfig::sentinel(name, sentinels.sentinel_addresses())?.connect_timeout(LIMIT);
     let node: Arc<dyn Node> = RedisNode::start(config, Arc::clone(&env), protections)?;
-    let patience = env.sleep_until(Instant::now().saturating_add(PATIENCE));
-    let early = block_on(async {
-        match select(Arc::clone(&node).probe(), patience).await {
-            Either::Left((Ok(identity), _)) => identity.instance,
-            _ => None,
-        }
-    });
-    others.iter().try_for_each(|sentinel| sentinel.resume())?;
+
+    let timeout = env.sleep_until(Instant::now().saturating_add(PROBE_TIMEOUT));
+    let early = match block_on(select(Arc::clone(&node).probe(), timeout)) {
+        Either::Left((Ok(identity), _)) => identity.instance,
+        _ => None,
+    };
+
+    for sentinel in &others {
+        sentinel.resume()?;
+    }
+
     let followed = match early {
         Some(followed) => followed,
         None => instance(&node)?,
@@ -65,11 +83,13 @@ fn stale_sentinel(protections: Protections) -> Result {
     if followed == run_id(sentinels.server(0))? {
         return Ok(Finding::Good);
     }
+
     bad_if(followed == run_id(&stale)?, "a client locks at a master that one of three sentinels alone names")
 }
 
 fn promoted_replica(protections: Protections) -> Result {
     const TTL: Duration = Duration::from_secs(60);
+
     let sentinels = steady_sentinels(RedisSentinels::start()?);
     let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, sentinels.sentinel_addresses())?;
     let node: Arc<dyn Node> = RedisNode::start(config.connect_timeout(LIMIT), real_env()?, protections)?;
@@ -93,6 +113,7 @@ fn promoted_replica(protections: Protections) -> Result {
     )
 }
 
+/// Waits until a node is connected, and returns the run id of its server.
 fn instance(node: &Arc<dyn Node>) -> Result<String, NodeError> {
     let identity = poll(LIMIT, || block_on(Arc::clone(node).probe()), Result::is_ok)?;
     Ok(identity.instance.unwrap_or_default())
@@ -106,17 +127,21 @@ fn run_id(server: &RedisServer) -> Result<String, ServerError> {
 
 fn moved_slot(protections: Protections) -> Result {
     const TTL: Duration = Duration::from_secs(60);
+
     let cluster = RedisCluster::start(3)?;
+
     // The Cluster would refuse all requests once it has given up the paused master.
     for master in 0..3 {
         cluster.master(master).command(&["CONFIG", "SET", "cluster-node-timeout", "300000"])?;
     }
+
     let config = RedisConfig::cluster(cluster.addresses())?;
     let env = real_env()?;
     let node: Arc<dyn Node> =
         RedisClusterNode::start(config.connect_timeout(Duration::from_secs(3)), env, protections)?;
     block_on(Arc::clone(&node).probe())?;
-    let name = name_of_the_first(&cluster)?;
+
+    let name = name_on_first_master(&cluster)?;
     let slot = cluster.slot(&format!("redlock:{name}"))?;
     cluster.begin_migration(slot, 0, 1)?;
 
@@ -124,18 +149,26 @@ fn moved_slot(protections: Protections) -> Result {
     let owner = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
     let ttl = Ttl::new(TTL)?;
     let deadline = Instant::now().saturating_add(TTL);
+
+    // The acquire waits at the paused master, while the slot moves to another one.
     cluster.master(0).pause()?;
     let mut reply = Arc::clone(&node).acquire(AcquireRequest::new(name.clone(), owner, ttl, deadline));
     if (&mut reply).now_or_never().is_some() {
         return Err("a master that stands still has answered".into());
     }
-    let myself = cluster.master(1).command(&["CLUSTER", "MYID"])?;
-    let myself = myself.text().unwrap_or_default();
-    cluster.master(1).command(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", myself])?;
 
-    let release =
-        || block_on(Arc::clone(&node).release(ReleaseRequest::new(name.clone(), owner, Some(deadline))));
-    let released = poll(LIMIT, release, Result::is_ok)?;
+    let new_master_id = cluster.master(1).command(&["CLUSTER", "MYID"])?;
+    let new_master_id = new_master_id.text().unwrap_or_default();
+    cluster.master(1).command(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", new_master_id])?;
+
+    let released = poll(
+        LIMIT,
+        || {
+            let request = ReleaseRequest::new(name.clone(), owner, Some(deadline));
+            block_on(Arc::clone(&node).release(request))
+        },
+        Result::is_ok,
+    )?;
     bad_if(released.settled, "a request is taken for settled that a master may still run")
 }
 
@@ -146,18 +179,20 @@ fn two_clusters(protections: Protections) -> Result {
     let node = RedisClusterNode::start(config.connect_timeout(LIMIT), real_env()?, protections)?;
 
     match block_on(node.probe()) {
-        Err(error) if error.kind != NodeErrorKind::Foreign => Err(error.into()),
-        probed => bad_if(probed.is_ok(), "a client uses one of two Clusters, and the next may use the other"),
+        Ok(_) => bad("a client uses one of two Clusters, and the next may use the other"),
+        Err(error) if error.kind == NodeErrorKind::Foreign => Ok(Finding::Good),
+        Err(error) => Err(error.into()),
     }
 }
 
 /// A lock name whose slot belongs to the first master.
-fn name_of_the_first(cluster: &RedisCluster) -> Result<String> {
+fn name_on_first_master(cluster: &RedisCluster) -> Result<String> {
     for number in 0..64 {
         let name = format!("name-{number}");
         if cluster.home(&format!("redlock:{name}"))? == 0 {
             return Ok(name);
         }
     }
+
     Err("no name belongs to the first master".into())
 }

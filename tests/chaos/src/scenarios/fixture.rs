@@ -1,6 +1,7 @@
 //! The fixture of a scenario: nodes, proxies for three clients, and the actions of clients and operators.
 
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,37 +16,41 @@ use redlock::{BuildError, Lock, LockGuard, Locks, LocksBuilder, Protections};
 use redlock_testkit::network::{Direction, Network, Proxy};
 use redlock_testkit::support::{LIMIT, LONG, poll, try_eventually};
 
-use super::{Finding, Result, Unplayed, bad};
+use super::{Result, Unplayed, bad_if};
 use crate::fleet::{self, Action, Fleet, FleetError};
 
+/// The lock of a scenario, followed by its keys on Redis.
 pub(super) const NAME: &str = "a";
 pub(super) const KEY: &str = "redlock:a";
 pub(super) const COUNTER: &str = "#redlock:aux:{redlock:a}";
 pub(super) const RECORD: &str = "#redlock:aux:period:{redlock:a}";
+
 /// The start of the list of nodes in a configuration.
-const LIST: &str = "nodes = ";
+const NODE_LIST_PREFIX: &str = "nodes = ";
 const CLIENTS: usize = 3;
-/// The node timeout of a scene that runs on real time.
-pub(super) const PATIENCE: Duration = Duration::from_millis(400);
-/// The node timeout of a patient scene.
-const LONG_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The node timeout of a fixture that runs on real time.
+pub(super) const NODE_TIMEOUT: Duration = Duration::from_millis(400);
+/// The node timeout of a patient fixture.
+const LONG_NODE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Fencing counters follow the clock, in microseconds.
 pub(super) const HOUR_OF_TOKENS: u64 = 3_600_000_000;
 /// How long a rival tries a lock that it must not get.
-const INSISTS: Duration = Duration::from_secs(1);
+const RIVAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Healthy nodes, their proxies, and the safeguards of the clients.
 #[derive(Debug)]
-pub(super) struct Scene {
+pub(super) struct Fixture {
     // The proxies must be dropped before the fleet.
     network: Network,
     fleet: Box<dyn Fleet>,
-    pub(super) protections: Protections,
+    protections: Protections,
     ttl: Duration,
     program: PathBuf,
 }
 
-impl Scene {
+impl Fixture {
     /// Starts the proxies, and initialises the nodes. `program` is the path of `redlock-chaos`.
     pub(super) fn start(
         fleet: Box<dyn Fleet>,
@@ -54,10 +59,11 @@ impl Scene {
         program: &Path,
     ) -> Result<Self> {
         let network = fleet::start_proxies(&*fleet, Ipv4Addr::LOCALHOST, CLIENTS)?;
-        let scene = Self { network, fleet, protections, ttl, program: program.to_owned() };
-        let builder = scene.builder(0)?.protections(Protections::default());
-        drop(patiently(|| block_on(builder.clone().init()))?);
-        Ok(scene)
+        let fixture = Self { network, fleet, protections, ttl, program: program.to_owned() };
+
+        let builder = fixture.builder(0)?.protections(Protections::default());
+        drop(retry_start(|| block_on(builder.clone().init()))?);
+        Ok(fixture)
     }
 
     pub(super) const fn protections(&self) -> Protections {
@@ -74,7 +80,7 @@ impl Scene {
     }
 
     fn node_timeout(&self) -> Duration {
-        if self.is_patient() { LONG_PATIENCE } else { PATIENCE.min(self.ttl) }
+        if self.is_patient() { LONG_NODE_TIMEOUT } else { NODE_TIMEOUT.min(self.ttl) }
     }
 
     pub(super) const fn nodes(&self) -> usize {
@@ -88,63 +94,81 @@ impl Scene {
 
     /// The TOML configuration of a client, with the addresses of its proxies.
     pub(super) fn config(&self, client: usize) -> String {
-        let (ttl, patience) = (self.ttl.as_millis(), self.node_timeout().as_millis());
+        let ttl = self.ttl.as_millis();
+        let timeout = self.node_timeout().as_millis();
         let connect =
-            if self.is_patient() { format!("connectTimeout = \"{patience}ms\"\n") } else { String::new() };
+            if self.is_patient() { format!("connectTimeout = \"{timeout}ms\"\n") } else { String::new() };
+
         format!(
-            "{}\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{ttl}ms\"\nnodeTimeout = \"{patience}ms\"\n{connect}",
+            "{}\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{ttl}ms\"\n\
+             nodeTimeout = \"{timeout}ms\"\n{connect}",
             self.fleet.config(&self.network.reached_at(client)),
         )
     }
 
     /// The builder of a client that reaches all nodes through its proxies.
     pub(super) fn builder(&self, client: usize) -> Result<LocksBuilder> {
-        let config = Config::from_toml_str(&self.config(client), Path::new("scenario.toml"))?;
+        self.builder_from(&self.config(client))
+    }
+
+    fn builder_from(&self, toml: &str) -> Result<LocksBuilder> {
+        let config = Config::from_toml_str(toml, Path::new("scenario.toml"))?;
         Ok(config.into_builder()?.protections(self.protections))
     }
 
     /// The builder of a client that uses only these nodes, as the node set with this number.
     pub(super) fn builder_of(&self, client: usize, nodes: &[usize], number: u64) -> Result<LocksBuilder> {
         let urls = self.urls(client);
-        let some: Vec<String> = nodes.iter().filter_map(|&node| urls.get(node).cloned()).collect();
-        Ok(self.builder_at(client, &some)?.node_set(number))
+        let chosen: Vec<String> = nodes.iter().filter_map(|&node| urls.get(node).cloned()).collect();
+        Ok(self.builder_at(client, &chosen)?.node_set(number))
     }
 
     /// A client's builder with these URLs as its nodes.
     pub(super) fn builder_at(&self, client: usize, urls: &[String]) -> Result<LocksBuilder> {
-        let list = |line: &str| line.starts_with(LIST).then(|| format!("{LIST}{urls:?}"));
-        let config = self.config(client);
-        let lines: Vec<String> =
-            config.lines().map(|line| list(line).unwrap_or_else(|| line.to_owned())).collect();
-        let config = Config::from_toml_str(&lines.join("\n"), Path::new("scenario.toml"))?;
-        Ok(config.into_builder()?.protections(self.protections))
+        let mut lines = Vec::new();
+        for line in self.config(client).lines() {
+            if line.starts_with(NODE_LIST_PREFIX) {
+                lines.push(format!("{NODE_LIST_PREFIX}{urls:?}"));
+            } else {
+                lines.push(line.to_owned());
+            }
+        }
+
+        self.builder_from(&lines.join("\n"))
     }
 
     /// The URLs of a client's proxies, with passwords. The list is empty for a store without node URLs.
     pub(super) fn urls(&self, client: usize) -> Vec<String> {
         let config = self.config(client);
-        let list = config.lines().find_map(|line| line.strip_prefix(LIST));
-        list.and_then(|list| serde_json::from_str(list).ok()).unwrap_or_default()
+        let Some(list) = config.lines().find_map(|line| line.strip_prefix(NODE_LIST_PREFIX)) else {
+            return Vec::new();
+        };
+        serde_json::from_str(list).unwrap_or_default()
     }
 
-    pub(super) fn locks(&self, client: usize) -> Result<Locks> {
+    /// Connects a new client through the proxies with this number.
+    pub(super) fn client(&self, client: usize) -> Result<Locks> {
         self.connect(self.builder(client)?)
     }
 
-    /// Builds a client. A patient scene also waits until every node grants to it, because a start needs only a quorum.
+    /// Builds a client.
+    /// A patient fixture also waits until every node grants to it, because a start needs only a quorum.
     pub(super) fn connect(&self, builder: LocksBuilder) -> Result<Locks> {
-        let locks = built(builder)?;
-        if self.is_patient() {
-            self.eventually("every node grants", || {
-                let guard = block_on(locks.lock("ready").wait_at_most(LIMIT).acquire())?;
-                let granted = self.with_key("redlock:ready")?;
-                block_on(guard.release())?;
-                Ok(granted == self.nodes())
-            })?;
-            // Without this safeguard, the key stays on a node that replied late.
-            if self.protections.adopt_stragglers {
-                self.eventually("every node has released", || Ok(self.with_key("redlock:ready")? == 0))?;
-            }
+        let locks = build_client(builder)?;
+        if !self.is_patient() {
+            return Ok(locks);
+        }
+
+        self.eventually("every node grants", || {
+            let guard = block_on(locks.lock("ready").wait_at_most(LIMIT).acquire())?;
+            let granted = self.nodes_with_key("redlock:ready")?;
+            block_on(guard.release())?;
+            Ok(granted == self.nodes())
+        })?;
+
+        // Without this safeguard, the key stays on a node that replied late.
+        if self.protections.adopt_stragglers {
+            self.eventually("every node has released", || Ok(self.nodes_with_key("redlock:ready")? == 0))?;
         }
         Ok(locks)
     }
@@ -156,34 +180,39 @@ impl Scene {
         })
     }
 
-    /// A client's locks over wrapped nodes.
-    pub(super) fn locks_over<N: Node>(
+    /// Builds a client on wrapped nodes, and returns it with the wrappers.
+    pub(super) fn client_over<N: Node>(
         &self,
         client: usize,
         wrap: impl Fn(Arc<dyn Node>) -> Arc<N>,
     ) -> Result<(Locks, Vec<Arc<N>>)> {
-        let links: Vec<_> = self.locks(client)?.nodes().iter().cloned().map(wrap).collect();
+        let links: Vec<_> = self.client(client)?.nodes().iter().cloned().map(wrap).collect();
+
         // Each acquisition takes one token, so the counter equals the holder's token.
-        let builder =
-            Locks::builder().protections(self.protections).ttl(self.ttl).max_ttl(self.ttl).handoff(0);
-        let builder = links.iter().fold(builder.node_timeout(self.node_timeout()), |builder, link| {
-            builder.node(Arc::clone(link) as Arc<dyn Node>)
-        });
+        let mut builder = Locks::builder()
+            .protections(self.protections)
+            .ttl(self.ttl)
+            .max_ttl(self.ttl)
+            .handoff(0)
+            .node_timeout(self.node_timeout());
+        for link in &links {
+            builder = builder.node(Arc::clone(link) as Arc<dyn Node>);
+        }
+
         Ok((self.connect(builder)?, links))
     }
 
     /// Builds a client on links that can reorder and duplicate requests, which TCP cannot.
-    pub(super) fn locks_over_links(&self, client: usize) -> Result<(Locks, Vec<Arc<FaultyNode>>)> {
+    pub(super) fn client_over_links(&self, client: usize) -> Result<(Locks, Vec<Arc<FaultyNode>>)> {
         let env = real_env()?;
-        let (locks, links) = self.locks_over(client, |node| FaultyNode::new(node, Arc::clone(&env)))?;
-        // A node does not see requests that a link delays. It considers them settled until it has sent its first
-        // deadline, so this sends one.
+        let (locks, links) = self.client_over(client, |node| FaultyNode::new(node, Arc::clone(&env)))?;
+
+        // A node does not see requests that a link delays.
+        // It considers them settled until it has sent its first deadline, so this sends one.
         let other = block_on(locks.lock("other").wait_at_most(LIMIT).acquire())?;
         block_on(other.release())?;
-        self.eventually("every node was asked", || {
-            let asked = |link: &Arc<FaultyNode>| link.log().iter().any(|event| event.op == Op::Acquire);
-            Ok(links.iter().all(asked))
-        })?;
+
+        self.eventually("every node was asked", || Ok(links.iter().all(|link| has_delivered_acquire(link))))?;
         Ok((locks, links))
     }
 
@@ -197,13 +226,15 @@ impl Scene {
     }
 
     /// Redirects a client's proxy of one node to another node.
-    pub(super) fn lead(&self, client: usize, node: usize, to: usize) {
+    pub(super) fn redirect(&self, client: usize, node: usize, to: usize) {
         self.proxy(client, node).lead_to(&self.fleet.addresses()[to]);
     }
 
     /// Cuts all proxies of a client in this direction.
     pub(super) fn cut(&self, client: usize, direction: Direction) {
-        self.proxies(client).for_each(|proxy| proxy.cut(direction));
+        for proxy in self.proxies(client) {
+            proxy.cut(direction);
+        }
     }
 
     /// Repairs all proxies of a client, and waits until the blocked messages have arrived.
@@ -219,9 +250,11 @@ impl Scene {
     }
 
     /// Fails unless the fleet supports an action. Call this before another thread performs it.
-    pub(super) fn needs(&self, action: Action) -> Result<()> {
-        let fleet = self.fleet.kind();
-        if self.fleet.can(action) { Ok(()) } else { Err(FleetError::Unsupported { fleet, action }.into()) }
+    pub(super) fn require(&self, action: Action) -> Result<()> {
+        if !self.fleet.can(action) {
+            return Err(FleetError::Unsupported { fleet: self.fleet.kind(), action }.into());
+        }
+        Ok(())
     }
 
     pub(super) fn act_on(&self, nodes: impl IntoIterator<Item = usize>, action: Action) -> Result<()> {
@@ -242,22 +275,38 @@ impl Scene {
         Ok(self.fleet.command(node, words)?)
     }
 
+    /// Changes a setting of these Redis nodes.
+    pub(super) fn configure(&self, nodes: Range<usize>, name: &str, value: &str) -> Result<()> {
+        for node in nodes {
+            self.command(node, &["CONFIG", "SET", name, value])?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn has_key(&self, node: usize, key: &str) -> Result<bool> {
+        Ok(self.command(node, &["EXISTS", key])?.as_u64() == Some(1))
+    }
+
     /// Whether a node has the key of the lock.
     pub(super) fn has_lock(&self, node: usize) -> Result<bool> {
-        Ok(self.command(node, &["EXISTS", KEY])?.as_u64() == Some(1))
+        self.has_key(node, KEY)
     }
 
     /// The number of nodes with the lock's key. All nodes must reply.
-    pub(super) fn with_lock(&self) -> Result<usize> {
-        self.with_key(KEY)
+    pub(super) fn nodes_with_lock(&self) -> Result<usize> {
+        self.nodes_with_key(KEY)
     }
 
-    fn with_key(&self, key: &str) -> Result<usize> {
-        (0..self.nodes()).try_fold(0, |count, node| {
-            Ok(count + self.fleet.lock_keys(node, "redlock")?.iter().filter(|&found| found == key).count())
-        })
+    fn nodes_with_key(&self, key: &str) -> Result<usize> {
+        let mut count = 0;
+        for node in 0..self.nodes() {
+            let keys = self.fleet.lock_keys(node, "redlock")?;
+            count += keys.iter().filter(|&found| found == key).count();
+        }
+        Ok(count)
     }
 
+    /// A node's wall clock, in microseconds.
     pub(super) fn time(&self, node: usize) -> Result<u64> {
         let time: Vec<u64> = self.command(node, &["TIME"])?.convert().unwrap_or_default();
         match time[..] {
@@ -269,9 +318,10 @@ impl Scene {
     /// A field of a node's INFO; 0 if there is none.
     pub(super) fn info(&self, node: usize, section: &str, field: &str) -> Result<u64> {
         let text = self.command(node, &["INFO", section])?.into_string().unwrap_or_default();
-        let value = text.lines().find_map(|line| line.strip_prefix(field));
-        let digits = |value: &str| value.chars().take_while(char::is_ascii_digit).collect::<String>();
-        Ok(value.and_then(|value| digits(value).parse().ok()).unwrap_or(0))
+        let Some(value) = text.lines().find_map(|line| line.strip_prefix(field)) else { return Ok(0) };
+
+        let digits: String = value.chars().take_while(char::is_ascii_digit).collect();
+        Ok(digits.parse().unwrap_or(0))
     }
 
     /// The number of lock requests that a node has executed.
@@ -279,7 +329,7 @@ impl Scene {
         self.info(node, "commandstats", "cmdstat_evalsha:calls=")
     }
 
-    /// Sets a node's fencing counter an hour ahead of its clock, so that the clock cannot replace a lost counter.
+    /// Sets a node's fencing counter an hour ahead of its clock, which then cannot replace a lost counter.
     pub(super) fn count_ahead(&self, node: usize) -> Result<()> {
         self.count_ahead_by(node, Duration::from_micros(HOUR_OF_TOKENS))
     }
@@ -291,19 +341,21 @@ impl Scene {
 
     /// Waits until every node has the key of the lock.
     pub(super) fn await_lock_everywhere(&self) -> Result<()> {
-        self.eventually("the lock is on every node", || Ok(self.with_lock()? == self.nodes()))
+        self.eventually("the lock is on every node", || Ok(self.nodes_with_lock()? == self.nodes()))
     }
 
-    pub(super) fn token(&self, locks: &Locks) -> Result<u64> {
-        let guard = self.hold(locks)?;
+    /// Acquires and releases the lock, and returns its fencing token.
+    pub(super) fn draw_token(&self, locks: &Locks) -> Result<u64> {
+        let guard = self.acquire_unrenewed(locks)?;
         let token = token_of(&guard)?;
+
         // The token counts even if the lock has expired meanwhile.
         block_on(guard.finish());
         Ok(token)
     }
 
     /// Acquires the lock without renewal.
-    pub(super) fn hold(&self, locks: &Locks) -> Result<LockGuard> {
+    pub(super) fn acquire_unrenewed(&self, locks: &Locks) -> Result<LockGuard> {
         let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1));
         Ok(block_on(lock.wait_at_most(LIMIT).acquire())?)
     }
@@ -314,57 +366,67 @@ impl Scene {
     }
 
     /// Makes one attempt. Returns `None` if the lock is busy or the nodes are unavailable.
-    pub(super) fn take(&self, locks: &Locks) -> Option<LockGuard> {
+    pub(super) fn try_acquire(&self, locks: &Locks) -> Option<LockGuard> {
         block_on(locks.lock(NAME).try_acquire()).ok().flatten()
     }
 
-    /// Tries a lock for a while. A client without a safeguard is expected to get it, and goes on until the limit.
-    pub(super) fn insist(&self, lock: &Lock) -> Option<LockGuard> {
-        let limit = if self.protections == Protections::default() { INSISTS } else { LIMIT };
-        poll(limit, || block_on(lock.try_acquire()).ok().flatten(), Option::is_some)
+    /// Tries a lock for a while.
+    /// A client without a safeguard is expected to get it, and goes on until the limit.
+    pub(super) fn keep_trying(&self, lock: &Lock) -> Option<LockGuard> {
+        let timeout = if self.protections == Protections::default() { RIVAL_TIMEOUT } else { LIMIT };
+        poll(timeout, || block_on(lock.try_acquire()).ok().flatten(), Option::is_some)
     }
 
+    /// Waits for a condition. A timeout is an error of the scenario, and no finding about the lock.
     pub(super) fn eventually(
         &self,
         what: &'static str,
         condition: impl FnMut() -> Result<bool>,
     ) -> Result<()> {
-        if try_eventually(LIMIT, condition)? { Ok(()) } else { Err(Unplayed::NotWithin(what).into()) }
+        let is_met = try_eventually(LIMIT, condition)?;
+        if !is_met {
+            return Err(Unplayed::NotWithin(what).into());
+        }
+        Ok(())
     }
 
     /// Lets a client finish its requests, and checks that no key remains.
-    pub(super) fn leaves_nothing(&self, locks: &Locks) -> Result {
+    pub(super) fn check_no_key_left(&self, locks: &Locks) -> Result {
         block_on(locks.shutdown(LIMIT));
-        match self.with_lock()? {
-            0 => Ok(Finding::Good),
-            left => bad(format!(
-                "{left} of {} nodes keep a lock that nobody holds, until its TTL ends",
-                self.nodes()
-            )),
-        }
+
+        let left = self.nodes_with_lock()?;
+        let nodes = self.nodes();
+        bad_if(left > 0, format!("{left} of {nodes} nodes keep a lock that nobody holds, until its TTL ends"))
     }
 }
 
 /// Retries the build, because nodes can time out on an overloaded machine.
-pub(super) fn built(builder: LocksBuilder) -> Result<Locks, BuildError> {
-    patiently(|| block_on(builder.clone().build()))
+pub(super) fn build_client(builder: LocksBuilder) -> Result<Locks, BuildError> {
+    retry_start(|| block_on(builder.clone().build()))
 }
 
-pub(super) fn patiently(build: impl FnMut() -> Result<Locks, BuildError>) -> Result<Locks, BuildError> {
-    poll(LIMIT, build, |built| {
-        !matches!(built, Err(BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. }))
+/// Repeats a build or an `init` while too few nodes reply.
+pub(super) fn retry_start(start: impl FnMut() -> Result<Locks, BuildError>) -> Result<Locks, BuildError> {
+    poll(LIMIT, start, |result| {
+        !matches!(result, Err(BuildError::NoQuorum { .. } | BuildError::InitIncomplete { .. }))
     })
 }
 
 pub(super) fn token_of(guard: &LockGuard) -> Result<u64> {
-    let token = guard.fencing_token().map(redlock::FencingToken::get);
-    token.ok_or_else(|| "a lock came without a fencing token".into())
+    let token = guard.fencing_token().ok_or("a lock came without a fencing token")?;
+    Ok(token.get())
 }
 
 /// The times at which a link has delivered this operation on the lock.
 pub(super) fn arrivals(link: &FaultyNode, op: Op) -> Vec<redlock::Instant> {
-    let is_it = |event: &Event| {
-        event.op == op && event.name.as_ref().is_some_and(|name| name.as_bytes() == NAME.as_bytes())
-    };
-    link.log().iter().filter(|event| is_it(event)).map(|event| event.at).collect()
+    link.log().iter().filter(|event| event.op == op && concerns_lock(event)).map(|event| event.at).collect()
+}
+
+fn concerns_lock(event: &Event) -> bool {
+    event.name.as_ref().is_some_and(|name| name.as_bytes() == NAME.as_bytes())
+}
+
+/// Whether a link has delivered an acquire of any lock.
+fn has_delivered_acquire(link: &FaultyNode) -> bool {
+    link.log().iter().any(|event| event.op == Op::Acquire)
 }
