@@ -36,23 +36,23 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use fred::types::Value;
-
 use redlock_testkit::network::{Network, Protocol, SentinelGroup};
 
 /// The role of a fleet's servers in a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Servers {
-    /// Independent nodes, of which a lock needs a majority. A restarted node may have lost its locks, so it grants
-    /// nothing for a while.
+    /// Independent nodes, of which a lock needs a majority.
+    /// A restarted node may have lost its locks, so it grants nothing for a while.
     Nodes,
-    /// Members of one store, which is the only node of a lock and works while a majority of them does. A restarted
-    /// member keeps its data, and catches up with the others.
+    /// Members of one store, which is the only node of a lock and works while a majority of them does.
+    /// A restarted member keeps its data, and catches up with the others.
     Members,
 }
 
-/// A set of servers. Each is called a node here, even as a member of an ensemble. Dropping a fleet leaves no process,
-/// container, file or key behind.
+/// A set of servers. Each is called a node here, even as a member of an ensemble.
+/// Dropping a fleet leaves no process, container, file or key behind.
 pub trait Fleet: Send + Sync + fmt::Debug {
+    /// The name of this kind of fleet, such as `process`.
     fn kind(&self) -> &'static str;
 
     /// The program of the servers and its version, as far as known.
@@ -75,8 +75,8 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         None
     }
 
-    /// The TOML configuration of a client that reaches the nodes, or their sentinels, at these addresses. The table
-    /// of the store comes last, so the caller can append settings.
+    /// The TOML configuration of a client that reaches the nodes, or their sentinels, at these addresses.
+    /// The table of the store comes last, so the caller can append settings.
     fn config(&self, reached_at: &[String]) -> String;
 
     /// The URLs of Redis nodes at these addresses, with a user that any lock library can work with.
@@ -89,8 +89,9 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         Vec::new()
     }
 
+    /// Whether the fleet supports this action, whatever its parameter is.
     fn can(&self, action: Action) -> bool {
-        self.actions().iter().any(|one| discriminant(one) == discriminant(&action))
+        self.actions().iter().any(|supported| discriminant(supported) == discriminant(&action))
     }
 
     /// Performs an action, and waits for its effect. A node that was started accepts commands then.
@@ -103,18 +104,14 @@ pub trait Fleet: Send + Sync + fmt::Debug {
 
     /// Waits until the ensemble has a leader, and returns it.
     fn leader(&self) -> Result<usize, FleetError> {
-        Err(text::not_done(
-            "the nodes",
-            &format!("in a fleet of kind `{}` none leads the others", self.kind()),
-        ))
+        let detail = format!("in a fleet of kind `{}` none leads the others", self.kind());
+        Err(text::failure("the nodes", &detail))
     }
 
     /// Deletes all locks without notifying their holders.
     fn end_locks(&self) -> Result<(), FleetError> {
-        Err(text::not_done(
-            "the nodes",
-            &format!("in a fleet of kind `{}` locks are ended by their holders", self.kind()),
-        ))
+        let detail = format!("in a fleet of kind `{}` locks are ended by their holders", self.kind());
+        Err(text::failure("the nodes", &detail))
     }
 
     /// Sends a command with all permissions. Only Redis servers that the tool has started support it.
@@ -128,10 +125,13 @@ pub trait Fleet: Send + Sync + fmt::Debug {
 
 /// Starts a proxy on `host` for each client and node. A store without a network gets none.
 pub fn start_proxies(fleet: &dyn Fleet, host: Ipv4Addr, clients: usize) -> io::Result<Network> {
-    match (fleet.sentinels(), fleet.protocol()) {
-        (Some(group), _) => Network::start_with_sentinels(host, &group, clients),
-        (None, Some(protocol)) => Network::start_on(host, protocol, &fleet.addresses(), clients),
-        (None, None) => Network::start_on(host, Protocol::Bytes, &[], clients),
+    if let Some(group) = fleet.sentinels() {
+        return Network::start_with_sentinels(host, &group, clients);
+    }
+
+    match fleet.protocol() {
+        Some(protocol) => Network::start_on(host, protocol, &fleet.addresses(), clients),
+        None => Network::start_on(host, Protocol::Bytes, &[], clients),
     }
 }
 
@@ -159,12 +159,14 @@ pub enum Action {
     Resume,
     /// Deletes its keys without a restart.
     Flush,
-    /// A replica copies its data, and then misses all further writes. Any other action than `Promote` removes it.
+    /// A replica copies its data, and then misses all further writes.
+    /// Any other action than `Promote` removes it.
     Lag,
-    /// A lagging replica replaces it, at the same address or through the sentinels. Without `Lag`, the replica
-    /// misses a moment of writes.
+    /// A lagging replica replaces it, at the same address or through the sentinels.
+    /// Without `Lag`, the replica misses a moment of writes.
     Promote,
-    /// The sentinels promote a replica that has all data. The old master accepts writes for some seconds more.
+    /// The sentinels promote a replica that has all data.
+    /// The old master accepts writes for some seconds more.
     SwitchOver,
     /// Starts a replica, and waits until that has all data.
     Attach,
@@ -174,6 +176,7 @@ pub enum Action {
     BackUp,
     /// Lowers the memory limit, so that the node refuses writes.
     Fill,
+    /// Removes that limit.
     Free,
     ClockForward(Duration),
     ClockBack(Duration),

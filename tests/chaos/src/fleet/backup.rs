@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// The timeout for connecting and for each read. The server sends empty lines while it saves its data.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fetches a server's data as its default user, and discards it.
 pub(super) fn take(address: &str, password: Option<&str>) -> Result<(), String> {
@@ -14,32 +14,37 @@ pub(super) fn take(address: &str, password: Option<&str>) -> Result<(), String> 
 
 fn fetch(address: &str, password: Option<&str>) -> io::Result<()> {
     let server = address.parse().map_err(io::Error::other)?;
-    let stream = TcpStream::connect_timeout(&server, LIMIT)?;
-    stream.set_read_timeout(Some(LIMIT))?;
-    stream.set_write_timeout(Some(LIMIT))?;
+    let stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     let mut stream = BufReader::new(stream);
+
     if let Some(password) = password {
         write!(stream.get_mut(), "AUTH {password}\r\n")?;
-        let answer = line(&mut stream)?;
-        if answer != "+OK" {
-            return Err(io::Error::other(answer));
+        let reply = read_line(&mut stream)?;
+        if reply != "+OK" {
+            return Err(io::Error::other(reply));
         }
     }
+
     write!(stream.get_mut(), "SYNC\r\n")?;
-    let answer = loop {
-        let answer = line(&mut stream)?;
-        if !answer.is_empty() {
-            break answer;
-        }
+    let mut reply = read_line(&mut stream)?;
+    while reply.is_empty() {
+        reply = read_line(&mut stream)?;
+    }
+
+    let Some(length) = reply.strip_prefix('$').and_then(|length| length.parse().ok()) else {
+        return Err(io::Error::other(reply));
     };
-    let Some(length) = answer.strip_prefix('$').and_then(|length| length.parse().ok()) else {
-        return Err(io::Error::other(answer));
-    };
+
     let fetched = io::copy(&mut stream.take(length), &mut io::sink())?;
-    if fetched < length { Err(io::ErrorKind::UnexpectedEof.into()) } else { Ok(()) }
+    if fetched < length {
+        return Err(io::ErrorKind::UnexpectedEof.into());
+    }
+    Ok(())
 }
 
-fn line(stream: &mut BufReader<TcpStream>) -> io::Result<String> {
+fn read_line(stream: &mut BufReader<TcpStream>) -> io::Result<String> {
     let mut line = String::new();
     match stream.read_line(&mut line)? {
         0 => Err(io::ErrorKind::UnexpectedEof.into()),

@@ -1,7 +1,7 @@
 //! Nodes that are containers of a Docker engine on this machine.
 //!
-//! Dropping the fleet removes the containers. If this program is killed, a watchdog process removes them with the
-//! `docker` command. Without that command, the next fleet removes them.
+//! Dropping the fleet removes the containers. If this program is killed, a watchdog process removes them with
+//! the `docker` command. Without that command, the next fleet removes them.
 
 mod container;
 mod image;
@@ -22,14 +22,15 @@ use testcontainers::bollard::Docker;
 use self::container::{Container, Plan};
 use self::watchdog::Watchdog;
 use super::client::wait;
+use super::text::{NOT_RUNNING, STILL_RUNNING, failure};
 use super::{Action, Fleet, FleetError, ask, backup, text};
 
 /// The timeout for the engine's reply to a ping.
-const ENGINE_LIMIT: Duration = Duration::from_secs(10);
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time limit for a server to accept commands.
-const START_LIMIT: Duration = Duration::from_secs(60);
-const COMMAND_LIMIT: Duration = Duration::from_secs(5);
-const PORT_TRIES: u32 = 5;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_PORT_ATTEMPTS: u32 = 5;
 
 /// Redis servers in containers, each on a port of 127.0.0.1 that stays the same.
 ///
@@ -53,33 +54,23 @@ struct DockerNode {
 impl DockerFleet {
     /// Starts the containers. Clients may lock under the library's default prefix.
     ///
-    /// Uses the image of `docker-compose.yml` if it exists or can be pulled. Otherwise builds one from the local
-    /// server.
+    /// Uses the image of `docker-compose.yml` if it exists or can be pulled.
+    /// Otherwise builds one from the local server.
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
         Self::start_for_prefix(nodes, RedisConfig::DEFAULT_PREFIX)
     }
 
     /// Starts the containers with a user who may access only keys with this prefix.
     pub fn start_for_prefix(nodes: usize, prefix: &str) -> Result<Self, FleetError> {
-        let whole = |detail: String| failed("the containers", &detail);
         if nodes == 0 {
-            return Err(whole("there are none; expected one at least".to_owned()));
+            return Err(fleet_failure("there are none; expected one at least".to_owned()));
         }
-        let docker = engine()?;
-        done(wait(container::remove_abandoned(docker.clone()))).map_err(whole)?;
-        let image = done(wait(image::find_or_build(docker.clone()))).map_err(whole)?;
-        let mut passwords = [new_password().map_err(whole)?, new_password().map_err(whole)?].into_iter();
-        let rights = RedisConfig::new("localhost").prefix(prefix).restart_guard(true).acl_rule();
-        let fleet = new_password().map_err(whole)?;
-        let plan = Arc::new(Plan {
-            image,
-            // A unique label, which is not secret.
-            fleet,
-            rights,
-            admin: passwords.next().unwrap_or_default(),
-            locker: passwords.next().unwrap_or_default(),
-        });
+
+        let docker = connect_to_engine()?;
+        call_engine(container::remove_abandoned(docker.clone())).map_err(fleet_failure)?;
+        let plan = Arc::new(new_plan(&docker, prefix).map_err(fleet_failure)?);
         let watchdog = Watchdog::start(&plan.fleet);
+
         // An error drops and removes the containers that have already started.
         let nodes = (0..nodes).map(|_| DockerNode::start(&docker, &plan)).collect::<Result<Vec<_>, _>>()?;
         let mut fleet = Self {
@@ -90,9 +81,11 @@ impl DockerFleet {
             program: String::new(),
             _watchdog: watchdog,
         };
-        for node in 0..fleet.nodes.len() {
-            fleet.wait_until_ready(&fleet.nodes[node])?;
+
+        for node in &fleet.nodes {
+            fleet.wait_until_ready(node)?;
         }
+
         let info = fleet.ask(&fleet.nodes[0], &["INFO", "server"])?;
         fleet.program = text::program(&info.into_string().unwrap_or_default());
         Ok(fleet)
@@ -100,52 +93,55 @@ impl DockerFleet {
 
     fn ask(&self, node: &DockerNode, command: &[&str]) -> Result<Value, FleetError> {
         let url = format!("redis://default:{}@{}", self.plan.admin, node.address());
-        ask(&url, command, COMMAND_LIMIT).map_err(|detail| failed(&node.address(), &detail))
+        ask(&url, command, COMMAND_TIMEOUT).map_err(|detail| node.failure(&detail))
     }
 
     fn wait_until_ready(&self, node: &DockerNode) -> Result<(), FleetError> {
-        poll(START_LIMIT, || self.ask(node, &["PING"]), Result::is_ok).map(drop)
+        poll(START_TIMEOUT, || self.ask(node, &["PING"]), Result::is_ok).map(drop)
     }
 
-    fn do_to(&self, node: &DockerNode, action: Action) -> Result<(), FleetError> {
-        let address = node.address();
-        let wrong = |detail: String| failed(&address, &detail);
+    fn perform(&self, node: &DockerNode, action: Action) -> Result<(), FleetError> {
+        // The mutex stays locked until the action is done.
         let mut slot = node.container();
         let docker = self.docker.clone();
         let id = slot.as_ref().map(Container::id);
         let state = match id.clone() {
-            Some(id) => done(wait(container::state(docker.clone(), id))).map_err(wrong)?,
+            Some(id) => node.call_engine(container::state(docker.clone(), id))?,
             None => container::State::default(),
         };
+
         match (action, id) {
-            (Action::Kill, Some(id)) if state.running => done(wait(container::kill(docker, id))),
+            (Action::Kill, Some(id)) if state.running => node.call_engine(container::kill(docker, id)),
             (Action::Kill, _) => Ok(()),
+
             (Action::Start, _) if state.running => Ok(()),
             (Action::Start, Some(id)) => {
-                done(wait(container::start(docker, id))).map_err(wrong)?;
-                return self.wait_until_ready(node);
+                node.call_engine(container::start(docker, id))?;
+                self.wait_until_ready(node)
             }
-            (Action::StartEmpty, _) if state.running => Err("it is running; kill it first".to_owned()),
+            (Action::StartEmpty, _) if state.running => Err(node.failure(STILL_RUNNING)),
             (Action::Start | Action::StartEmpty, _) => {
                 // Removing the container deletes its files.
                 drop(slot.take());
-                *slot = Some(Container::create(&self.plan, node.port).map_err(wrong)?);
-                return self.wait_until_ready(node);
+                let created = Container::create(&self.plan, node.port);
+                *slot = Some(created.map_err(|detail| node.failure(&detail))?);
+                self.wait_until_ready(node)
             }
-            (Action::Flush, _) => return self.ask(node, &["FLUSHALL"]).map(drop),
-            (Action::Fill, _) => return self.ask(node, &text::FILL).map(drop),
-            (Action::Free, _) => return self.ask(node, &text::FREE).map(drop),
-            (Action::BackUp, _) => backup::take(&address, Some(&self.plan.admin)),
-            (Action::Pause | Action::Resume, None) => Err("it is not running; start it first".to_owned()),
-            (Action::Pause | Action::Resume, _) if !state.running => {
-                Err("it is not running; start it first".to_owned())
-            }
-            (Action::Pause, Some(id)) if !state.paused => done(wait(container::pause(docker, id))),
-            (Action::Resume, Some(id)) if state.paused => done(wait(container::resume(docker, id))),
+
+            (Action::Pause | Action::Resume, _) if !state.running => Err(node.failure(NOT_RUNNING)),
+            (Action::Pause, Some(id)) if !state.paused => node.call_engine(container::pause(docker, id)),
+            (Action::Resume, Some(id)) if state.paused => node.call_engine(container::resume(docker, id)),
             (Action::Pause | Action::Resume, _) => Ok(()),
-            (action, _) => return Err(FleetError::Unsupported { fleet: self.kind(), action }),
+
+            (Action::Flush, _) => self.ask(node, &["FLUSHALL"]).map(drop),
+            (Action::Fill, _) => self.ask(node, &text::FILL).map(drop),
+            (Action::Free, _) => self.ask(node, &text::FREE).map(drop),
+            (Action::BackUp, _) => {
+                backup::take(&node.address(), Some(&self.plan.admin)).map_err(|detail| node.failure(&detail))
+            }
+
+            (action, _) => Err(FleetError::Unsupported { fleet: self.kind(), action }),
         }
-        .map_err(wrong)
     }
 }
 
@@ -164,17 +160,14 @@ impl Fleet for DockerFleet {
     }
 
     fn redis_urls(&self, reached_at: &[String]) -> Option<Vec<String>> {
-        Some(
-            reached_at
-                .iter()
-                .map(|address| format!("redis://default:{}@{address}", self.plan.admin))
-                .collect(),
-        )
+        let password = &self.plan.admin;
+        Some(reached_at.iter().map(|address| format!("redis://default:{password}@{address}")).collect())
     }
 
     fn config(&self, reached_at: &[String]) -> String {
-        let url = |address| format!("redis://locker:{}@{address}", self.plan.locker);
-        let urls: Vec<_> = reached_at.iter().take(self.nodes.len()).map(url).collect();
+        let password = &self.plan.locker;
+        let addresses = reached_at.iter().take(self.nodes.len());
+        let urls: Vec<_> = addresses.map(|address| format!("redis://locker:{password}@{address}")).collect();
         text::config(&urls, &self.prefix)
     }
 
@@ -188,14 +181,16 @@ impl Fleet for DockerFleet {
         if !self.can(action) {
             return Err(FleetError::Unsupported { fleet: self.kind(), action });
         }
-        self.do_to(node, action)
+
+        self.perform(node, action)
     }
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         let node = text::pick(self, &self.nodes, node)?;
         let keys = self.ask(node, &["KEYS", "*"])?;
         let mut keys: Vec<String> =
-            keys.convert().map_err(|error| failed(&node.address(), &format!("KEYS: {error}")))?;
+            keys.convert().map_err(|error| node.failure(&format!("KEYS: {error}")))?;
+
         keys.retain(|key| text::is_lock_key(key, prefix));
         keys.sort_unstable();
         Ok(keys)
@@ -208,21 +203,23 @@ impl Fleet for DockerFleet {
 
 impl DockerNode {
     fn start(docker: &Docker, plan: &Arc<Plan>) -> Result<Self, FleetError> {
-        let mut tries = 0;
+        let mut attempts = 0;
         loop {
-            tries += 1;
-            let port = free_port("127.0.0.1")
-                .map_err(|error| failed("the containers", &format!("no port is free: {error}")))?;
+            attempts += 1;
+            let port =
+                free_port("127.0.0.1").map_err(|error| fleet_failure(format!("no port is free: {error}")))?;
             let detail = match Container::create(plan, port) {
                 Ok(container) => return Ok(Self { port, container: Mutex::new(Some(container)) }),
                 Err(detail) => detail,
             };
+
             // The container that could not be started is still there.
-            let removed = done(wait(container::remove_unstarted(docker.clone(), plan.fleet.clone())));
-            removed.map_err(|detail| failed("the containers", &detail))?;
+            call_engine(container::remove_unstarted(docker.clone(), plan.fleet.clone()))
+                .map_err(fleet_failure)?;
             // Another process may have taken the port in the meantime.
-            if tries == PORT_TRIES || !detail.contains("already") {
-                return Err(failed(&format!("127.0.0.1:{port}"), &detail));
+            let is_port_taken = detail.contains("already");
+            if attempts == MAX_PORT_ATTEMPTS || !is_port_taken {
+                return Err(failure(&format!("127.0.0.1:{port}"), &detail));
             }
         }
     }
@@ -234,6 +231,18 @@ impl DockerNode {
     fn container(&self) -> MutexGuard<'_, Option<Container>> {
         self.container.lock().unwrap_or_else(PoisonError::into_inner)
     }
+
+    /// Waits for a request that concerns this node.
+    fn call_engine<T: Send + 'static>(
+        &self,
+        request: impl Future<Output = Result<T, String>> + Send + 'static,
+    ) -> Result<T, FleetError> {
+        call_engine(request).map_err(|detail| self.failure(&detail))
+    }
+
+    fn failure(&self, detail: &str) -> FleetError {
+        failure(&self.address(), detail)
+    }
 }
 
 impl fmt::Debug for DockerFleet {
@@ -243,23 +252,40 @@ impl fmt::Debug for DockerFleet {
 }
 
 /// Connects to the engine at `DOCKER_HOST` or at the default socket, and pings it.
-fn engine() -> Result<Docker, FleetError> {
-    let asked = wait(async {
-        let ping = async {
-            let docker = testcontainers::core::client::docker_client_instance().await;
-            let docker = docker.map_err(|error| error.to_string())?;
-            docker.ping().await.map_err(|error| error.to_string())?;
-            Ok(docker)
-        };
-        let silent = |_| Err(format!("no answer within {ENGINE_LIMIT:?}"));
-        tokio::time::timeout(ENGINE_LIMIT, ping).await.unwrap_or_else(silent)
+fn connect_to_engine() -> Result<Docker, FleetError> {
+    let connected = call_engine(async {
+        match tokio::time::timeout(ENGINE_TIMEOUT, connect_and_ping()).await {
+            Ok(result) => result,
+            Err(_) => Err(format!("no answer within {ENGINE_TIMEOUT:?}")),
+        }
     });
-    done(asked).map_err(|detail| FleetError::NoDocker { detail })
+    connected.map_err(|detail| FleetError::NoDocker { detail })
 }
 
-/// Merges the error of a future with the error of waiting for it.
-fn done<T>(result: Result<Result<T, String>, String>) -> Result<T, String> {
-    result.and_then(|done| done)
+async fn connect_and_ping() -> Result<Docker, String> {
+    let docker = testcontainers::core::client::docker_client_instance().await;
+    let docker = docker.map_err(|error| error.to_string())?;
+
+    docker.ping().await.map_err(|error| error.to_string())?;
+    Ok(docker)
+}
+
+/// Waits for a request to the engine. Merges its error with the error of waiting for it.
+fn call_engine<T: Send + 'static>(
+    request: impl Future<Output = Result<T, String>> + Send + 'static,
+) -> Result<T, String> {
+    wait(request)?
+}
+
+fn new_plan(docker: &Docker, prefix: &str) -> Result<Plan, String> {
+    Ok(Plan {
+        image: call_engine(image::find_or_build(docker.clone()))?,
+        admin: new_password()?,
+        locker: new_password()?,
+        rights: RedisConfig::new("localhost").prefix(prefix).restart_guard(true).acl_rule(),
+        // A unique label, which is not secret.
+        fleet: new_password()?,
+    })
 }
 
 /// Returns 160 random bits in hexadecimal, which needs no escaping in a URL.
@@ -269,6 +295,6 @@ fn new_password() -> Result<String, String> {
     Ok(bytes.map(|byte| format!("{byte:02x}")).concat())
 }
 
-fn failed(node: &str, detail: &str) -> FleetError {
-    FleetError::Failed { node: node.to_owned(), detail: detail.to_owned() }
+fn fleet_failure(detail: String) -> FleetError {
+    FleetError::Failed { node: "the containers".to_owned(), detail }
 }

@@ -19,11 +19,12 @@ impl EtcdFleet {
             return Err(FleetError::NotBuilt { feature: "etcd", hint: ", which needs `protoc`" });
         }
         if members == 0 {
-            return Err(text::not_done("the members", "there are none; expected one at least"));
+            return Err(text::failure("the members", "there are none; expected one at least"));
         }
-        let failed = |error| text::failed("the members", error);
-        let ensemble = EtcdEnsemble::start(members).map_err(failed)?;
-        let status = ensemble.ask("maintenance/status", "{}").map_err(failed)?;
+
+        let ensemble = EtcdEnsemble::start(members).map_err(members::failure)?;
+
+        let status = ensemble.ask("maintenance/status", "{}").map_err(members::failure)?;
         let version = status.split_once("\"version\":\"").and_then(|(_, rest)| rest.split('"').next());
         let program = format!("etcd {}", version.unwrap_or("unknown"));
         Ok(Self { ensemble, program })
@@ -72,21 +73,21 @@ impl Fleet for EtcdFleet {
         if node > 0 {
             return Ok(Vec::new());
         }
-        let mut keys = self.ensemble.keys().map_err(|error| text::failed("the members", error))?;
+
+        let mut keys = self.ensemble.keys().map_err(members::failure)?;
         keys.retain(|key| text::is_lock_key(key, prefix));
         Ok(keys)
     }
 
     /// Revokes the leases of all locks.
     fn end_locks(&self) -> Result<(), FleetError> {
-        let failed = |error| text::failed("the members", error);
-        for lease in self.ensemble.lock_leases().map_err(failed)? {
-            self.ensemble.revoke(lease).map_err(failed)?;
+        for lease in self.ensemble.lock_leases().map_err(members::failure)? {
+            self.ensemble.revoke(lease).map_err(members::failure)?;
         }
         Ok(())
     }
 
     fn leader(&self) -> Result<usize, FleetError> {
-        self.ensemble.leader().map_err(|error| text::failed("the members", error))
+        self.ensemble.leader().map_err(members::failure)
     }
 }

@@ -1,7 +1,7 @@
 //! A local directory as the only node.
 
 use std::fs;
-use std::io;
+use std::io::{self, ErrorKind};
 use std::path::Path;
 
 use redlock::Instant;
@@ -20,10 +20,26 @@ pub struct FileFleet {
 impl FileFleet {
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
         if nodes != 1 {
-            return Err(text::not_done("the nodes", "locks in files have one directory; expected --nodes 1"));
+            return Err(text::failure("the nodes", "locks in files have one directory; expected --nodes 1"));
         }
+
         let directory = tempfile::Builder::new().prefix("redlock-file-").tempdir();
-        Ok(Self { directory: directory.map_err(|error| cannot("make a directory", &error))? })
+        let directory = directory.map_err(|error| io_failure("make a directory", &error))?;
+        Ok(Self { directory })
+    }
+
+    fn held_keys(&self) -> io::Result<Vec<String>> {
+        let mut keys = Vec::new();
+
+        // Each boot has a folder, with a file for each lock.
+        for folder in fs::read_dir(self.directory.path())?.flatten() {
+            match fs::read_dir(folder.path().join("locks")) {
+                Ok(files) => keys.extend(files.flatten().filter_map(|file| held_key(&file.path()))),
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(keys)
     }
 }
 
@@ -50,21 +66,7 @@ impl Fleet for FileFleet {
     }
 
     fn lock_keys(&self, _node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
-        let cannot_list = |error: io::Error| cannot("list its locks", &error);
-        let mut keys = Vec::new();
-        // A folder for each boot, with a file for each lock.
-        for folder in fs::read_dir(self.directory.path()).map_err(cannot_list)?.flatten() {
-            let locks = match fs::read_dir(folder.path().join("locks")) {
-                Ok(locks) => locks,
-                Err(error)
-                    if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
-                {
-                    continue;
-                }
-                Err(error) => return Err(cannot_list(error)),
-            };
-            keys.extend(locks.flatten().filter_map(|file| held(&file.path())));
-        }
+        let mut keys = self.held_keys().map_err(|error| io_failure("list its locks", &error))?;
         keys.retain(|key| text::is_lock_key(key, prefix));
         keys.sort_unstable();
         Ok(keys)
@@ -72,14 +74,22 @@ impl Fleet for FileFleet {
 }
 
 /// The key of a lock whose record has an owner, and a TTL that has not ended.
-fn held(record: &Path) -> Option<String> {
+fn held_key(record: &Path) -> Option<String> {
     let text = fs::read_to_string(record).ok()?;
-    let value = |label: &str| text.lines().find_map(|line| line.strip_prefix(label)?.strip_prefix(' '));
-    let ends: u64 = value("ends")?.parse().ok()?;
-    let has_owner = value("owner")?.chars().any(|digit| digit != '-');
-    (has_owner && ends > Instant::now().as_nanos()).then(|| value("name").map(str::to_owned))?
+    let ends: u64 = field(&text, "ends")?.parse().ok()?;
+    let has_owner = field(&text, "owner")?.chars().any(|digit| digit != '-');
+    if !has_owner || ends <= Instant::now().as_nanos() {
+        return None;
+    }
+
+    field(&text, "name").map(str::to_owned)
 }
 
-fn cannot(what: &str, error: &io::Error) -> FleetError {
-    text::not_done("the directory", &format!("cannot {what}: {error}"))
+/// The value of a record's line `LABEL VALUE`.
+fn field<'a>(record: &'a str, label: &str) -> Option<&'a str> {
+    record.lines().find_map(|line| line.strip_prefix(label)?.strip_prefix(' '))
+}
+
+fn io_failure(what: &str, error: &io::Error) -> FleetError {
+    text::failure("the directory", &format!("cannot {what}: {error}"))
 }

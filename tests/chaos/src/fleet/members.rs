@@ -8,9 +8,9 @@ use redlock::testing::servers::{EtcdMember, ServerError, ZooKeeperMember};
 use super::{Action, Fleet, FleetError, text};
 
 /// The time limit for a member to accept requests.
-const LIMIT: Duration = Duration::from_secs(60);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-type Done = Result<(), ServerError>;
+type ServerResult = Result<(), ServerError>;
 
 /// One process of an ensemble, which keeps its data when it is killed.
 pub(super) trait Member {
@@ -18,10 +18,10 @@ pub(super) trait Member {
     fn pid(&self) -> Option<u32>;
     fn is_running(&self) -> bool;
     fn kill(&self);
-    fn launch(&self) -> Done;
-    fn wait_until_ready(&self) -> Done;
-    fn pause(&self) -> Done;
-    fn resume(&self) -> Done;
+    fn launch(&self) -> ServerResult;
+    fn wait_until_ready(&self) -> ServerResult;
+    fn pause(&self) -> ServerResult;
+    fn resume(&self) -> ServerResult;
 }
 
 pub(super) fn actions() -> Vec<Action> {
@@ -29,7 +29,12 @@ pub(super) fn actions() -> Vec<Action> {
     vec![Kill, Start, Pause, Resume]
 }
 
-/// Implements [`Fleet::act`]. A start waits until the member accepts requests, unless the ensemble has no majority.
+/// An error that concerns the whole ensemble.
+pub(super) fn failure(error: ServerError) -> FleetError {
+    text::server_failure("the members", error)
+}
+
+/// Implements [`Fleet::act`].
 pub(super) fn act<M: Member>(
     fleet: &dyn Fleet,
     members: &[&M],
@@ -37,43 +42,49 @@ pub(super) fn act<M: Member>(
     action: Action,
 ) -> Result<(), FleetError> {
     let member = *text::pick(fleet, members, node)?;
-    let done = match action {
+
+    let result = match action {
         Action::Kill => {
             member.kill();
             Ok(())
         }
         Action::Start if member.is_running() => Ok(()),
-        Action::Start => member.launch().and_then(|()| {
-            let up = members.iter().filter(|member| is_up(**member)).count();
-            if 2 * up > members.len() { member.wait_until_ready() } else { Ok(()) }
-        }),
+        Action::Start => start(member, members),
         Action::Pause => member.pause(),
         Action::Resume => member.resume(),
         _ => return Err(FleetError::Unsupported { fleet: fleet.kind(), action }),
     };
-    done.map_err(|error| text::failed(&member.address(), error))
+    result.map_err(|error| text::server_failure(&member.address(), error))
+}
+
+/// Starts a member, and waits until it accepts requests.
+fn start<M: Member>(member: &M, members: &[&M]) -> ServerResult {
+    member.launch()?;
+
+    let up = members.iter().filter(|member| is_up(**member)).count();
+    if 2 * up <= members.len() {
+        // No member accepts requests without a majority.
+        return Ok(());
+    }
+
+    member.wait_until_ready()
 }
 
 /// Whether a member is running and not paused.
 fn is_up(member: &impl Member) -> bool {
-    let stat = member.pid().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok());
-    // The state follows the name, which is in parentheses.
-    let stands_still =
-        stat.is_some_and(|stat| stat.rsplit(')').next().is_some_and(|rest| rest.contains('T')));
-    member.is_running() && !stands_still
+    let paused = member.pid().is_some_and(is_paused);
+    member.is_running() && !paused
 }
 
-macro_rules! member {
-    ($member:ty, $ready:expr) => {
-        impl Member for $member {
-            member!(address -> String, pid -> Option<u32>, is_running -> bool, kill -> ());
-            member!(launch -> Done, pause -> Done, resume -> Done);
+fn is_paused(pid: u32) -> bool {
+    let Ok(stat) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return false };
 
-            fn wait_until_ready(&self) -> Done {
-                $ready(self)
-            }
-        }
-    };
+    // The state follows the name, which is in parentheses.
+    stat.rsplit(')').next().is_some_and(|rest| rest.contains('T'))
+}
+
+/// Implements methods of [`Member`] with the type's own methods of the same name.
+macro_rules! delegate {
     ($($method:ident -> $result:ty),*) => {
         $(fn $method(&self) -> $result {
             self.$method()
@@ -81,5 +92,17 @@ macro_rules! member {
     };
 }
 
-member!(EtcdMember, |member: &EtcdMember| member.wait_until_ready());
-member!(ZooKeeperMember, |member: &ZooKeeperMember| member.wait_until_ready(LIMIT));
+impl Member for EtcdMember {
+    delegate!(address -> String, pid -> Option<u32>, is_running -> bool, kill -> ());
+    delegate!(launch -> ServerResult, pause -> ServerResult, resume -> ServerResult);
+    delegate!(wait_until_ready -> ServerResult);
+}
+
+impl Member for ZooKeeperMember {
+    delegate!(address -> String, pid -> Option<u32>, is_running -> bool, kill -> ());
+    delegate!(launch -> ServerResult, pause -> ServerResult, resume -> ServerResult);
+
+    fn wait_until_ready(&self) -> ServerResult {
+        self.wait_until_ready(READY_TIMEOUT)
+    }
+}

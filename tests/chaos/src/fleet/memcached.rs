@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{ClockStep, MemcachedOptions, MemcachedServer, ServerError};
+use redlock::testing::servers::{ClockStep, MemcachedServer};
 use redlock_testkit::network::Protocol;
 
 use super::{Action, CLOCK_STEPS, Fleet, FleetError, text};
@@ -17,14 +17,18 @@ pub struct MemcachedFleet {
 
 impl MemcachedFleet {
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
-        let shim = redlock_testkit::try_clock_shim();
-        let options = shim.into_iter().fold(MemcachedServer::options(), MemcachedOptions::clock_shim);
-        let start = |_| options.start().map_err(|error| text::failed("the nodes", error));
-        let nodes = (0..nodes).map(start).collect::<Result<Vec<_>, _>>()?;
+        let mut options = MemcachedServer::options();
+        if let Some(shim) = redlock_testkit::try_clock_shim() {
+            options = options.clock_shim(shim);
+        }
+
+        let started: Result<Vec<_>, _> = (0..nodes).map(|_| options.start()).collect();
+        let nodes = started.map_err(|error| text::server_failure("the nodes", error))?;
         let Some(first) = nodes.first() else {
-            return Err(text::not_done("the nodes", "there are none; expected one at least"));
+            return Err(text::failure("the nodes", "there are none; expected one at least"));
         };
-        let version = talk(first, "version")?;
+
+        let version = send(first, "version")?;
         let program = format!("memcached {}", version.trim_start_matches("VERSION").trim());
         Ok(Self { nodes, program })
     }
@@ -54,46 +58,50 @@ impl Fleet for MemcachedFleet {
 
     fn actions(&self) -> Vec<Action> {
         use Action::{Flush, Kill, Pause, Resume, Start, StartEmpty};
-        let clocks = redlock_testkit::try_clock_shim().map(|_| CLOCK_STEPS);
-        let all = [Kill, Start, StartEmpty, Pause, Resume, Flush].into_iter();
-        all.chain(clocks.into_iter().flatten()).collect()
+
+        let mut actions = vec![Kill, Start, StartEmpty, Pause, Resume, Flush];
+        if redlock_testkit::try_clock_shim().is_some() {
+            actions.extend(CLOCK_STEPS);
+        }
+        actions
     }
 
     fn act(&self, node: usize, action: Action) -> Result<(), FleetError> {
         let server = text::pick(self, &self.nodes, node)?;
-        let done = match action {
+
+        let result = match action {
             Action::Kill => {
                 server.kill();
                 Ok(())
             }
             Action::Start if server.is_running() => Ok(()),
             Action::StartEmpty if server.is_running() => {
-                return Err(text::not_done(&server.address(), text::RUNS));
+                return Err(text::failure(&server.address(), text::STILL_RUNNING));
             }
             Action::Start | Action::StartEmpty => server.restart(),
             Action::Pause => server.pause(),
             Action::Resume => server.resume(),
-            Action::Flush => return talk(server, "flush_all").map(drop),
+            Action::Flush => return send(server, "flush_all").map(drop),
             Action::ClockForward(by) => server.step_clock(ClockStep::Forward(by)),
             Action::ClockBack(by) => server.step_clock(ClockStep::Back(by)),
             Action::ClockRight => server.set_clock(SystemTime::now()),
             _ => return Err(FleetError::Unsupported { fleet: self.kind(), action }),
         };
-        done.map_err(|error| text::failed(&server.address(), error))
+        result.map_err(|error| text::server_failure(&server.address(), error))
     }
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         let server = text::pick(self, &self.nodes, node)?;
+
         // Each line is an unexpired item: `key=KEY exp=...`.
         let dump = server
             .talk("lru_crawler metadump all\r\n", "END\r\n")
-            .map_err(|error| text::failed(&server.address(), error))?;
+            .map_err(|error| text::server_failure(&server.address(), error))?;
         if !dump.ends_with("END\r\n") {
-            return Err(text::not_done(
-                &server.address(),
-                &format!("it does not list its keys: {}", dump.trim()),
-            ));
+            let detail = format!("it does not list its keys: {}", dump.trim());
+            return Err(text::failure(&server.address(), &detail));
         }
+
         let keys = dump.lines().filter_map(|line| line.strip_prefix("key=")?.split(' ').next());
         let mut keys: Vec<_> = keys.map(text::percent_decoded).collect();
         keys.retain(|key| text::is_lock_key(key, prefix));
@@ -103,7 +111,7 @@ impl Fleet for MemcachedFleet {
 }
 
 /// Sends a command of one line, and returns its reply.
-fn talk(server: &MemcachedServer, command: &str) -> Result<String, FleetError> {
-    let answer = server.talk(&format!("{command}\r\n"), "\r\n");
-    answer.map_err(|error: ServerError| text::failed(&server.address(), error))
+fn send(server: &MemcachedServer, command: &str) -> Result<String, FleetError> {
+    let reply = server.talk(&format!("{command}\r\n"), "\r\n");
+    reply.map_err(|error| text::server_failure(&server.address(), error))
 }

@@ -21,8 +21,8 @@ pub fn nodes_by_default(kind: &str) -> usize {
     KINDS.iter().find(|(name, _)| *name == kind).map_or(1, |&(_, nodes)| nodes)
 }
 
-/// Starts one of [`KINDS`], or connects to Redis URLs that are separated by commas. Each URL is one node, on which
-/// clients lock under [`UrlFleet::PREFIX`].
+/// Starts one of [`KINDS`], or connects to Redis URLs that are separated by commas.
+/// Each URL is one node, on which clients lock under [`UrlFleet::PREFIX`].
 pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
     match kind {
         "process" => Ok(Box::new(ProcessFleet::start(nodes)?)),
@@ -36,13 +36,15 @@ pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
             let urls = items(urls).map(str::to_owned);
             Ok(Box::new(UrlFleet::with_prefix(urls.collect(), UrlFleet::PREFIX)?))
         }
-        other => Err(FleetError::Failed {
-            node: "--fleet".to_owned(),
-            detail: format!(
-                "there is no fleet `{other}`; expected one of {}, or URLs such as \
-                 redis://10.0.0.1:6379,redis://10.0.0.2:6379,redis://10.0.0.3:6379",
-                KINDS.map(|(name, _)| name).join(", ")
-            ),
-        }),
+        other => Err(unknown_kind(other)),
     }
+}
+
+fn unknown_kind(kind: &str) -> FleetError {
+    let kinds = KINDS.map(|(name, _)| name).join(", ");
+    let detail = format!(
+        "there is no fleet `{kind}`; expected one of {kinds}, or URLs such as \
+         redis://10.0.0.1:6379,redis://10.0.0.2:6379,redis://10.0.0.3:6379"
+    );
+    FleetError::Failed { node: "--fleet".to_owned(), detail }
 }

@@ -17,8 +17,8 @@ use redlock::testing::servers::{
 };
 
 use self::sampler::Sampler;
-use self::written::Written;
-use super::text::{FILL, FREE, RUNS, failed, not_done};
+use self::written::AofSamples;
+use super::text::{FILL, FREE, STILL_RUNNING, failure, server_failure};
 use super::{Action, CLOCK_STEPS, Fleet, FleetError, ask, backup, text};
 
 /// The time for which a replica misses writes before a promotion without [`Action::Lag`].
@@ -27,7 +27,8 @@ pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Local `redis-server` or `valkey-server` processes.
 ///
-/// Each server appends a write to its AOF before it replies. With the clock shim, each has its own wall clock.
+/// Each server appends a write to its AOF before it replies.
+/// With the clock shim, each has its own wall clock.
 #[derive(Debug)]
 pub struct ProcessFleet {
     nodes: Vec<ProcessNode>,
@@ -47,7 +48,7 @@ struct ProcessNode {
     replica: Mutex<Option<RedisServer>>,
     /// The replica that the next promotion uses.
     lagging: Mutex<Option<RedisServer>>,
-    written: Arc<Mutex<Written>>,
+    written: Arc<Mutex<AofSamples>>,
 }
 
 impl ProcessFleet {
@@ -61,17 +62,25 @@ impl ProcessFleet {
         if !redis_is_installed() {
             return Err(FleetError::NoRedis);
         }
+
         let shim = redlock_testkit::try_clock_shim();
-        let options = shim.into_iter().fold(options(prefix), RedisOptions::clock_shim);
-        let fleet = RedisFleet::start_with(nodes, &options).map_err(|error| failed("the nodes", error))?;
+        let mut options = options(prefix);
+        if let Some(shim) = shim {
+            options = options.clock_shim(shim);
+        }
+
+        let fleet =
+            RedisFleet::start_with(nodes, &options).map_err(|error| server_failure("the nodes", error))?;
         let info = match fleet.iter().next() {
             Some(server) => info(server)?,
-            None => return Err(not_done("the nodes", "there are none; expected one at least")),
+            None => return Err(failure("the nodes", "there are none; expected one at least")),
         };
+
         let addresses = fleet.iter().map(RedisServer::address).collect();
         let nodes = fleet.into_iter().map(ProcessNode::new).collect::<Result<Vec<_>, _>>()?;
         let sampler = Sampler::start(nodes.iter().map(|node| Arc::clone(&node.written)).collect())
-            .map_err(|error| failed_to("the nodes", "start the thread that watches their logs", &error))?;
+            .map_err(|error| io_failure("the nodes", "start the thread that watches their logs", &error))?;
+
         Ok(Self {
             nodes,
             addresses,
@@ -101,8 +110,11 @@ impl Fleet for ProcessFleet {
     }
 
     fn config(&self, reached_at: &[String]) -> String {
-        let url = |(node, address): (&ProcessNode, &String)| text::redirected(&node.server().url(), address);
-        let urls: Vec<_> = self.nodes.iter().zip(reached_at).map(url).collect();
+        let mut urls = Vec::new();
+        for (node, address) in self.nodes.iter().zip(reached_at) {
+            urls.push(text::redirected(&node.server().url(), address));
+        }
+
         text::config(&urls, &self.prefix)
     }
 
@@ -115,12 +127,13 @@ impl Fleet for ProcessFleet {
         if !self.can(action) {
             return Err(FleetError::Unsupported { fleet: self.kind(), action });
         }
+
         node.act(action)
     }
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         let server = text::pick(self, &self.nodes, node)?.server();
-        let mut keys = server.lock_keys().map_err(|error| failed(&server.address(), error))?;
+        let mut keys = server.lock_keys().map_err(|error| server_failure(&server.address(), error))?;
         keys.retain(|key| text::is_lock_key(key, prefix));
         Ok(keys)
     }
@@ -129,13 +142,13 @@ impl Fleet for ProcessFleet {
         // Uses only the address, because an action may hold the server's mutex.
         let address = text::pick(self, &self.addresses, node)?;
         ask(&format!("redis://{address}"), command, COMMAND_TIMEOUT)
-            .map_err(|detail| not_done(address, &detail))
+            .map_err(|detail| failure(address, &detail))
     }
 }
 
 impl ProcessNode {
     fn new(server: RedisServer) -> Result<Self, FleetError> {
-        let written = begin(&server)?;
+        let written = first_sample(&server)?;
         let written = Arc::new(Mutex::new(written));
         Ok(Self { server: Mutex::new(server), replica: Mutex::default(), lagging: Mutex::default(), written })
     }
@@ -152,15 +165,21 @@ impl ProcessNode {
         self.lagging.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn written(&self) -> MutexGuard<'_, Written> {
+    fn written(&self) -> MutexGuard<'_, AofSamples> {
         self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn act(&self, action: Action) -> Result<(), FleetError> {
         let mut server = self.server();
         let address = server.address();
-        let lagging = self.lagging().take().filter(|_| action == Action::Promote);
-        let done = match action {
+
+        // A lagging replica serves only a promotion that follows directly.
+        let mut lagging = self.lagging().take();
+        if action != Action::Promote {
+            lagging = None;
+        }
+
+        let result = match action {
             Action::Kill => {
                 server.kill();
                 Ok(())
@@ -168,7 +187,7 @@ impl ProcessNode {
             Action::Start if server.is_running() => Ok(()),
             Action::Start => return self.start(&server, |_| Ok(())),
             Action::StartEmpty if server.is_running() => {
-                return Err(not_done(&address, RUNS));
+                return Err(failure(&address, STILL_RUNNING));
             }
             Action::StartEmpty => return self.start(&server, |_| remove_files(server.directory())),
             Action::LosePower => {
@@ -178,15 +197,15 @@ impl ProcessNode {
             Action::Pause => server.pause(),
             Action::Resume => server.resume(),
             Action::Flush => server.command(&["FLUSHALL"]).map(drop),
-            Action::Lag => start_lagging(&server).map(|replica| *self.lagging() = Some(replica)),
+            Action::Lag => self.lag(&server),
             Action::Promote => return self.promote(&mut server, lagging),
-            Action::Attach => server.start_replica().map(|replica| *self.replica() = Some(replica)),
+            Action::Attach => self.attach(&server),
             Action::Detach => {
                 drop(self.replica().take());
                 Ok(())
             }
             Action::BackUp => {
-                return backup::take(&address, None).map_err(|detail| not_done(&address, &detail));
+                return backup::take(&address, None).map_err(|detail| failure(&address, &detail));
             }
             Action::Fill => server.command(&FILL).map(drop),
             Action::Free => server.command(&FREE).map(drop),
@@ -196,40 +215,65 @@ impl ProcessNode {
             Action::ClockRate(ppm) => server.slew_clock(ppm),
             Action::SwitchOver => return Err(FleetError::Unsupported { fleet: "process", action }),
         };
-        done.map_err(|error| failed(&address, error))
+        result.map_err(|error| server_failure(&address, error))
+    }
+
+    fn lag(&self, server: &RedisServer) -> Result<(), ServerError> {
+        let replica = start_lagging(server)?;
+        *self.lagging() = Some(replica);
+        Ok(())
+    }
+
+    fn attach(&self, server: &RedisServer) -> Result<(), ServerError> {
+        let replica = server.start_replica()?;
+        *self.replica() = Some(replica);
+        Ok(())
     }
 
     /// Prepares the files of a dead node, and starts it.
     fn start(
         &self,
         server: &RedisServer,
-        files: impl FnOnce(&mut Written) -> io::Result<()>,
+        prepare_files: impl FnOnce(&mut AofSamples) -> io::Result<()>,
     ) -> Result<(), FleetError> {
         let address = server.address();
         let mut written = self.written();
-        files(&mut written).map_err(|error| failed_to(&address, "change its files", &error))?;
-        server.restart().map_err(|error| failed(&address, error))?;
-        *written = begin(server)?;
+        prepare_files(&mut written).map_err(|error| io_failure(&address, "change its files", &error))?;
+
+        server.restart().map_err(|error| server_failure(&address, error))?;
+        *written = first_sample(server)?;
         Ok(())
     }
 
     /// Kills the node. The process of a lagging replica then listens at its address.
     fn promote(&self, server: &mut RedisServer, lagging: Option<RedisServer>) -> Result<(), FleetError> {
         let address = server.address();
-        let taken_over = || {
-            let replica = match lagging {
-                Some(replica) => replica,
-                None => start_lagging(server).inspect(|_| thread::sleep(LAG))?,
-            };
-            replica.take_place_of(server)?;
-            Ok(replica)
-        };
-        let replica = taken_over().map_err(|error| failed(&address, error))?;
+        let replica =
+            replace_with_replica(server, lagging).map_err(|error| server_failure(&address, error))?;
+
         let mut written = self.written();
-        *written = begin(&replica)?;
+        *written = first_sample(&replica)?;
         *server = replica;
         Ok(())
     }
+}
+
+/// Returns the replica that has taken the server's place. Starts one if none is lagging yet.
+fn replace_with_replica(
+    server: &RedisServer,
+    lagging: Option<RedisServer>,
+) -> Result<RedisServer, ServerError> {
+    let replica = match lagging {
+        Some(replica) => replica,
+        None => {
+            let replica = start_lagging(server)?;
+            thread::sleep(LAG);
+            replica
+        }
+    };
+
+    replica.take_place_of(server)?;
+    Ok(replica)
 }
 
 /// Starts a replica, and makes it a master as soon as it has the data, so that it misses all further writes.
@@ -253,12 +297,11 @@ pub(super) fn options(prefix: &str) -> RedisOptions {
 
 fn actions(info: &str, shim: Option<&Path>) -> Vec<Action> {
     use Action::*;
+
     let mut actions =
         vec![Kill, Start, StartEmpty, LosePower, Pause, Resume, Flush, Attach, Detach, BackUp, Fill, Free];
-    let major =
-        text::field(info, "redis_version").and_then(|version| version.split('.').next()?.parse().ok());
     // Earlier versions cannot change their port at run time.
-    if major.is_some_and(|major: u32| major >= 7) {
+    if major_version(info).is_some_and(|major| major >= 7) {
         actions.extend([Lag, Promote]);
     }
     if shim.is_some() {
@@ -268,27 +311,36 @@ fn actions(info: &str, shim: Option<&Path>) -> Vec<Action> {
     actions
 }
 
+fn major_version(info: &str) -> Option<u32> {
+    let version = text::field(info, "redis_version")?;
+    version.split('.').next()?.parse().ok()
+}
+
 pub(super) fn info(server: &RedisServer) -> Result<String, FleetError> {
-    let info = server.command(&["INFO", "server"]).map_err(|error| failed(&server.address(), error))?;
+    let info =
+        server.command(&["INFO", "server"]).map_err(|error| server_failure(&server.address(), error))?;
     Ok(info.text().unwrap_or_default().to_owned())
 }
 
-fn begin(server: &RedisServer) -> Result<Written, FleetError> {
-    Written::begin(server.directory(), Instant::now())
-        .map_err(|error| failed_to(&server.address(), "look at its log", &error))
+fn first_sample(server: &RedisServer) -> Result<AofSamples, FleetError> {
+    AofSamples::begin(server.directory(), Instant::now())
+        .map_err(|error| io_failure(&server.address(), "look at its log", &error))
 }
 
 /// Removes a server's AOF and RDB files.
 pub(super) fn remove_files(directory: &Path) -> io::Result<()> {
-    let missing_is_fine = |result: io::Result<()>| match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    };
-    missing_is_fine(fs::remove_dir_all(directory.join("appendonlydir")))?;
-    missing_is_fine(fs::remove_file(directory.join("appendonly.aof")))?;
-    missing_is_fine(fs::remove_file(directory.join("dump.rdb")))
+    ignore_missing(fs::remove_dir_all(directory.join("appendonlydir")))?;
+    ignore_missing(fs::remove_file(directory.join("appendonly.aof")))?;
+    ignore_missing(fs::remove_file(directory.join("dump.rdb")))
 }
 
-fn failed_to(node: &str, what: &str, error: &io::Error) -> FleetError {
-    not_done(node, &format!("cannot {what}: {error}"))
+fn ignore_missing(removal: io::Result<()>) -> io::Result<()> {
+    match removal {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
+
+fn io_failure(node: &str, what: &str, error: &io::Error) -> FleetError {
+    failure(node, &format!("cannot {what}: {error}"))
 }

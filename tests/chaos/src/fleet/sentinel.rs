@@ -1,7 +1,9 @@
-//! A Redis master with two replicas and three sentinels. The group is one node, and actions hit its current master.
+//! A Redis master with two replicas and three sentinels.
+//! The group is one node, and actions hit its current master.
 //!
-//! The sentinels are patient except during [`Action::Promote`] and [`Action::SwitchOver`]. So neither another fault nor a busy machine causes
-//! a failover that the history does not show.
+//! The sentinels tolerate a silent master, except during [`Action::Promote`].
+//! Only that action and [`Action::SwitchOver`] change the master.
+//! So neither another fault nor a busy machine causes a failover that the history does not show.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,11 +18,12 @@ use redlock_testkit::network::SentinelGroup;
 use redlock_testkit::support::poll;
 
 use super::process::{self, COMMAND_TIMEOUT, LAG};
-use super::text::{FILL, FREE, RUNS, failed, not_done};
+use super::text::{FILL, FREE, STILL_RUNNING, failure, server_failure};
 use super::{Action, Fleet, FleetError, ask, backup, text};
 
 const NAME: &str = RedisSentinels::MASTER_NAME;
-/// `down-after-milliseconds` during a failover. A lost lock is harmful only if the failover ends within its TTL.
+/// `down-after-milliseconds` during a failover.
+/// A lost lock is harmful only if the failover ends within its TTL.
 const DOWN_AFTER: &str = "300";
 /// A time in milliseconds that no fault reaches: one day.
 const NEVER: &str = "86400000";
@@ -53,19 +56,28 @@ impl SentinelFleet {
         if nodes != 1 {
             let detail =
                 "the fleet `sentinel` is one master with two replicas and three sentinels; omit this option";
-            return Err(not_done("--nodes", detail));
+            return Err(failure("--nodes", detail));
         }
         if !redis_is_installed() {
             return Err(FleetError::NoRedis);
         }
+
         let group = RedisSentinels::start_with(&process::options(RedisConfig::DEFAULT_PREFIX))
-            .map_err(|error| failed(NAME, error))?;
+            .map_err(|error| server_failure(NAME, error))?;
         let program = text::program(&process::info(group.server(0))?);
-        let (master, replication) = (AtomicUsize::new(0), Mutex::new(Replication::Running));
-        let fleet = Self { group, master, replication, program };
+        let fleet = Self {
+            group,
+            master: AtomicUsize::new(0),
+            replication: Mutex::new(Replication::Running),
+            program,
+        };
         fleet.set_down_after(NEVER)?;
+
         // Redis 6.2 lacks the command. Its failovers can take a second longer.
-        fleet.sentinel_servers().for_each(|sentinel| drop(sentinel.command(&TIMERS)));
+        for sentinel in fleet.sentinel_servers() {
+            let _ = sentinel.command(&TIMERS);
+        }
+
         fleet.follow_sentinels(None)?;
         Ok(fleet)
     }
@@ -91,26 +103,28 @@ impl SentinelFleet {
     fn follow_sentinels(&self, dead: Option<&RedisServer>) -> Result<(), FleetError> {
         let index = wait_for("the sentinels did not agree on a master", || {
             let port = self.group.master()?.port();
-            let index = self.group.servers().position(|server| server.port() == port);
-            index.filter(|_| dead.is_none_or(|dead| dead.port() != port))
+            if dead.is_some_and(|dead| dead.port() == port) {
+                return None;
+            }
+
+            self.group.servers().position(|server| server.port() == port)
         })?;
+
         self.master.store(index, Ordering::SeqCst);
         Ok(())
     }
 
     /// Restarts the master with its files. Its command line may be that of a replica.
     fn restart_master(&self) -> Result<(), ServerError> {
-        self.master().restart().and_then(|()| self.master().promote())
+        self.master().restart()?;
+        self.master().promote()
     }
 
     fn await_replicas(&self) -> Result<(), FleetError> {
         let port = self.master().port().to_string();
-        let is_in_sync = |replica: &RedisServer| {
-            let info = replica.command(&["INFO", "replication"]).ok();
-            let field = |name| text::field(info.as_ref()?.text()?, name);
-            field("master_port") == Some(&port) && field("master_link_status") == Some("up")
-        };
-        wait_for("the replicas did not follow the master", || self.replicas().all(is_in_sync).then_some(()))
+        wait_until("the replicas did not follow the master", || {
+            self.replicas().all(|replica| follows(replica, &port))
+        })
     }
 
     fn start_lag(&self) -> Result<(), FleetError> {
@@ -122,7 +136,8 @@ impl SentinelFleet {
     fn switch_over(&self) -> Result<(), FleetError> {
         self.await_replicas()?;
         let old = self.master();
-        // A sentinel refuses while it knows no suitable replica, and gives up if the promotion takes too long.
+
+        // A sentinel refuses while it knows no suitable replica, and gives up a slow promotion.
         wait_for("the sentinels did not begin a failover", || {
             let _ = self.group.fail_over();
             poll(
@@ -131,7 +146,8 @@ impl SentinelFleet {
                 Option::is_some,
             )
         })?;
-        wait_for("the failover did not end", || self.is_settled().then_some(()))?;
+
+        wait_until("the failover did not end", || self.is_settled())?;
         self.follow_sentinels(Some(old))?;
         self.await_replicas()
     }
@@ -142,31 +158,53 @@ impl SentinelFleet {
             self.start_lag()?;
             thread::sleep(LAG);
         }
+
         let old = self.master();
         old.kill();
+
         // Closing the connection discards the writes that a replica has received but not applied.
         let discarded = send(self.replicas(), &["CLIENT", "KILL", "TYPE", "master"]);
         send(self.replicas(), &["CLIENT", "UNPAUSE"]).and(discarded)?;
+
+        // The sentinels must tolerate a silent master again, even if they have not replaced this one.
         let replaced = self.set_down_after(DOWN_AFTER).and_then(|()| self.follow_sentinels(Some(old)));
         self.set_down_after(NEVER).and(replaced)?;
-        // A second failover may have begun before the sentinels became patient again.
-        wait_for("the failover did not end", || self.is_settled().then_some(()))?;
+
+        // A second failover may have begun in the meantime.
+        wait_until("the failover did not end", || self.is_settled())?;
         self.follow_sentinels(Some(old))?;
-        old.restart().map_err(|error| failed(&old.address(), error))?;
+        old.restart().map_err(|error| server_failure(&old.address(), error))?;
+
         // The sentinels would do the same, but only after 8 s.
         send(self.replicas(), &["REPLICAOF", "127.0.0.1", &self.master().port().to_string()])
     }
 
     /// Whether no sentinel is about to promote another server.
     fn is_settled(&self) -> bool {
-        let is_settled = |sentinel: &RedisServer| {
-            let fields = sentinel.command(&["SENTINEL", "MASTER", NAME]).ok()?.texts();
-            let state = fields.chunks_exact(2).find(|pair| pair[0] == "failover-state");
-            // The promotion is over in these states.
-            Some(state.is_none_or(|pair| matches!(pair[1].as_str(), "reconf_slaves" | "update_config")))
-        };
-        self.sentinel_servers().all(|sentinel| is_settled(sentinel) == Some(true))
+        self.sentinel_servers().all(has_no_pending_promotion)
     }
+}
+
+/// Whether a replica has a working link to the master on this port.
+fn follows(replica: &RedisServer, master_port: &str) -> bool {
+    let Ok(reply) = replica.command(&["INFO", "replication"]) else { return false };
+    let Some(info) = reply.text() else { return false };
+
+    text::field(info, "master_port") == Some(master_port)
+        && text::field(info, "master_link_status") == Some("up")
+}
+
+fn has_no_pending_promotion(sentinel: &RedisServer) -> bool {
+    let Ok(reply) = sentinel.command(&["SENTINEL", "MASTER", NAME]) else { return false };
+    let fields = reply.texts();
+    let Some(state) = fields.chunks_exact(2).find(|pair| pair[0] == "failover-state") else { return true };
+
+    // The promotion is over in these states.
+    matches!(state[1].as_str(), "reconf_slaves" | "update_config")
+}
+
+fn socket_address(server: &RedisServer) -> SocketAddr {
+    SocketAddr::from((Ipv4Addr::LOCALHOST, server.port()))
 }
 
 impl Fleet for SentinelFleet {
@@ -183,11 +221,10 @@ impl Fleet for SentinelFleet {
     }
 
     fn sentinels(&self) -> Option<SentinelGroup> {
-        let address = |server: &RedisServer| SocketAddr::from((Ipv4Addr::LOCALHOST, server.port()));
         Some(SentinelGroup {
             master_name: NAME.to_owned(),
-            servers: self.group.servers().map(address).collect(),
-            sentinels: self.sentinel_servers().map(address).collect(),
+            servers: self.group.servers().map(socket_address).collect(),
+            sentinels: self.sentinel_servers().map(socket_address).collect(),
         })
     }
 
@@ -202,24 +239,29 @@ impl Fleet for SentinelFleet {
     }
 
     fn act(&self, node: usize, action: Action) -> Result<(), FleetError> {
+        // The whole group is node 0, and there is no other.
         text::pick(self, &[()], node)?;
+
+        // A lag lasts only until the next action.
         let mut replication = self.replication.lock().unwrap_or_else(PoisonError::into_inner);
         let before = mem::replace(&mut *replication, Replication::Running);
         if before == Replication::Lagging && action != Action::Promote {
             send(self.replicas(), &["CLIENT", "UNPAUSE"])?;
         }
-        let (master, address) = (self.master(), self.master().address());
-        let done = match action {
+
+        let master = self.master();
+        let address = master.address();
+        let result = match action {
             Action::Kill => {
                 master.kill();
                 Ok(())
             }
             Action::Start if master.is_running() => Ok(()),
             Action::Start => self.restart_master(),
-            Action::StartEmpty if master.is_running() => return Err(not_done(&address, RUNS)),
+            Action::StartEmpty if master.is_running() => return Err(failure(&address, STILL_RUNNING)),
             Action::StartEmpty => {
                 process::remove_files(master.directory())
-                    .map_err(|error| not_done(&address, &format!("cannot remove its files: {error}")))?;
+                    .map_err(|error| failure(&address, &format!("cannot remove its files: {error}")))?;
                 self.restart_master()
             }
             Action::Pause => master.pause(),
@@ -228,19 +270,23 @@ impl Fleet for SentinelFleet {
             Action::Fill => master.command(&FILL).map(drop),
             Action::Free => master.command(&FREE).map(drop),
             Action::BackUp => {
-                return backup::take(&address, None).map_err(|detail| not_done(&address, &detail));
+                return backup::take(&address, None).map_err(|detail| failure(&address, &detail));
             }
-            Action::Lag => return self.start_lag().map(|()| *replication = Replication::Lagging),
+            Action::Lag => {
+                self.start_lag()?;
+                *replication = Replication::Lagging;
+                Ok(())
+            }
             Action::Promote => return self.fail_over(before),
             Action::SwitchOver => return self.switch_over(),
             action => return Err(FleetError::Unsupported { fleet: self.kind(), action }),
         };
-        done.map_err(|error| failed(&address, error))
+        result.map_err(|error| server_failure(&address, error))
     }
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         let master = *text::pick(self, &[self.master()], node)?;
-        let mut keys = master.lock_keys().map_err(|error| failed(&master.address(), error))?;
+        let mut keys = master.lock_keys().map_err(|error| server_failure(&master.address(), error))?;
         keys.retain(|key| text::is_lock_key(key, prefix));
         Ok(keys)
     }
@@ -248,19 +294,24 @@ impl Fleet for SentinelFleet {
     fn command(&self, node: usize, command: &[&str]) -> Result<Value, FleetError> {
         let address = text::pick(self, &[self.master()], node)?.address();
         ask(&format!("redis://{address}"), command, COMMAND_TIMEOUT)
-            .map_err(|detail| not_done(&address, &detail))
+            .map_err(|detail| failure(&address, &detail))
     }
 }
 
-fn send<'a>(mut servers: impl Iterator<Item = &'a RedisServer>, command: &[&str]) -> Result<(), FleetError> {
-    // A sentinel closes all connections of a server whose role it changes, so one attempt can fail.
-    servers.try_for_each(|server| {
+fn send<'a>(servers: impl Iterator<Item = &'a RedisServer>, command: &[&str]) -> Result<(), FleetError> {
+    for server in servers {
+        // A sentinel closes all connections of a server whose role it changes, so one attempt can fail.
         let reply = server.command(command).or_else(|_| server.command(command));
-        reply.map(drop).map_err(|error| failed(&server.address(), error))
-    })
+        reply.map_err(|error| server_failure(&server.address(), error))?;
+    }
+    Ok(())
+}
+
+fn wait_until(problem: &str, condition: impl Fn() -> bool) -> Result<(), FleetError> {
+    wait_for(problem, || condition().then_some(()))
 }
 
 fn wait_for<T>(problem: &str, find: impl Fn() -> Option<T>) -> Result<T, FleetError> {
     poll(TIMEOUT, find, Option::is_some)
-        .ok_or_else(|| not_done(NAME, &format!("{problem} within {TIMEOUT:?}")))
+        .ok_or_else(|| failure(NAME, &format!("{problem} within {TIMEOUT:?}")))
 }

@@ -5,8 +5,8 @@ use redlock::testing::servers::ServerError;
 use super::{Fleet, FleetError};
 
 /// The prefixes of the library's internal keys, and of the locks among them.
-const LEAD: &str = "#redlock:";
-const ESCAPED: &str = "#redlock:esc:";
+const INTERNAL_PREFIX: &str = "#redlock:";
+const ESCAPED_PREFIX: &str = "#redlock:esc:";
 
 /// The configuration for these URLs, in the form of [`Fleet::config`].
 pub(super) fn config(urls: &[String], prefix: &str) -> String {
@@ -16,7 +16,8 @@ pub(super) fn config(urls: &[String], prefix: &str) -> String {
 /// The configuration of a store, with its addresses or directory as the value of `key`.
 pub(super) fn table(store: &str, key: &str, value: impl Into<serde_json::Value>, prefix: &str) -> String {
     // These JSON strings and arrays are also valid TOML.
-    let (value, prefix) = (value.into(), serde_json::Value::from(prefix));
+    let value = value.into();
+    let prefix = serde_json::Value::from(prefix);
     format!("[lock]\ndefault = \"{store}\"\n\n[lock.{store}]\n{key} = {value}\nprefix = {prefix}\n")
 }
 
@@ -24,17 +25,22 @@ pub(super) fn table(store: &str, key: &str, value: impl Into<serde_json::Value>,
 pub(super) fn redirected(url: &str, reached_at: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("redis", url));
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let login = authority.rsplit_once('@').map_or(String::new(), |(login, _)| format!("{login}@"));
+    let login = match authority.rsplit_once('@') {
+        Some((login, _)) => format!("{login}@"),
+        None => String::new(),
+    };
+
     format!("{scheme}://{login}{reached_at}{path}")
 }
 
 /// Whether this is the key of a lock under this prefix.
 pub(super) fn is_lock_key(key: &str, prefix: &str) -> bool {
-    let plain = match key.strip_prefix(ESCAPED) {
-        None if key.starts_with(LEAD) => return false,
-        None => key,
+    let plain = match key.strip_prefix(ESCAPED_PREFIX) {
         Some(plain) => plain,
+        None if key.starts_with(INTERNAL_PREFIX) => return false,
+        None => key,
     };
+
     prefix.is_empty() || plain.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(':'))
 }
 
@@ -47,6 +53,7 @@ pub(super) fn program(info: &str) -> String {
     }
 }
 
+/// The value of the line `NAME:VALUE` in a reply to `INFO`.
 pub(super) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     info.lines().find_map(|line| Some(line.strip_prefix(name)?.strip_prefix(':')?.trim()))
 }
@@ -62,33 +69,45 @@ pub(super) fn pick<'a, T>(fleet: &dyn Fleet, nodes: &'a [T], node: usize) -> Res
 pub(super) fn percent_decoded(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
-    while let Some((&first, behind)) = rest.split_first() {
-        let digits = behind.get(..2).and_then(|digits| str::from_utf8(digits).ok());
-        let decoded = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
-        match (first, decoded) {
-            (b'%', Some(byte)) => (bytes.push(byte), rest = &behind[2..]),
-            _ => (bytes.push(first), rest = behind),
-        };
+
+    while let Some(&first) = rest.first() {
+        if let Some(byte) = leading_escape(rest) {
+            bytes.push(byte);
+            rest = &rest[3..];
+        } else {
+            bytes.push(first);
+            rest = &rest[1..];
+        }
     }
+
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// The commands that make Redis refuse writes for lack of memory, and accept them again. The default policy evicts
-/// nothing.
+/// Decodes `%XX` at the start of a text.
+fn leading_escape(text: &[u8]) -> Option<u8> {
+    let digits = text.strip_prefix(b"%")?.get(..2)?;
+    let digits = str::from_utf8(digits).ok()?;
+    u8::from_str_radix(digits, 16).ok()
+}
+
+/// The commands that make Redis refuse writes for lack of memory, and accept them again.
+/// The default policy evicts nothing.
 pub(super) const FILL: [&str; 4] = ["CONFIG", "SET", "maxmemory", "1"];
 pub(super) const FREE: [&str; 4] = ["CONFIG", "SET", "maxmemory", "0"];
 
 /// The error of `StartEmpty` on a running node.
-pub(super) const RUNS: &str = "it is running; kill it first";
+pub(super) const STILL_RUNNING: &str = "it is running; kill it first";
+/// The error of an action that needs a running node.
+pub(super) const NOT_RUNNING: &str = "it is not running; start it first";
 
-pub(super) fn failed(node: &str, error: ServerError) -> FleetError {
+pub(super) fn server_failure(node: &str, error: ServerError) -> FleetError {
     match error {
-        ServerError::NotRunning { .. } => not_done(node, "it is not running; start it first"),
-        error => not_done(node, &error.to_string()),
+        ServerError::NotRunning { .. } => failure(node, NOT_RUNNING),
+        error => failure(node, &error.to_string()),
     }
 }
 
-pub(super) fn not_done(node: &str, detail: &str) -> FleetError {
+pub(super) fn failure(node: &str, detail: &str) -> FleetError {
     FleetError::Failed { node: node.to_owned(), detail: detail.to_owned() }
 }
 

@@ -9,8 +9,7 @@ use redlock_testkit::support::poll;
 
 use super::{Action, Fleet, FleetError, Servers, members, text};
 
-/// The time limit for the election of a leader.
-const LIMIT: Duration = Duration::from_secs(60);
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An ensemble of local ZooKeeper processes. A killed member restarts with its data.
 #[derive(Debug)]
@@ -23,13 +22,14 @@ impl ZooKeeperFleet {
     /// Starts an ensemble of 1 or 3 members.
     pub fn start(members: usize) -> Result<Self, FleetError> {
         if !matches!(members, 1 | 3) {
-            return Err(text::not_done("the members", "expected --nodes 1 or --nodes 3"));
+            return Err(text::failure("the members", "expected --nodes 1 or --nodes 3"));
         }
-        let failed = |error| text::failed("the members", error);
-        let ensemble = ZooKeeperEnsemble::start(members).map_err(failed)?;
-        let about = ensemble.member(0).word("srvr").map_err(failed)?;
+
+        let ensemble = ZooKeeperEnsemble::start(members).map_err(members::failure)?;
+
+        let status = ensemble.member(0).word("srvr").map_err(members::failure)?;
         let version =
-            about.lines().find_map(|line| line.strip_prefix("Zookeeper version: ")?.split('-').next());
+            status.lines().find_map(|line| line.strip_prefix("Zookeeper version: ")?.split('-').next());
         let program = format!("zookeeper {}", version.unwrap_or("unknown"));
         Ok(Self { ensemble, program })
     }
@@ -74,20 +74,22 @@ impl Fleet for ZooKeeperFleet {
         members::act(self, &self.members(), node, action)
     }
 
-    /// All members have the same znodes, so they are listed only for the first. Locks are ephemeral znodes, and the
-    /// library's internal ones are persistent.
+    /// All members have the same znodes, so they are listed only for the first.
+    /// Locks are ephemeral znodes, and the library's internal ones are persistent.
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         if node > 0 {
             return Ok(Vec::new());
         }
-        let mut paths = self.ensemble.ephemerals().map_err(|error| text::failed("the members", error))?;
+
+        let mut paths = self.ensemble.ephemerals().map_err(members::failure)?;
+
         // The other ephemeral znodes belong to waiters and sessions.
         paths.retain(|path| path.starts_with(&format!("/{prefix}/")) && path.ends_with("/lock"));
         Ok(paths)
     }
 
     fn leader(&self) -> Result<usize, FleetError> {
-        poll(LIMIT, || self.ensemble.leader(), Option::is_some)
-            .ok_or_else(|| text::not_done("the members", "they have no leader"))
+        poll(ELECTION_TIMEOUT, || self.ensemble.leader(), Option::is_some)
+            .ok_or_else(|| text::failure("the members", "they have no leader"))
     }
 }

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -11,13 +12,15 @@ use redlock::testing::servers::redis_program;
 use testcontainers::bollard::query_parameters::CreateImageOptionsBuilder;
 use testcontainers::bollard::{Docker, body_full};
 
-use super::container::chain;
+use super::container::error_chain;
 
-const COMPOSE: (&str, &str) = ("redis", "7-alpine");
+/// The image of `docker-compose.yml`.
+const COMPOSE_NAME: &str = "redis";
+const COMPOSE_TAG: &str = "7-alpine";
 /// The name of the image that is built here; its tag is the server's version.
-const LOCAL: &str = "redlock-redis";
+const LOCAL_NAME: &str = "redlock-redis";
 /// How long to wait for a registry.
-const PULL_LIMIT: Duration = Duration::from_secs(120);
+const PULL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// `NAME:TAG`
 #[derive(Debug, Clone)]
@@ -34,42 +37,48 @@ impl fmt::Display for ImageName {
 
 /// Prefers an existing image. Otherwise pulls one, or builds one if the pull fails.
 pub(super) async fn find_or_build(docker: Docker) -> Result<ImageName, String> {
-    let compose = ImageName { name: COMPOSE.0.to_owned(), tag: COMPOSE.1.to_owned() };
-    if is_there(&docker, &compose).await {
+    let compose = ImageName { name: COMPOSE_NAME.to_owned(), tag: COMPOSE_TAG.to_owned() };
+    if exists(&docker, &compose).await {
         return Ok(compose);
     }
-    let own = Program::find();
-    if let Ok(program) = &own
-        && is_there(&docker, &program.image()).await
+
+    let installed = Program::find();
+    if let Ok(program) = &installed
+        && exists(&docker, &program.image()).await
     {
         return Ok(program.image());
     }
-    match (pull(&docker, &compose).await, own) {
-        (Ok(()), _) => Ok(compose),
-        (Err(_), Ok(program)) => program.import(&docker).await,
-        (Err(pull), Err(own)) => {
-            Err(format!("{compose} cannot be pulled ({pull}), and none can be built: {own}"))
+
+    let Err(pull_error) = pull(&docker, &compose).await else { return Ok(compose) };
+    match installed {
+        Ok(program) => program.import(&docker).await,
+        Err(error) => {
+            Err(format!("{compose} cannot be pulled ({pull_error}), and none can be built: {error}"))
         }
     }
 }
 
-async fn is_there(docker: &Docker, image: &ImageName) -> bool {
+async fn exists(docker: &Docker, image: &ImageName) -> bool {
     docker.inspect_image(&image.to_string()).await.is_ok()
 }
 
 async fn pull(docker: &Docker, image: &ImageName) -> Result<(), String> {
     let options = CreateImageOptionsBuilder::default().from_image(&image.name).tag(&image.tag).build();
     let mut steps = docker.create_image(Some(options), None, None);
-    let all = async {
+    let download = async {
         while let Some(step) = steps.next().await {
-            step.map_err(|error| chain(&error))?;
+            step.map_err(|error| error_chain(&error))?;
         }
         Ok(())
     };
-    let late = |_| Err(format!("not within {PULL_LIMIT:?}"));
-    tokio::time::timeout(PULL_LIMIT, all).await.unwrap_or_else(late)
+
+    match tokio::time::timeout(PULL_TIMEOUT, download).await {
+        Ok(result) => result,
+        Err(_) => Err(format!("not within {PULL_TIMEOUT:?}")),
+    }
 }
 
+/// The Redis server that is installed on this machine.
 struct Program {
     path: PathBuf,
     version: String,
@@ -79,37 +88,47 @@ impl Program {
     fn find() -> Result<Self, String> {
         let path = redis_program().map_err(|error| error.to_string())?;
         let about = text(Command::new(&path).arg("--version"))?;
+
         let version = about.split_ascii_whitespace().find_map(|word| word.strip_prefix("v="));
         let version = version.ok_or_else(|| format!("{} does not tell its version", path.display()))?;
         Ok(Self { version: version.to_owned(), path })
     }
 
     fn image(&self) -> ImageName {
-        ImageName { name: LOCAL.to_owned(), tag: self.version.clone() }
+        ImageName { name: LOCAL_NAME.to_owned(), tag: self.version.clone() }
     }
 
     /// Imports an image with the server, its shared libraries and an empty data directory.
     async fn import(&self, docker: &Docker) -> Result<ImageName, String> {
         let image = self.image();
-        let wrong = |why: String| format!("cannot build {image}: {why}");
-        let files = self.files().map_err(wrong)?;
+        self.import_as(docker, &image).await.map_err(|error| format!("cannot build {image}: {error}"))?;
+        Ok(image)
+    }
+
+    async fn import_as(&self, docker: &Docker, image: &ImageName) -> Result<(), String> {
+        let files = self.files()?;
         let options =
             CreateImageOptionsBuilder::default().from_src("-").repo(&image.name).tag(&image.tag).build();
+
         let mut steps = docker.create_image(Some(options), Some(body_full(files.into())), None);
         while let Some(step) = steps.next().await {
-            step.map_err(|error| wrong(chain(&error)))?;
+            step.map_err(|error| error_chain(&error))?;
         }
-        Ok(image)
+        Ok(())
     }
 
     /// The image's files, as tar(1) packs them.
     fn files(&self) -> Result<Vec<u8>, String> {
         let root = tempfile::tempdir().map_err(|error| format!("no temporary directory: {error}"))?;
         copy(&self.path, root.path(), Path::new("/usr/bin/redis-server"))?;
-        for library in libraries(&text(Command::new("ldd").arg(&self.path))?) {
+
+        let linked = text(Command::new("ldd").arg(&self.path))?;
+        for library in libraries(&linked) {
             copy(Path::new(&library), root.path(), Path::new(&library))?;
         }
+
         fs::create_dir(root.path().join("data")).map_err(|error| error.to_string())?;
+
         let entries = fs::read_dir(root.path()).and_then(Iterator::collect::<Result<Vec<_>, _>>);
         let names = entries.map_err(|error| error.to_string())?.into_iter().map(|entry| entry.file_name());
         output(Command::new("tar").arg("-cf").arg("-").arg("-C").arg(root.path()).args(names))
@@ -119,8 +138,15 @@ impl Program {
 /// Copies a file to its path in the image, and follows symbolic links.
 fn copy(file: &Path, root: &Path, target: &Path) -> Result<(), String> {
     let target = root.join(target.strip_prefix("/").unwrap_or(target));
-    let copied = target.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::copy(file, &target));
-    copied.map(drop).map_err(|error| format!("cannot copy {}: {error}", file.display()))
+    copy_with_folders(file, &target).map_err(|error| format!("cannot copy {}: {error}", file.display()))
+}
+
+fn copy_with_folders(file: &Path, target: &Path) -> io::Result<()> {
+    if let Some(folder) = target.parent() {
+        fs::create_dir_all(folder)?;
+    }
+
+    fs::copy(file, target).map(drop)
 }
 
 /// Parses the paths in the output of ldd(1): `NAME => PATH (ADDRESS)`, or `PATH (ADDRESS)` for the loader.
@@ -140,6 +166,7 @@ fn output(command: &mut Command) -> Result<Vec<u8>, String> {
     if !output.status.success() {
         return Err(format!("{name} failed: {}", String::from_utf8_lossy(&output.stderr).trim()));
     }
+
     Ok(output.stdout)
 }
 
@@ -150,12 +177,13 @@ mod tests {
     #[test]
     fn the_image_is_that_of_the_compose_file() {
         let compose = include_str!("../../../../../docker-compose.yml");
-        assert!(compose.contains(&format!("image: {}:{}\n", COMPOSE.0, COMPOSE.1)));
+        assert!(compose.contains(&format!("image: {COMPOSE_NAME}:{COMPOSE_TAG}\n")));
     }
 
     #[test]
     fn ldd_output_gives_libraries_and_loader() {
-        let text = "\tlinux-vdso.so.1 (0x00007ffd)\n\tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n\
+        let text = "\tlinux-vdso.so.1 (0x00007ffd)\n\
+                    \tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n\
                     \t/lib64/ld-linux-x86-64.so.2 (0x00007f)\n";
         assert_eq!(libraries(text), ["/lib/x86_64-linux-gnu/libm.so.6", "/lib64/ld-linux-x86-64.so.2"]);
     }

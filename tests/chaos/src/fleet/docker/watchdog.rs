@@ -3,7 +3,7 @@
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
-use super::container::FLEET;
+use super::container::FLEET_LABEL;
 
 /// The script waits for the end of a pipe from this program. The pipe closes even after SIGKILL.
 const SCRIPT: &str = r#"read -r end; ids=$(docker ps -aq --filter "label=$1") && docker rm -f -v $ids"#;
@@ -16,7 +16,7 @@ impl Watchdog {
     pub(super) fn start(fleet: &str) -> Option<Self> {
         // A Ctrl-C on the terminal ends this program, and not its watchdog.
         let started = Command::new("sh")
-            .args(["-c", SCRIPT, "sh", &format!("{FLEET}={fleet}")])
+            .args(["-c", SCRIPT, "sh", &format!("{FLEET_LABEL}={fleet}")])
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .stderr(Stdio::null())

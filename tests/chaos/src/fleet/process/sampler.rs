@@ -2,12 +2,12 @@
 
 use std::fmt;
 use std::io;
-use std::sync::mpsc::{self, RecvTimeoutError, Sender};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use super::written::Written;
+use super::written::AofSamples;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
@@ -18,19 +18,24 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    pub(super) fn start(logs: Vec<Arc<Mutex<Written>>>) -> io::Result<Self> {
+    pub(super) fn start(logs: Vec<Arc<Mutex<AofSamples>>>) -> io::Result<Self> {
         let (stop, stopped) = mpsc::channel();
-        let sample = move || {
-            while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                // The mutex is locked while the node starts.
-                for mut log in logs.iter().filter_map(|log| log.try_lock().ok()) {
-                    // Without this sample a power loss goes back to an earlier one.
-                    let _ = log.sample(Instant::now());
-                }
-            }
-        };
-        let thread = thread::Builder::new().name("redlock-fleet-logs".to_owned()).spawn(sample)?;
+        let thread = thread::Builder::new()
+            .name("redlock-fleet-logs".to_owned())
+            .spawn(move || sample_until_stopped(&logs, &stopped))?;
         Ok(Self { stop: Some(stop), thread: Some(thread) })
+    }
+}
+
+fn sample_until_stopped(logs: &[Arc<Mutex<AofSamples>>], stopped: &Receiver<()>) {
+    while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        for log in logs {
+            // The mutex is locked while the node starts.
+            let Ok(mut log) = log.try_lock() else { continue };
+
+            // If this sample fails, a power loss goes back to an earlier one.
+            let _ = log.sample(Instant::now());
+        }
     }
 }
 

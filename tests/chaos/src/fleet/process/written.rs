@@ -1,7 +1,7 @@
 //! Imitates a power loss by truncating a node's AOF to an earlier length.
 //!
-//! The fleet's servers never rewrite their AOF, so it only grows. Truncating it to a sampled length has the same result
-//! as a last sync at the time of that sample.
+//! The fleet's servers never rewrite their AOF, so it only grows.
+//! Truncating it to a sampled length has the same result as a last sync at the time of that sample.
 
 use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
@@ -10,20 +10,21 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// The age of the oldest write that a power loss discards, as with `appendfsync everysec`.
-pub(super) const LOSS: Duration = Duration::from_secs(1);
+pub(super) const LOSS_WINDOW: Duration = Duration::from_secs(1);
 
 /// The length of each file of the AOF.
 type Lengths = Vec<(PathBuf, u64)>;
 
 /// The samples of one node's AOF since its start.
 #[derive(Debug)]
-pub(super) struct Written {
+pub(super) struct AofSamples {
     directory: PathBuf,
-    /// A power loss returns to the first sample. That is the newest one of sufficient age, or the one from the start.
+    /// A power loss returns to the first sample.
+    /// That is the newest one of sufficient age, or the one from the start.
     samples: VecDeque<(Instant, Lengths)>,
 }
 
-impl Written {
+impl AofSamples {
     /// Takes the first sample. The existing data survives every power loss.
     pub(super) fn begin(directory: &Path, now: Instant) -> io::Result<Self> {
         let directory = directory.to_owned();
@@ -33,24 +34,28 @@ impl Written {
 
     pub(super) fn sample(&mut self, now: Instant) -> io::Result<()> {
         self.samples.push_back((now, lengths(&self.directory)?));
-        self.forget(now);
+        self.prune(now);
         Ok(())
     }
 
-    /// Truncates the AOF of a dead node to its length of [`LOSS`] ago, or at its start if that is later.
+    /// Truncates the AOF of a dead node to its length of [`LOSS_WINDOW`] ago, but not beyond its start.
     pub(super) fn lose(&mut self, now: Instant) -> io::Result<()> {
-        self.forget(now);
-        for (file, length) in self.samples.front().into_iter().flat_map(|(_, lengths)| lengths) {
+        self.prune(now);
+        let Some((_, lengths)) = self.samples.front() else { return Ok(()) };
+
+        for (file, length) in lengths {
             OpenOptions::new().write(true).open(file)?.set_len(*length)?;
         }
         Ok(())
     }
 
-    fn forget(&mut self, now: Instant) {
-        let is_old = |sample: Option<&(Instant, Lengths)>| {
-            sample.is_some_and(|(at, _)| now.saturating_duration_since(*at) >= LOSS)
-        };
-        while is_old(self.samples.get(1)) {
+    /// Discards the first sample as long as the second one is old enough to replace it.
+    fn prune(&mut self, now: Instant) {
+        while let Some((taken_at, _)) = self.samples.get(1) {
+            if now.saturating_duration_since(*taken_at) < LOSS_WINDOW {
+                break;
+            }
+
             self.samples.pop_front();
         }
     }
@@ -64,6 +69,7 @@ fn lengths(directory: &Path) -> io::Result<Lengths> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
             entries => entries?,
         };
+
         for entry in entries {
             let entry = entry?;
             let name = entry.file_name();
@@ -87,16 +93,18 @@ mod tests {
         fs::create_dir(&folder).unwrap();
         let file = folder.join("appendonly.aof.1.incr.aof");
         fs::write(&file, "start,").unwrap();
+
         let start = Instant::now();
-        let at = |tenth: u32| start + Duration::from_millis(100) * tenth;
-        let mut written = Written::begin(directory.path(), start).unwrap();
+        let interval = Duration::from_millis(100);
+        let mut written = AofSamples::begin(directory.path(), start).unwrap();
         for tenth in 1..=tenths {
             let text = fs::read_to_string(&file).unwrap();
             fs::write(&file, format!("{text}{tenth},")).unwrap();
-            written.sample(at(tenth)).unwrap();
+            written.sample(start + interval * tenth).unwrap();
         }
+
         fs::write(&file, fs::read_to_string(&file).unwrap() + "last").unwrap();
-        written.lose(at(tenths)).unwrap();
+        written.lose(start + interval * tenths).unwrap();
         fs::read_to_string(&file).unwrap()
     }
 
