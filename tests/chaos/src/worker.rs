@@ -1,8 +1,8 @@
 //! A built-in client: a process that uses this library and records its events.
 //!
-//! Each task acquires, holds and releases locks until it reads `calm` from stdin. It then acquires every lock once
-//! more, and ends. The worker can also campaign in an election, and use an uncontested lock. Its tasks may hand locks
-//! over to each other. The worker exits at once if stdin closes, because its parent has then died.
+//! Each task acquires, holds and releases locks until it reads `calm` from stdin. It then acquires every lock
+//! once more, and ends. The worker can also campaign in an election, and use an uncontested lock. Its tasks
+//! may hand locks over to each other. The worker exits at once if stdin closes: its parent has died.
 
 mod candidate;
 mod control;
@@ -35,10 +35,10 @@ pub use pool::WorkerPool;
 use turns::Turns;
 
 /// The time limit for building `Locks`. Faults also occur while a client starts.
-const BUILD_LIMIT: Duration = Duration::from_secs(60);
+const BUILD_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time limit for the last releases.
-const SHUTDOWN_LIMIT: Duration = Duration::from_secs(60);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Runs a worker until it reads `calm`, or stdin closes.
 pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
@@ -46,60 +46,77 @@ pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     let journal = Journal::new(options.client, Arc::new(HistoryFile::create(&options.history)?));
     journal.note(ClientEvent::Started { pid: process::id() })?;
     starvation::watch(journal.clone())?;
+
     let locks = block_on(build(builder(options)?))?;
-    let next = Arc::new(AtomicU64::new(0));
-    let (end, ends) = mpsc::channel();
+    let next_hold = Arc::new(AtomicU64::new(0));
+    let (sender, results) = mpsc::channel();
+    let mut threads = 0;
+
     for task in 0..options.tasks as u64 {
         let resource = options.resource.as_deref().map(ResourceClient::connect).transpose()?;
         if options.habit == Habit::Leads {
             leads::lead(options, &locks, &journal, resource, &control)?;
             continue;
         }
-        let (next, journal) = (Arc::clone(&next), journal.clone());
-        let turns = Turns::new(options, task, next, locks.clone(), journal, resource, control.clone());
-        start(format!("task-{task}"), &end, || turns.take())?;
+
+        let next_hold = Arc::clone(&next_hold);
+        let turns =
+            Turns::new(options, task, next_hold, locks.clone(), journal.clone(), resource, control.clone());
+        spawn_task(format!("task-{task}"), &sender, || turns.run())?;
+        threads += 1;
     }
+
     if options.owns {
-        let (task, next, control) = (options.tasks as u64, Arc::clone(&next), control.clone());
-        let turns = Turns::new(options, task, next, locks.clone(), journal.clone(), None, control);
-        start("own-lock".to_owned(), &end, || turns.take_own())?;
+        let task = options.tasks as u64;
+        let next_hold = Arc::clone(&next_hold);
+        let turns =
+            Turns::new(options, task, next_hold, locks.clone(), journal.clone(), None, control.clone());
+        spawn_task("own-lock".to_owned(), &sender, || turns.run_uncontested())?;
+        threads += 1;
     }
+
     if options.stands {
-        let candidate = Candidate::new(&locks, options.seed, next, journal.clone(), control);
-        start("candidate".to_owned(), &end, || candidate.stand())?;
+        let candidate = Candidate::new(&locks, options.seed, next_hold, journal.clone(), control);
+        spawn_task("candidate".to_owned(), &sender, || candidate.run())?;
+        threads += 1;
     }
+
     // A thread that panics sends no result, so the channel must close.
-    drop(end);
-    let tasks = if options.habit == Habit::Leads { 0 } else { options.tasks };
-    for _ in 0..tasks + usize::from(options.stands) + usize::from(options.owns) {
-        ends.recv().map_err(|_| "a task has panicked")??;
+    drop(sender);
+    for _ in 0..threads {
+        results.recv().map_err(|_| "a task has panicked")??;
     }
-    block_on(locks.shutdown(SHUTDOWN_LIMIT));
+
+    block_on(locks.shutdown(SHUTDOWN_TIMEOUT));
     journal.note(ClientEvent::Ended)?;
     Ok(())
 }
 
-/// Runs a task on its own thread, because the work under a lock blocks. Sends the result to `end`.
-fn start<F: Future<Output = io::Result<()>>>(
+/// Runs a task on its own thread, because the work under a lock blocks. Sends the result to `sender`.
+fn spawn_task<F: Future<Output = io::Result<()>>>(
     name: String,
-    end: &mpsc::Sender<io::Result<()>>,
+    sender: &mpsc::Sender<io::Result<()>>,
     work: impl FnOnce() -> F + Send + 'static,
 ) -> io::Result<()> {
-    let end = end.clone();
-    let run = move || {
+    let sender = sender.clone();
+    thread::Builder::new().name(name).spawn(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
+        let result = runtime.and_then(|runtime| runtime.block_on(work()));
+
         // The receiver is gone only if another task has failed.
-        let _ = end.send(runtime.and_then(|runtime| runtime.block_on(work())));
-    };
-    thread::Builder::new().name(name).spawn(run).map(drop)
+        let _ = sender.send(result);
+    })?;
+    Ok(())
 }
 
 fn builder(options: &Options) -> Result<LocksBuilder, Box<dyn Error>> {
     let builder = Config::from_file(&options.config)?.into_builder()?.start_without_quorum();
     let Some(name) = &options.without else { return Ok(builder) };
+
     let protections = Protections::without(name).ok_or_else(|| {
         format!("there is no safeguard `{name}`; expected one of {}", Protections::NAMES.join(", "))
     })?;
+
     Ok(builder.protections(protections))
 }
 
@@ -109,7 +126,7 @@ async fn build(builder: LocksBuilder) -> Result<Locks, BuildError> {
         match builder.clone().build().await {
             // A retry cannot fix the configuration.
             Err(error @ BuildError::Misconfigured { .. }) => return Err(error),
-            Err(_) if started.elapsed() < BUILD_LIMIT => thread::sleep(Duration::from_millis(200)),
+            Err(_) if started.elapsed() < BUILD_TIMEOUT => thread::sleep(Duration::from_millis(200)),
             result => return result,
         }
     }

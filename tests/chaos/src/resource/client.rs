@@ -15,15 +15,16 @@ impl ResourceClient {
     /// Connects to the socket of a [`Resource`](super::Resource).
     pub fn connect(path: &Path) -> io::Result<Self> {
         let stream = UnixStream::connect(path).map_err(|error| {
-            let what = format!("cannot reach the resource at {}: {error}", path.display());
-            io::Error::new(error.kind(), what)
+            let message = format!("cannot reach the resource at {}: {error}", path.display());
+            io::Error::new(error.kind(), message)
         })?;
+
         Ok(Self { stream: BufReader::new(stream) })
     }
 
     /// The version of the set that this lock protects; `None` if the token was refused.
     pub fn read(&mut self, set: SetKind, name: &str, token: Option<u64>) -> io::Result<Option<usize>> {
-        match self.ask(&Request { name: name.to_owned(), set, token, step: Step::Read })? {
+        match self.send(&Request { name: name.to_owned(), set, token, step: Step::Read })? {
             Reply::Version(version) => Ok(Some(version)),
             Reply::Refused => Ok(None),
             Reply::Done => Err(unexpected(Reply::Done)),
@@ -40,17 +41,18 @@ impl ResourceClient {
         element: &str,
     ) -> io::Result<bool> {
         let step = Step::Write { version, element: element.to_owned() };
-        match self.ask(&Request { name: name.to_owned(), set, token, step })? {
+        match self.send(&Request { name: name.to_owned(), set, token, step })? {
             Reply::Done => Ok(true),
             Reply::Refused => Ok(false),
             reply @ Reply::Version(_) => Err(unexpected(reply)),
         }
     }
 
-    fn ask(&mut self, request: &Request) -> io::Result<Reply> {
+    fn send(&mut self, request: &Request) -> io::Result<Reply> {
         let mut line = serde_json::to_vec(request)?;
         line.push(b'\n');
         self.stream.get_mut().write_all(&line)?;
+
         let mut reply = String::new();
         self.stream.read_line(&mut reply)?;
         Ok(serde_json::from_str(&reply)?)

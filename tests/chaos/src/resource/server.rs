@@ -25,17 +25,21 @@ struct Shared {
 }
 
 impl Resource {
-    /// Starts the server with a socket in this directory. The socket's path must be shorter than about 100 bytes.
+    /// Starts the server with a socket in this directory.
+    /// The socket's path must be shorter than about 100 bytes.
     pub fn start(directory: &Path) -> io::Result<Self> {
         let path = directory.join("resource.sock");
         let listener = UnixListener::bind(&path).map_err(|error| {
-            let what = format!("cannot listen at {}: {error}; use a shorter directory", path.display());
-            io::Error::new(error.kind(), what)
+            let message = format!("cannot listen at {}: {error}; use a shorter directory", path.display());
+            io::Error::new(error.kind(), message)
         })?;
+
         let shared = Arc::new(Shared::default());
-        let serving = Arc::clone(&shared);
-        let listening =
-            thread::Builder::new().name("resource".to_owned()).spawn(move || listen(&listener, &serving))?;
+        let listening = thread::Builder::new().name("resource".to_owned()).spawn({
+            let shared = Arc::clone(&shared);
+            move || listen(&listener, &shared)
+        })?;
+
         Ok(Self { path, shared, listening: Some(listening) })
     }
 
@@ -58,48 +62,66 @@ impl Resource {
 impl Drop for Resource {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::SeqCst);
-        // A connection wakes the thread that is blocked in `accept`.
-        let woken = UnixStream::connect(&self.path).is_ok();
-        if let Some(listening) = self.listening.take().filter(|_| woken) {
+
+        // A connection wakes the thread that is blocked in `accept`. Without one, the join would never end.
+        let is_woken = UnixStream::connect(&self.path).is_ok();
+        if is_woken && let Some(listening) = self.listening.take() {
             let _ = listening.join();
         }
+
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
 /// Serves connections until the resource is dropped, and then joins their threads.
 fn listen(listener: &UnixListener, shared: &Arc<Shared>) {
-    let mut clients: Vec<(UnixStream, JoinHandle<()>)> = Vec::new();
+    let mut connections: Vec<Connection> = Vec::new();
+
     for stream in listener.incoming() {
         if shared.stop.load(Ordering::SeqCst) {
             break;
         }
-        clients.retain(|(_, serving)| !serving.is_finished());
+
+        connections.retain(|connection| !connection.thread.is_finished());
         let Ok(stream) = stream else { continue };
-        let Ok(other) = stream.try_clone() else { continue };
-        let shared = Arc::clone(shared);
-        let serving = thread::Builder::new().name("resource".to_owned()).spawn(move || {
-            // A malformed request or a killed client ends only this connection.
-            let _ = serve(&stream, &shared);
-        });
-        if let Ok(serving) = serving {
-            clients.push((other, serving));
+        if let Ok(connection) = Connection::start(stream, Arc::clone(shared)) {
+            connections.push(connection);
         }
     }
-    for (stream, serving) in clients {
-        let _ = stream.shutdown(Shutdown::Both);
-        let _ = serving.join();
+
+    for connection in connections {
+        let _ = connection.stream.shutdown(Shutdown::Both);
+        let _ = connection.thread.join();
     }
 }
 
-fn serve(stream: &UnixStream, shared: &Shared) -> io::Result<()> {
-    let (mut lines, mut to) = (BufReader::new(stream).lines(), stream);
-    while let Some(line) = lines.next().transpose()? {
-        let request = serde_json::from_str(&line)?;
+/// A client's connection, and the thread that serves it.
+struct Connection {
+    /// A second handle of the socket. Shutting it down ends the thread.
+    stream: UnixStream,
+    thread: JoinHandle<()>,
+}
+
+impl Connection {
+    fn start(stream: UnixStream, shared: Arc<Shared>) -> io::Result<Self> {
+        let second_handle = stream.try_clone()?;
+        let thread = thread::Builder::new().name("resource".to_owned()).spawn(move || {
+            // A malformed request or a killed client ends only this thread.
+            let _ = serve(&stream, &shared);
+        })?;
+
+        Ok(Self { stream: second_handle, thread })
+    }
+}
+
+fn serve(mut stream: &UnixStream, shared: &Shared) -> io::Result<()> {
+    for line in BufReader::new(stream).lines() {
+        let request = serde_json::from_str(&line?)?;
         let reply = shared.sets.lock().unwrap_or_else(PoisonError::into_inner).answer(request);
+
         let mut line = serde_json::to_vec(&reply)?;
         line.push(b'\n');
-        to.write_all(&line)?;
+        stream.write_all(&line)?;
     }
     Ok(())
 }

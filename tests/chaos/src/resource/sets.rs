@@ -52,28 +52,43 @@ pub(super) struct Sets {
 
 #[derive(Debug, Default)]
 struct Set {
-    /// The last element and the parent of each version. Version 0 is empty, and has no entry.
-    versions: Vec<(String, usize)>,
+    /// The versions from 1 on. Version 0 is empty, and has no entry.
+    versions: Vec<Version>,
     current: usize,
-    highest: u64,
+    highest_token: u64,
+}
+
+/// The content of a set: an earlier version plus one element.
+#[derive(Debug)]
+struct Version {
+    parent: usize,
+    element: String,
 }
 
 impl Sets {
     pub(super) fn answer(&mut self, request: Request) -> Reply {
         let Request { name, set: kind, token, step } = request;
         let set = self.sets.entry((kind, name)).or_default();
+
         if kind == SetKind::Fenced {
             // A request without a token could come from a former holder.
-            let Some(token) = token.filter(|token| *token >= set.highest) else { return Reply::Refused };
-            set.highest = token;
+            let Some(token) = token else { return Reply::Refused };
+            if token < set.highest_token {
+                return Reply::Refused;
+            }
+
+            set.highest_token = token;
         }
+
         match step {
             Step::Read => {
                 self.reads += 1;
                 Reply::Version(set.current)
             }
             Step::Write { version, element } => {
-                set.versions.push((element, version.min(set.versions.len())));
+                // The elements that were added after `version` are lost here.
+                let parent = version.min(set.versions.len());
+                set.versions.push(Version { parent, element });
                 set.current = set.versions.len();
                 Reply::Done
             }
@@ -81,8 +96,8 @@ impl Sets {
     }
 
     pub(super) fn elements(&self, kind: SetKind) -> Vec<String> {
-        let sets = self.sets.iter().filter(|((of, _), _)| *of == kind);
-        sets.flat_map(|(_, set)| set.elements()).cloned().collect()
+        let sets = self.sets.iter().filter(|((set_kind, _), _)| *set_kind == kind);
+        sets.flat_map(|(_, set)| set.elements()).collect()
     }
 
     pub(super) fn reads(&self) -> usize {
@@ -91,12 +106,16 @@ impl Sets {
 }
 
 impl Set {
-    fn elements(&self) -> impl Iterator<Item = &String> {
-        let mut version = self.current;
-        std::iter::from_fn(move || {
-            let (element, before) = self.versions.get(version.checked_sub(1)?)?;
-            version = *before;
-            Some(element)
-        })
+    /// The elements of the current version, newest first.
+    fn elements(&self) -> Vec<String> {
+        let mut elements = Vec::new();
+        let mut number = self.current;
+
+        while number > 0 {
+            let version = &self.versions[number - 1];
+            elements.push(version.element.clone());
+            number = version.parent;
+        }
+        elements
     }
 }

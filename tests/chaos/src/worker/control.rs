@@ -14,16 +14,11 @@ impl Control {
     /// Starts a thread that reads stdin, and exits the process when stdin closes.
     pub(super) fn start() -> io::Result<Self> {
         let calm = Arc::new(AtomicBool::new(false));
-        let told = Arc::clone(&calm);
-        thread::Builder::new().name("control".to_owned()).spawn(move || {
-            for line in io::stdin().lines().map_while(Result::ok) {
-                if line == "calm" {
-                    told.store(true, Ordering::SeqCst);
-                }
-            }
-            // The pipe closes only when the parent has died.
-            process::exit(1);
+        thread::Builder::new().name("control".to_owned()).spawn({
+            let calm = Arc::clone(&calm);
+            move || read_commands(&calm)
         })?;
+
         Ok(Self { calm })
     }
 
@@ -31,4 +26,15 @@ impl Control {
     pub(super) fn is_calm(&self) -> bool {
         self.calm.load(Ordering::SeqCst)
     }
+}
+
+fn read_commands(calm: &AtomicBool) {
+    for line in io::stdin().lines().map_while(Result::ok) {
+        if line == "calm" {
+            calm.store(true, Ordering::SeqCst);
+        }
+    }
+
+    // The pipe closes only when the parent has died.
+    process::exit(1);
 }

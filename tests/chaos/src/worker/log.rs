@@ -11,8 +11,10 @@ use crate::history::{ClientEvent, ELECTION, Event, HoldId, is_own_lock};
 #[derive(Default)]
 pub(super) struct Log {
     path: PathBuf,
+    /// The end of the last complete line that was read.
     offset: u64,
     pub(super) events: Vec<Event>,
+    /// The lock names of the acquires in progress.
     wanted: BTreeMap<HoldId, String>,
     /// The current holds of the locks that protect the resource.
     pub(super) held: BTreeMap<HoldId, Holder>,
@@ -30,20 +32,25 @@ impl Log {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             file => file?,
         };
+
         let mut bytes = Vec::new();
         file.seek(SeekFrom::Start(self.offset))?;
         file.read_to_end(&mut bytes)?;
+
+        // The worker may be in the middle of a line.
         let complete = bytes.iter().rposition(|&byte| byte == b'\n').map_or(0, |last| last + 1);
         for event in Event::read_lines(&bytes[..complete])? {
             self.track(&event);
             self.events.push(event);
         }
+
         self.offset += complete as u64;
         Ok(())
     }
 
     fn track(&mut self, event: &Event) {
         let Event::Client { at, client, what } = event else { return };
+
         match what {
             ClientEvent::Wants { hold, name, .. } if !is_own_lock(name) && name != ELECTION => {
                 self.wanted.insert(*hold, name.clone());

@@ -43,8 +43,8 @@ pub struct Options {
 /// The workload of a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum Habit {
-    /// Waits for locks, tries them, and cancels waits. Holds them briefly, for several TTLs, or until they expire. Most
-    /// holds update the resource.
+    /// Waits for locks, tries them, and cancels waits.
+    /// Holds them briefly, for several TTLs, or until they expire. Most holds update the resource.
     #[default]
     Mixed,
     /// Reads the resource in each hold, and writes it two TTLs later without checking the lock.
@@ -53,35 +53,50 @@ pub enum Habit {
     Leads,
 }
 
+impl Habit {
+    const fn as_argument(self) -> &'static str {
+        match self {
+            Self::Mixed => "mixed",
+            Self::Careless => "careless",
+            Self::Leads => "leads",
+        }
+    }
+}
+
 /// The name of a lock, by its number.
 pub fn name_of(number: usize) -> String {
     format!("chaos-{number}")
 }
 
 impl Options {
+    /// The command line that gives a worker these options.
     pub fn arguments(&self) -> Vec<OsString> {
-        let mut arguments: Vec<OsString> = Vec::new();
-        let mut add = |name: &str, value: OsString| arguments.extend([name.into(), value]);
-        add("--client", self.client.to_string().into());
-        add("--config", self.config.clone().into());
-        add("--history", self.history.clone().into());
-        add("--seed", self.seed.to_string().into());
-        add("--names", self.names.to_string().into());
-        add("--tasks", self.tasks.to_string().into());
+        let mut arguments = Vec::new();
+        arguments.extend(option("--client", self.client.to_string()));
+        arguments.extend(option("--config", &self.config));
+        arguments.extend(option("--history", &self.history));
+        arguments.extend(option("--seed", self.seed.to_string()));
+        arguments.extend(option("--names", self.names.to_string()));
+        arguments.extend(option("--tasks", self.tasks.to_string()));
+
         if let Some(resource) = &self.resource {
-            add("--resource", resource.clone().into());
+            arguments.extend(option("--resource", resource));
         }
         if let Some(without) = &self.without {
-            add("--without", without.into());
+            arguments.extend(option("--without", without));
         }
-        let habit = match self.habit {
-            Habit::Mixed => "mixed",
-            Habit::Careless => "careless",
-            Habit::Leads => "leads",
-        };
-        add("--habit", habit.into());
-        let flags = [("--stands", self.stands), ("--owns", self.owns)];
-        arguments.extend(flags.into_iter().filter(|(_, is_on)| *is_on).map(|(flag, _)| flag.into()));
+
+        arguments.extend(option("--habit", self.habit.as_argument()));
+        if self.stands {
+            arguments.push("--stands".into());
+        }
+        if self.owns {
+            arguments.push("--owns".into());
+        }
         arguments
     }
+}
+
+fn option(name: &str, value: impl Into<OsString>) -> [OsString; 2] {
+    [name.into(), value.into()]
 }

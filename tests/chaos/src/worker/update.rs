@@ -5,8 +5,8 @@ use std::io;
 use crate::history::Write;
 use crate::resource::{ResourceClient, SetKind};
 
-/// Reads both sets, calls `pause`, and adds an element if that returns `true`. Returns the results for the fenced and
-/// the unfenced set.
+/// Reads both sets, calls `pause`, and adds an element if that returns `true`.
+/// Returns the results for the fenced and the unfenced set.
 pub(super) fn update(
     resource: &mut ResourceClient,
     name: &str,
@@ -14,18 +14,37 @@ pub(super) fn update(
     element: &str,
     pause: impl FnOnce() -> bool,
 ) -> (Write, Write) {
-    let [fenced, unfenced] = [SetKind::Fenced, SetKind::Unfenced].map(|set| resource.read(set, name, token));
-    if !pause() {
+    let fenced_version = resource.read(SetKind::Fenced, name, token);
+    let unfenced_version = resource.read(SetKind::Unfenced, name, token);
+
+    let should_write = pause();
+    if !should_write {
         return (Write::NotTried, Write::NotTried);
     }
-    let mut write = |set, version: io::Result<Option<usize>>| {
-        let Some(version) = version? else { return Ok(false) };
-        resource.write(set, name, token, version, element)
+
+    let fenced = write(resource, SetKind::Fenced, name, token, fenced_version, element);
+    let unfenced = write(resource, SetKind::Unfenced, name, token, unfenced_version, element);
+    (fenced, unfenced)
+}
+
+/// Adds the element to the version that was read. A refused read counts as a refused write.
+fn write(
+    resource: &mut ResourceClient,
+    set: SetKind,
+    name: &str,
+    token: Option<u64>,
+    read: io::Result<Option<usize>>,
+    element: &str,
+) -> Write {
+    let version = match read {
+        Ok(Some(version)) => version,
+        Ok(None) => return Write::Refused,
+        Err(_) => return Write::NotTried,
     };
-    let ended = |written: io::Result<bool>| match written {
+
+    match resource.write(set, name, token, version, element) {
         Ok(true) => Write::Done,
         Ok(false) => Write::Refused,
         Err(_) => Write::NotTried,
-    };
-    (ended(write(SetKind::Fenced, fenced)), ended(write(SetKind::Unfenced, unfenced)))
+    }
 }
