@@ -75,27 +75,34 @@ enum Action {
     },
 }
 
-type Good = Result<bool, Box<dyn Error>>;
+/// Whether a test has passed, or the error that kept it from running.
+type TestResult = Result<bool, Box<dyn Error>>;
 
 pub fn main() -> ExitCode {
-    ExitCode::from(run(Command::parse()).unwrap_or_else(|error| {
-        eprintln!("redlock-chaos: {error}");
-        2
-    }))
+    match run(Command::parse()) {
+        Ok(exit_code) => ExitCode::from(exit_code),
+        Err(error) => {
+            eprintln!("redlock-chaos: {error}");
+            ExitCode::from(2)
+        }
+    }
 }
 
 fn run(command: Command) -> Result<u8, Box<dyn Error>> {
-    let code = |passed: bool| u8::from(!passed);
     match command.action {
         None => Ok(chaos::run(&command.run, &env::current_exe()?)? as u8),
         Some(Action::Hold(options)) => Ok(hold::run(&options)?),
         Some(Action::Keeper { container: None, command }) => Ok(keeper::run(&command)?),
         Some(Action::Keeper { container: Some(name), command }) => Ok(keeper::run_container(&command, name)?),
-        Some(Action::Scenarios(options)) => scenarios::run(&options).map(code),
-        Some(Action::Simulate(options)) => simulate::run(&options).map(code),
-        Some(Action::Model(options)) => model::run(&options).map(code),
-        Some(Action::Mutants(options)) => mutants::run(&options).map(code),
-        Some(Action::Soak(options)) => soak::run(&options).map(code),
+        Some(Action::Scenarios(options)) => scenarios::run(&options).map(exit_code),
+        Some(Action::Simulate(options)) => simulate::run(&options).map(exit_code),
+        Some(Action::Model(options)) => model::run(&options).map(exit_code),
+        Some(Action::Mutants(options)) => mutants::run(&options).map(exit_code),
+        Some(Action::Soak(options)) => soak::run(&options).map(exit_code),
         Some(Action::Worker(options)) => worker::run(&options).map(|()| 0),
     }
+}
+
+fn exit_code(has_passed: bool) -> u8 {
+    if has_passed { 0 } else { 1 }
 }

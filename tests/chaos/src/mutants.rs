@@ -23,26 +23,42 @@ impl Mutant {
     /// Runs the simulation without a safeguard. With the path of `redlock-chaos`, also runs the scenarios.
     pub fn try_out(safeguard: &'static str, seeds: u64, chaos: Option<&Path>) -> Option<Self> {
         let without = Protections::without(safeguard)?;
-        let simulated = if ON_REAL_SERVERS.contains(&safeguard) {
-            None
-        } else {
-            let found = simulation::known_violation(safeguard)
-                .or_else(|| simulation::first_violation(without, seeds));
-            found.map(|(seed, _)| seed)
-        };
-        let on_servers = chaos.and_then(|program| {
-            let mut killers = scenarios::all().filter(|scenario| scenario.kills.contains(&safeguard));
-            killers.find_map(|scenario| {
-                let outcome = scenario.play("process", program, without).ok()?;
-                (!outcome.finding.is_good()).then_some((scenario.name, outcome.took.as_secs_f64()))
-            })
-        });
+
+        let simulated = failing_seed(safeguard, without, seeds);
+        let on_servers = chaos.and_then(|program| failing_scenario(safeguard, without, program));
         Some(Self { safeguard, simulated, on_servers })
     }
 
     pub fn is_killed(&self) -> bool {
         self.simulated.is_some() || self.on_servers.is_some()
     }
+}
+
+fn failing_seed(safeguard: &'static str, without: Protections, seeds: u64) -> Option<u64> {
+    if ON_REAL_SERVERS.contains(&safeguard) {
+        return None;
+    }
+
+    // The known seed saves the search, unless it is outdated.
+    let (seed, _) =
+        simulation::known_violation(safeguard).or_else(|| simulation::first_violation(without, seeds))?;
+    Some(seed)
+}
+
+/// The first scenario that fails without a safeguard, and its duration in seconds.
+fn failing_scenario(
+    safeguard: &'static str,
+    without: Protections,
+    program: &Path,
+) -> Option<(&'static str, f64)> {
+    for scenario in scenarios::all().filter(|scenario| scenario.kills.contains(&safeguard)) {
+        // A scenario that cannot finish shows nothing about the safeguard.
+        let Ok(outcome) = scenario.play("process", program, without) else { continue };
+        if !outcome.finding.is_good() {
+            return Some((scenario.name, outcome.took.as_secs_f64()));
+        }
+    }
+    None
 }
 
 impl fmt::Display for Mutant {
@@ -52,7 +68,11 @@ impl fmt::Display for Mutant {
             Some(seeds) => write!(f, "the simulation fails at seed {}", seeds - 1)?,
             None => write!(f, "no failure in the simulation")?,
         }
-        self.on_servers.map_or(Ok(()), |(name, seconds)| write!(f, "; {name} fails in {seconds:.1} s"))
+
+        if let Some((name, seconds)) = self.on_servers {
+            write!(f, "; {name} fails in {seconds:.1} s")?;
+        }
+        Ok(())
     }
 }
 
@@ -60,7 +80,11 @@ pub fn to_markdown(mutants: &[Mutant]) -> String {
     let mut text = String::from("| without | simulation | failing scenario |\n|---|---|---|\n");
     for Mutant { safeguard, simulated, on_servers } in mutants {
         let simulated = if simulated.is_some() { "fails" } else { "-" };
-        let on_servers = on_servers.map_or_else(|| "-".to_owned(), |(name, _)| format!("`{name}`"));
+        let on_servers = match on_servers {
+            Some((name, _)) => format!("`{name}`"),
+            None => "-".to_owned(),
+        };
+
         // Writing to a string cannot fail.
         let _ = writeln!(text, "| `{safeguard}` | {simulated} | {on_servers} |");
     }

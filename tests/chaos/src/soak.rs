@@ -1,8 +1,8 @@
 //! Tests for leaks: many tasks lock for a long time while servers hang and restart.
 //!
-//! One of five real servers is paused half of the time, and another restarts regularly. The test samples the resource
-//! usage of this process and the servers. [`judge`] compares the last quarter with the second. All resources must be
-//! freed at the end.
+//! One of five real servers is paused half of the time, and another restarts regularly.
+//! The test samples the resource usage of this process and the servers.
+//! [`judge`] compares the last quarter with the second. All resources must be freed at the end.
 
 mod judge;
 mod load;
@@ -27,17 +27,21 @@ use load::Tally;
 use sample::Sampler;
 
 const SERVERS: usize = 5;
+/// The server that restarts regularly.
 const RESTARTED: usize = 3;
 /// The server that is paused half of the time.
 const HUNG: usize = 4;
 /// Two clients make the tasks compete on the servers too.
 const CLIENTS: usize = 2;
-/// The length of each pause, and of the time between pauses. A short test shortens it, like the time between restarts.
-const HANG: Duration = Duration::from_secs(4);
-const RESTART_EVERY: Duration = Duration::from_secs(15);
-const SAMPLE_EVERY: Duration = Duration::from_secs(1);
+
+/// The length of each pause, and of the time between pauses.
+/// A short test shortens it, like the time between restarts.
+const HANG_LENGTH: Duration = Duration::from_secs(4);
+const RESTART_INTERVAL: Duration = Duration::from_secs(15);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 /// The time limit for the shutdown. Keys whose release the paused server has missed must expire first.
-const END: Duration = Duration::from_secs(30);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The test could not start or finish.
 #[derive(Debug, thiserror::Error)]
@@ -86,6 +90,7 @@ impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { holds, misses, restarts, hangs, .. } = self;
         writeln!(f, "{holds} holds, {misses} failed attempts, {restarts} restarts, {hangs} hangs")?;
+
         writeln!(
             f,
             "{:<28} {:>9} {:>9} {:>9} {:>10} {:>10} {:>9}  verdict",
@@ -94,11 +99,13 @@ impl fmt::Display for Report {
         for judgement in &self.judgements {
             writeln!(f, "{judgement}")?;
         }
+
         write!(f, "left behind: {}", self.left)
     }
 }
 
-/// Soaks for this long, and reports a line about every ten seconds. Blocks; needs redis-server and Linux's /proc.
+/// Soaks for this long, and reports a line about every ten seconds.
+/// Blocks; needs redis-server and Linux's /proc.
 ///
 /// The process should do nothing else meanwhile: all of its memory, threads and connections are counted.
 pub fn run(length: Duration, progress: &mut dyn FnMut(String)) -> Result<Report, SoakError> {
@@ -106,24 +113,28 @@ pub fn run(length: Duration, progress: &mut dyn FnMut(String)) -> Result<Report,
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let sampler = Sampler::new(&runtime)?;
     let locks = connect(&runtime, &fleet, &sampler)?;
+
     let tally = Arc::new(Tally::default());
     let load = load::start(&runtime, locks.clone(), Arc::clone(&tally));
     let mut faults = Faults::new(&fleet, length);
     let samples = watch(length, &sampler, &mut faults, progress);
+
     // This runs after an error too, because a paused server would keep the tasks from finishing.
     faults.end()?;
     let samples = samples?;
+
     let Ok(_) = runtime.block_on(load.stop());
-    let [holds, misses] = [&tally.holds, &tally.misses].map(|count| count.load(Ordering::Relaxed));
+    let holds = tally.holds.load(Ordering::Relaxed);
+    let misses = tally.misses.load(Ordering::Relaxed);
+
     progress("the load has ended; shutting down".to_owned());
     let left = shut_down(&runtime, locks, &fleet, &sampler)?;
     let judgements = judge(&samples, METRICS)?;
-    let (restarts, hangs) = (faults.restarts, faults.hangs);
-    Ok(Report { samples, judgements, holds, misses, restarts, hangs, left })
+    Ok(Report { samples, judgements, holds, misses, restarts: faults.restarts, hangs: faults.hangs, left })
 }
 
 fn connect(runtime: &Runtime, fleet: &RedisFleet, sampler: &Sampler) -> Result<Vec<Locks>, SoakError> {
-    let mut all = Vec::with_capacity(CLIENTS);
+    let mut clients = Vec::with_capacity(CLIENTS);
     for client in 0..CLIENTS {
         let builder = Locks::builder()
             .nodes(fleet.urls())
@@ -132,11 +143,12 @@ fn connect(runtime: &Runtime, fleet: &RedisFleet, sampler: &Sampler) -> Result<V
             // The counters of unused names must expire during the test.
             .fencing_retention(Duration::from_secs(2))
             .env(sampler.environment()?);
+
         let built =
             if client == 0 { runtime.block_on(builder.init()) } else { runtime.block_on(builder.build()) };
-        all.push(built?);
+        clients.push(built?);
     }
-    Ok(all)
+    Ok(clients)
 }
 
 /// Injects faults and takes samples until the time is up.
@@ -147,20 +159,26 @@ fn watch(
     progress: &mut dyn FnMut(String),
 ) -> Result<Vec<Sample>, SoakError> {
     let started = Instant::now();
+
     // A short soak needs enough samples too.
-    let every = SAMPLE_EVERY.min(length / 40);
-    let expected = length.as_millis() / every.as_millis().max(1);
+    let interval = SAMPLE_INTERVAL.min(length / 40);
+    let expected = length.as_millis() / interval.as_millis().max(1);
     let mut samples: Vec<Sample> = Vec::with_capacity(usize::try_from(expected).unwrap_or(0) + 1);
-    let mut said = 0;
+
+    let mut reported_period = 0;
     while started.elapsed() < length {
-        let next = started.elapsed() + every;
-        faults.bring_to(started.elapsed())?;
-        let sample = sampler.sample(started.elapsed(), faults.fleet, faults.hung)?;
-        if sample.at.as_secs() / 10 > said {
-            said = sample.at.as_secs() / 10;
+        let next = started.elapsed() + interval;
+        faults.advance_to(started.elapsed())?;
+        let sample = sampler.sample(started.elapsed(), faults.fleet, faults.is_hung)?;
+
+        let period = sample.at.as_secs() / PROGRESS_INTERVAL.as_secs();
+        if period > reported_period {
+            reported_period = period;
             progress(sample.to_string());
         }
+
         samples.push(sample);
+
         thread::sleep(next.saturating_sub(started.elapsed()));
     }
     Ok(samples)
@@ -169,32 +187,37 @@ fn watch(
 /// The schedule of pauses and restarts.
 struct Faults<'f> {
     fleet: &'f RedisFleet,
-    hang: Duration,
-    restart_every: Duration,
-    hung: bool,
+    hang_length: Duration,
+    restart_interval: Duration,
+    is_hung: bool,
     hangs: u32,
     restarts: u32,
 }
 
 impl<'f> Faults<'f> {
     fn new(fleet: &'f RedisFleet, length: Duration) -> Self {
-        let (hang, restart_every) = (HANG.min(length / 16), RESTART_EVERY.min(length / 4));
-        Self { fleet, hang, restart_every, hung: false, hangs: 0, restarts: 0 }
+        let hang_length = HANG_LENGTH.min(length / 16);
+        let restart_interval = RESTART_INTERVAL.min(length / 4);
+        Self { fleet, hang_length, restart_interval, is_hung: false, hangs: 0, restarts: 0 }
     }
 
-    fn bring_to(&mut self, at: Duration) -> Result<(), SoakError> {
-        let hung = (at.as_nanos() / self.hang.as_nanos().max(1)) % 2 == 1;
-        if hung != self.hung {
+    /// Applies the faults that are due at this time since the start.
+    fn advance_to(&mut self, at: Duration) -> Result<(), SoakError> {
+        // The server hangs in every second period.
+        let is_hung = whole_periods(at, self.hang_length) % 2 == 1;
+        if is_hung != self.is_hung {
             let server = self.fleet.server(HUNG);
-            if hung {
+            if is_hung {
                 server.pause()?;
                 self.hangs += 1;
             } else {
                 server.resume()?;
             }
-            self.hung = hung;
+
+            self.is_hung = is_hung;
         }
-        if at.as_nanos() / self.restart_every.as_nanos().max(1) > u128::from(self.restarts) {
+
+        if whole_periods(at, self.restart_interval) > u128::from(self.restarts) {
             self.fleet.server(RESTARTED).restart()?;
             self.restarts += 1;
         }
@@ -202,9 +225,13 @@ impl<'f> Faults<'f> {
     }
 
     fn end(&mut self) -> Result<(), SoakError> {
-        self.hung = false;
+        self.is_hung = false;
         Ok(self.fleet.server(HUNG).resume()?)
     }
+}
+
+fn whole_periods(time: Duration, period: Duration) -> u128 {
+    time.as_nanos() / period.as_nanos().max(1)
 }
 
 /// Shuts the clients down, waits for their resources to be freed, and returns those that remain.
@@ -216,11 +243,15 @@ fn shut_down(
 ) -> Result<Left, SoakError> {
     let mut left = Left::default();
     for locks in &locks {
-        let report = runtime.block_on(locks.shutdown(END));
+        let report = runtime.block_on(locks.shutdown(SHUTDOWN_TIMEOUT));
         left.open_guards += report.open_guards;
         left.unsettled += report.unsettled;
     }
+
     drop(locks);
-    try_eventually(END, || sampler.count_remaining(fleet, &mut left).map(|()| left.is_nothing()))?;
+    try_eventually(SHUTDOWN_TIMEOUT, || -> Result<bool, SoakError> {
+        sampler.count_remaining(fleet, &mut left)?;
+        Ok(left.is_nothing())
+    })?;
     Ok(left)
 }

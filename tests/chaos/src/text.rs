@@ -9,16 +9,20 @@ const WIDTH: usize = 100;
 
 /// Breaks a text that starts at a column into lines with that indent.
 pub(crate) fn wrap(text: &str, indent: usize) -> String {
-    let (mut wrapped, mut column) = (String::new(), indent);
+    let mut wrapped = String::new();
+    let mut column = indent;
+
     for word in text.split(' ') {
         let width = measure_text_width(word);
-        if column > indent && column + 1 + width > WIDTH {
+        let follows_word = column > indent;
+        if follows_word && column + 1 + width > WIDTH {
             wrapped += &format!("\n{:indent$}", "");
             column = indent;
-        } else if column > indent {
+        } else if follows_word {
             wrapped.push(' ');
             column += 1;
         }
+
         wrapped += word;
         column += width;
     }
@@ -44,33 +48,45 @@ pub(crate) fn option_value(time: Duration) -> String {
     humantime::format_duration(time).to_string().replace(' ', "")
 }
 
+/// The duration between two times of a history, which are in nanoseconds.
 pub(crate) fn between(from: u64, to: u64) -> String {
     readable(Duration::from_nanos(to.saturating_sub(from)))
 }
 
 /// A number with its noun in the singular or plural.
 pub(crate) fn count(number: usize, one: &str, many: &str) -> String {
-    format!("{} {}", grouped(number), if number == 1 { one } else { many })
+    let noun = if number == 1 { one } else { many };
+    format!("{} {noun}", grouped(number))
 }
 
 /// Names the first few of some locks, if there are any.
 pub(crate) fn locks<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
     const MAX_NAMED: usize = 5;
+
     let named: Vec<_> = names.by_ref().take(MAX_NAMED).collect();
-    Some(match (named.split_last()?, names.count()) {
-        ((only, []), _) => format!("the lock {only}"),
-        ((last, others), 0) => format!("the locks {} and {last}", others.join(", ")),
-        (_, more) => format!("the locks {} and {} more", named.join(", "), grouped(more)),
-    })
+    let (last, others) = named.split_last()?;
+    let more = names.count();
+
+    if others.is_empty() {
+        return Some(format!("the lock {last}"));
+    }
+    if more == 0 {
+        return Some(format!("the locks {} and {last}", others.join(", ")));
+    }
+
+    Some(format!("the locks {} and {} more", named.join(", "), grouped(more)))
 }
 
+/// A number with commas between its thousands.
 pub(crate) fn grouped(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::new();
+
     for (index, digit) in digits.chars().enumerate() {
         if index > 0 && (digits.len() - index).is_multiple_of(3) {
             text.push(',');
         }
+
         text.push(digit);
     }
     text
@@ -79,16 +95,26 @@ pub(crate) fn grouped(number: usize) -> String {
 /// Shortens a random value, because a few digits tell it from others. An empty word becomes visible.
 /// Binary data, whose control characters are already escaped, is cut off.
 pub(crate) fn abbreviate(word: &str) -> String {
-    const LONGEST_NUMBER: usize = 20;
-    let is_digit = |character: char| character.is_ascii_hexdigit() || "-\"".contains(character);
-    if let Some(start) = ["\\u{", "\u{fffd}"].into_iter().filter_map(|sign| word.find(sign)).min() {
+    let binary_start = ["\\u{", "\u{fffd}"].into_iter().filter_map(|sign| word.find(sign)).min();
+    if let Some(start) = binary_start {
         return format!("{}‹binary›", &word[..start]);
     }
-    match word {
-        "" => "\"\"".to_owned(),
-        _ if word.len() > LONGEST_NUMBER && word.chars().all(is_digit) => shorten(word, 9),
-        _ => word.to_owned(),
+    if word.is_empty() {
+        return "\"\"".to_owned();
     }
+    if looks_random(word) {
+        return shorten(word, 9);
+    }
+
+    word.to_owned()
+}
+
+/// Whether a word is hexadecimal or a UUID, possibly in quotes, and too long for a 64-bit number.
+fn looks_random(word: &str) -> bool {
+    const LONGEST_NUMBER: usize = 20;
+
+    word.len() > LONGEST_NUMBER
+        && word.chars().all(|character| character.is_ascii_hexdigit() || "-\"".contains(character))
 }
 
 /// Keeps the start and the end of a text, because owner values often differ only at one of them.
@@ -97,7 +123,12 @@ pub(crate) fn shorten(text: &str, limit: usize) -> String {
     if length <= limit {
         return text.to_owned();
     }
-    let (mut start, mut end, mut rest, mut position) = (String::new(), String::new(), text, 0);
+
+    let mut start = String::new();
+    let mut end = String::new();
+    let mut rest = text;
+    let mut position = 0;
+
     while !rest.is_empty() {
         let (symbol, after) = rest.split_at(symbol_length(rest));
         let next = position + symbol.chars().count();
@@ -106,19 +137,27 @@ pub(crate) fn shorten(text: &str, limit: usize) -> String {
         } else if position >= length - limit / 4 {
             end.push_str(symbol);
         }
-        (rest, position) = (after, next);
+
+        rest = after;
+        position = next;
     }
+
     format!("{start}…{end}")
 }
 
 /// The bytes of the first character, or of a whole escape sequence such as `\n` or `\u{1b}`.
 fn symbol_length(text: &str) -> usize {
-    let digits = |rest: &str| rest.bytes().take_while(u8::is_ascii_hexdigit).count();
-    match text.strip_prefix("\\u{") {
-        Some(rest) if rest[digits(rest)..].starts_with('}') => "\\u{}".len() + digits(rest),
-        _ if matches!(text.as_bytes(), [b'\\', b'n' | b'r' | b't', ..]) => 2,
-        _ => text.chars().next().map_or(0, char::len_utf8),
+    if let Some(rest) = text.strip_prefix("\\u{") {
+        let digits = rest.bytes().take_while(u8::is_ascii_hexdigit).count();
+        if rest[digits..].starts_with('}') {
+            return "\\u{}".len() + digits;
+        }
     }
+    if matches!(text.as_bytes(), [b'\\', b'n' | b'r' | b't', ..]) {
+        return 2;
+    }
+
+    text.chars().next().map_or(0, char::len_utf8)
 }
 
 /// A `LostReason` in words. The history has the name of the variant.
@@ -139,8 +178,11 @@ pub(crate) fn loss_reason(variant: &str) -> &str {
 
 /// Includes the bidirectional controls, which reorder the text around them.
 pub(crate) fn is_control(character: char) -> bool {
-    character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    let is_bidirectional = matches!(
+        character,
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
+    );
+    character.is_control() || is_bidirectional
 }
 
 #[cfg(test)]

@@ -41,12 +41,17 @@ pub(crate) fn one_of(names: impl Into<PossibleValuesParser>) -> Lenient<Possible
 /// Reads a duration as `redlock` does: with the parser of the configuration, and a bare number as seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let text = normalise(text);
-    let unit = if text.chars().all(|c| c.is_ascii_digit() || c == '.') { "s" } else { "" };
+    let is_bare_number = text.chars().all(|character| character.is_ascii_digit() || character == '.');
+    let unit = if is_bare_number { "s" } else { "" };
+
     let duration = parse_duration(&format!("{text}{unit}"))
         // Released versions accept further units, such as `2w` and `5millis`.
         .or_else(|error| humantime::parse_duration(&text).or(Err(error)))
         .map_err(|error| format!("{error}, or a number of seconds"))?;
-    (duration <= MAX_DURATION).then_some(duration).ok_or_else(|| "expected at most 365 days".to_owned())
+    if duration > MAX_DURATION {
+        return Err("expected at most 365 days".to_owned());
+    }
+    Ok(duration)
 }
 
 /// The items of a list with commas, without white space and empty items.
@@ -63,6 +68,7 @@ mod tests {
         for (text, millis) in [("4", 4_000), (" 0.25\r", 250), (".5s", 500), ("7 milliseconds", 7)] {
             assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
         }
+
         for text in ["", ".", "-1", "30s1", "4x", "366d"] {
             assert!(duration(text).unwrap_err().starts_with("expected"), "{text}");
         }
@@ -71,11 +77,8 @@ mod tests {
     #[test]
     fn released_durations_keep_their_meaning() {
         for text in ["0", "5M", "1.5h", "1m 30s", "2w", "1month2days", "0.5y", "5millis", "7usec", "9nanos"] {
-            assert_eq!(
-                duration(text),
-                Ok(humantime::parse_duration(&text.to_lowercase()).unwrap()),
-                "{text}"
-            );
+            let released = humantime::parse_duration(&text.to_lowercase()).unwrap();
+            assert_eq!(duration(text), Ok(released), "{text}");
         }
     }
 }

@@ -1,7 +1,7 @@
 //! `redlock-chaos hold`
 
 use std::ffi::OsString;
-use std::process::Command;
+use std::process::{Child, Command, ExitStatus};
 use std::sync::mpsc;
 use std::time::Duration;
 use std::{env, io, thread};
@@ -12,12 +12,12 @@ use crate::program::{Reporter, keeper};
 use crate::value::Lenient;
 
 /// A hold that is killed, or never ends, counts until its last heartbeat.
-const HEARTBEAT: Duration = Duration::from_millis(50);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// The name of the lock that the caller holds
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_name)]
     name: String,
     /// Report a reader, which may overlap other readers
     #[arg(short, long)]
@@ -30,33 +30,47 @@ pub(crate) struct Options {
     command: Vec<OsString>,
 }
 
-fn name(text: &str) -> Result<String, &'static str> {
-    let is_word = !text.is_empty() && !text.contains(char::is_whitespace);
-    is_word.then(|| text.to_owned()).ok_or("expected a name without spaces")
+fn parse_name(text: &str) -> Result<String, &'static str> {
+    // White space separates the words of a report.
+    if text.is_empty() || text.contains(char::is_whitespace) {
+        return Err("expected a name without spaces");
+    }
+
+    Ok(text.to_owned())
 }
 
 pub(crate) fn run(options: &Options) -> io::Result<u8> {
     let (program, arguments) = options.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
-    let token =
-        options.token.map(|token| token.to_string()).or_else(|| env::var("REDLOCK_FENCING_TOKEN").ok());
+    let token = match options.token {
+        Some(token) => token.to_string(),
+        None => env::var("REDLOCK_FENCING_TOKEN").unwrap_or_default(),
+    };
+
     let mut reporter = Reporter::from_env()?;
     let verb = if options.shared { "enter-shared" } else { "enter" };
-    reporter.report(&format!("{verb} {} {}", options.name, token.unwrap_or_default()))?;
-    let mut child = match Command::new(program).args(arguments).spawn() {
+    reporter.report(&format!("{verb} {} {token}", options.name))?;
+
+    let child = match Command::new(program).args(arguments).spawn() {
         Ok(child) => child,
         Err(error) => {
             reporter.report(&format!("error cannot start {}: {error}", program.display()))?;
             return Err(error);
         }
     };
-    let (sender, exited) = mpsc::channel();
-    thread::Builder::new().spawn(move || sender.send(child.wait()))?;
-    let status = loop {
-        match exited.recv_timeout(HEARTBEAT) {
-            Ok(status) => break status?,
-            Err(_) => reporter.report("alive")?,
-        }
-    };
+    let status = wait_with_heartbeats(child, &mut reporter)?;
+
     reporter.report("leave")?;
     Ok(keeper::exit_code(status))
+}
+
+fn wait_with_heartbeats(mut child: Child, reporter: &mut Reporter) -> io::Result<ExitStatus> {
+    let (sender, exited) = mpsc::channel();
+    thread::Builder::new().spawn(move || sender.send(child.wait()))?;
+
+    loop {
+        match exited.recv_timeout(HEARTBEAT_INTERVAL) {
+            Ok(status) => return status,
+            Err(_) => reporter.report("alive")?,
+        }
+    }
 }

@@ -4,7 +4,7 @@ use clap::Args;
 use redlock::Protections;
 use redlock_simulation::model::{self, BOUNDS, Bound};
 
-use crate::command::Good;
+use crate::command::TestResult;
 use crate::value::{Lenient, one_of};
 
 #[derive(Args)]
@@ -20,26 +20,31 @@ pub(crate) struct Options {
     without: Option<String>,
 }
 
-pub(crate) fn run(options: &Options) -> Good {
-    let on = options.without.as_deref().and_then(Protections::without).unwrap_or_default();
+pub(crate) fn run(options: &Options) -> TestResult {
+    let protections = options.without.as_deref().and_then(Protections::without).unwrap_or_default();
+
     let mut is_good = true;
-    for bound in chosen(options)? {
-        let report = model::check(bound, on);
+    for bound in chosen_bounds(options)? {
+        let report = model::check(bound, protections);
         println!("{report}");
         is_good &= report.is_good();
     }
     Ok(is_good)
 }
 
-fn chosen(options: &Options) -> Result<Vec<Bound>, String> {
+fn chosen_bounds(options: &Options) -> Result<Vec<Bound>, String> {
     if options.bounds.is_empty() {
         return Ok(BOUNDS.iter().copied().filter(|bound| options.all || bound.small).collect());
     }
-    let find = |name: &String| {
-        BOUNDS.iter().copied().find(|bound| bound.name == *name).ok_or_else(|| {
-            let names: Vec<&str> = BOUNDS.iter().map(|bound| bound.name).collect();
-            format!("there is no bound `{name}`; expected one of {}", names.join(", "))
-        })
-    };
-    options.bounds.iter().map(find).collect()
+
+    options.bounds.iter().map(|name| find_bound(name)).collect()
+}
+
+fn find_bound(name: &str) -> Result<Bound, String> {
+    if let Some(bound) = BOUNDS.iter().find(|bound| bound.name == name) {
+        return Ok(*bound);
+    }
+
+    let names: Vec<&str> = BOUNDS.iter().map(|bound| bound.name).collect();
+    Err(format!("there is no bound `{name}`; expected one of {}", names.join(", ")))
 }

@@ -8,7 +8,7 @@ use redlock::Protections;
 use redlock_simulation::ON_REAL_SERVERS;
 use redlock_testkit::marked::Marks;
 
-use crate::command::Good;
+use crate::command::TestResult;
 use crate::mutants::{Mutant, to_markdown};
 use crate::value::Lenient;
 
@@ -25,21 +25,32 @@ pub(crate) struct Options {
     write: Option<PathBuf>,
 }
 
-pub(crate) fn run(options: &Options) -> Good {
-    let chaos = if options.fast { None } else { Some(env::current_exe()?) };
-    let mutants: Vec<Mutant> = Protections::NAMES
-        .iter()
-        .filter(|safeguard| !(options.fast && ON_REAL_SERVERS.contains(safeguard)))
-        .filter_map(|safeguard| Mutant::try_out(safeguard, options.seeds, chaos.as_deref()))
-        .inspect(|mutant| eprintln!("{mutant}"))
-        .collect();
+pub(crate) fn run(options: &Options) -> TestResult {
+    let program = if options.fast { None } else { Some(env::current_exe()?) };
+
+    let mut mutants = Vec::new();
+    for safeguard in Protections::NAMES.iter() {
+        if options.fast && ON_REAL_SERVERS.contains(safeguard) {
+            continue;
+        }
+        if let Some(mutant) = Mutant::try_out(safeguard, options.seeds, program.as_deref()) {
+            eprintln!("{mutant}");
+            mutants.push(mutant);
+        }
+    }
+
     let table = to_markdown(&mutants);
     print!("{table}");
     if let Some(document) = &options.write {
         let marks = Marks::new("mutants", "chaos mutants --write");
-        fs::write(document, marks.replace(&fs::read_to_string(document)?, &table)?)?;
+        let updated = marks.replace(&fs::read_to_string(document)?, &table)?;
+        fs::write(document, updated)?;
     }
+
     let survivors: Vec<_> = mutants.iter().filter(|mutant| !mutant.is_killed()).collect();
-    survivors.iter().for_each(|mutant| println!("FAILED: no test fails without {}", mutant.safeguard));
+    for mutant in &survivors {
+        println!("FAILED: no test fails without {}", mutant.safeguard);
+    }
+
     Ok(survivors.is_empty())
 }

@@ -5,9 +5,9 @@ use std::env;
 use clap::Args;
 use redlock::Protections;
 
-use crate::command::Good;
+use crate::command::TestResult;
 use crate::fleet::FleetError;
-use crate::scenarios::{self, Finding, Scenario};
+use crate::scenarios::{self, Finding, Outcome, Scenario, SceneError};
 use crate::text::wrap;
 use crate::value::{Lenient, one_of};
 
@@ -27,52 +27,57 @@ pub(crate) struct Options {
     without: Option<String>,
 }
 
-pub(crate) fn run(options: &Options) -> Good {
+pub(crate) fn run(options: &Options) -> TestResult {
     let chosen = chosen(&options.names)?;
     if options.list {
         for scenario in chosen {
-            println!(
-                "{:<28} {}",
-                scenario.name,
-                wrap(&format!("{} ({})", scenario.about, scenario.source), 29)
-            );
+            let description = format!("{} ({})", scenario.about, scenario.source);
+            println!("{:<28} {}", scenario.name, wrap(&description, 29));
         }
+
         return Ok(true);
     }
-    let without = options.without.as_deref().and_then(Protections::without);
+
+    let protections = options.without.as_deref().and_then(Protections::without).unwrap_or_default();
     let program = env::current_exe()?;
+
     let mut is_good = true;
     for scenario in chosen {
-        match scenario.play(&options.fleet, &program, without.unwrap_or_default()) {
+        match scenario.play(&options.fleet, &program, protections) {
             Ok(outcome) => {
-                let seconds = outcome.took.as_secs_f64();
-                match outcome.finding {
-                    Finding::Good => println!("passed {seconds:5.1} s  {}", scenario.name),
-                    Finding::Bad(what) => {
-                        is_good = false;
-                        println!("FAILED {seconds:5.1} s  {}: {what}", scenario.name);
-                    }
-                }
+                print_outcome(scenario, &outcome);
+                is_good &= outcome.finding.is_good();
             }
-            Err(error) => match error.downcast_ref::<FleetError>() {
-                Some(FleetError::Unsupported { .. } | FleetError::NotBuilt { .. }) => {
-                    println!("skipped         {}: {error}", scenario.name);
-                }
-                _ => return Err(format!("{}: {error}", scenario.name).into()),
-            },
+            Err(error) if is_unsupported(&error) => println!("skipped         {}: {error}", scenario.name),
+            Err(error) => return Err(format!("{}: {error}", scenario.name).into()),
         }
     }
     Ok(is_good)
+}
+
+fn print_outcome(scenario: &Scenario, outcome: &Outcome) {
+    let seconds = outcome.took.as_secs_f64();
+    match &outcome.finding {
+        Finding::Good => println!("passed {seconds:5.1} s  {}", scenario.name),
+        Finding::Bad(description) => println!("FAILED {seconds:5.1} s  {}: {description}", scenario.name),
+    }
+}
+
+/// Whether the scenario needs something that this fleet or this build lacks.
+fn is_unsupported(error: &SceneError) -> bool {
+    matches!(error.downcast_ref(), Some(FleetError::Unsupported { .. } | FleetError::NotBuilt { .. }))
 }
 
 fn chosen(names: &[String]) -> Result<Vec<&'static Scenario>, String> {
     if names.is_empty() {
         return Ok(scenarios::all().collect());
     }
-    let find = |name: &String| {
-        scenarios::all().find(|scenario| scenario.name == name).ok_or_else(|| {
-            format!("there is no scenario `{name}`; `redlock-chaos scenarios --list` names them all")
-        })
-    };
-    names.iter().map(find).collect()
+
+    names.iter().map(|name| find_scenario(name)).collect()
+}
+
+fn find_scenario(name: &str) -> Result<&'static Scenario, String> {
+    scenarios::all().find(|scenario| scenario.name == name).ok_or_else(|| {
+        format!("there is no scenario `{name}`; `redlock-chaos scenarios --list` names them all")
+    })
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use crate::command::Good;
+use crate::command::TestResult;
 use crate::soak;
 use crate::value::duration;
 
@@ -15,12 +15,15 @@ pub(crate) struct Options {
     length: Duration,
 }
 
-pub(crate) fn run(options: &Options) -> Good {
+pub(crate) fn run(options: &Options) -> TestResult {
     let report = soak::run(options.length, &mut |line| eprintln!("{line}"))?;
     println!("{report}");
-    println!(
-        "{}",
-        if report.is_flat() { "PASSED: nothing grew, and nothing was left" } else { "FAILED: see above" }
-    );
-    Ok(report.is_flat())
+
+    if !report.is_flat() {
+        println!("FAILED: see above");
+        return Ok(false);
+    }
+
+    println!("PASSED: nothing grew, and nothing was left");
+    Ok(true)
 }

@@ -1,8 +1,8 @@
 //! Detects growth by comparing the last quarter of the samples with the second.
 //!
-//! The first quarter is the warm-up. Each quarter has many rounds of the same faults, and its median ignores spikes.
-//! Metrics with long bursts use a lower quantile. The two quarters are half a run apart, so a leak of `r` per second
-//! shows as `r * length / 2`.
+//! The first quarter is the warm-up. Each quarter has many rounds of the same faults, and its median ignores
+//! spikes. Metrics with long bursts use a lower quantile. The two quarters are half a run apart, so a leak of
+//! `r` per second shows as `r * length / 2`.
 
 use std::fmt;
 
@@ -27,7 +27,9 @@ pub struct Judgement {
     pub min: u64,
     pub median: u64,
     pub max: u64,
+    /// The value of the second quarter.
     pub before: u64,
+    /// The value of the last quarter.
     pub after: u64,
     line: String,
 }
@@ -50,6 +52,7 @@ impl fmt::Display for Judgement {
         let Self { metric, min, median, max, before, after, line } = self;
         let verdict = if self.is_flat() { "flat" } else { "GREW" };
         let allowed = self.allowed();
+
         write!(
             f,
             "{:<28} {min:>9} {median:>9} {max:>9} {before:>10} {after:>11} {allowed:>9}  {verdict} {line}",
@@ -61,7 +64,8 @@ impl fmt::Display for Judgement {
 /// A metric has too few samples to be judged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{metric}: {found} samples in the second or the last quarter, at least {LEAST} are needed: soak for longer"
+    "{metric}: {found} samples in the second or the last quarter, at least {MIN_SAMPLES} are needed: \
+     soak for longer"
 )]
 pub struct TooFewSamples {
     metric: &'static str,
@@ -69,7 +73,7 @@ pub struct TooFewSamples {
 }
 
 /// The fewest samples of which a median is taken.
-const LEAST: usize = 3;
+const MIN_SAMPLES: usize = 3;
 
 /// Judges every metric; the values of a sample stand in the order of `metrics`.
 pub fn judge(samples: &[Sample], metrics: &[Metric]) -> Result<Vec<Judgement>, TooFewSamples> {
@@ -78,26 +82,36 @@ pub fn judge(samples: &[Sample], metrics: &[Metric]) -> Result<Vec<Judgement>, T
 
 fn judge_one(samples: &[Sample], index: usize, metric: Metric) -> Result<Judgement, TooFewSamples> {
     let quarter = samples.len() / 4;
-    // Failed measurements are skipped.
-    let values =
-        |samples: &[Sample]| samples.iter().filter_map(|sample| sample.values[index]).collect::<Vec<_>>();
-    let (second, last) =
-        (values(&samples[quarter..2 * quarter]), values(&samples[samples.len() - quarter..]));
+    let second = values(&samples[quarter..2 * quarter], index);
+    let last = values(&samples[samples.len() - quarter..], index);
+
     let found = second.len().min(last.len());
-    if found < LEAST {
+    if found < MIN_SAMPLES {
         return Err(TooFewSamples { metric: metric.name, found });
     }
-    let all = values(samples);
-    let line = sparkline(&all);
-    let (min, max) = (all.iter().min().copied().unwrap_or(0), all.iter().max().copied().unwrap_or(0));
-    let (median, before, after) =
-        (quantile(all, 0.5), quantile(second, metric.quantile), quantile(last, metric.quantile));
-    Ok(Judgement { metric, min, median, max, before, after, line })
+
+    let all = values(samples, index);
+    Ok(Judgement {
+        metric,
+        line: sparkline(&all),
+        min: all.iter().min().copied().unwrap_or(0),
+        max: all.iter().max().copied().unwrap_or(0),
+        median: quantile(all, 0.5),
+        before: quantile(second, metric.quantile),
+        after: quantile(last, metric.quantile),
+    })
+}
+
+/// The values of one metric, without the failed measurements.
+fn values(samples: &[Sample], index: usize) -> Vec<u64> {
+    samples.iter().filter_map(|sample| sample.values[index]).collect()
 }
 
 fn quantile(mut values: Vec<u64>, share: f64) -> u64 {
     values.sort_unstable();
-    values[((values.len() as f64 * share) as usize).min(values.len() - 1)]
+
+    let rank = (values.len() as f64 * share) as usize;
+    values[rank.min(values.len() - 1)]
 }
 
 /// Draws the medians of twenty intervals as bars, scaled from zero to the highest.
@@ -105,6 +119,7 @@ fn sparkline(values: &[u64]) -> String {
     const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let medians: Vec<u64> =
         values.chunks(values.len().div_ceil(20)).map(|stretch| quantile(stretch.to_vec(), 0.5)).collect();
+
     let highest = medians.iter().max().copied().unwrap_or(0).max(1);
     medians.iter().map(|&value| BARS[(value * 7 / highest) as usize]).collect()
 }
@@ -133,6 +148,7 @@ mod tests {
         for per_ten_seconds in [1, 2, 10, 1_000] {
             assert!(!is_flat(|at| Some(50 + at * per_ten_seconds / 10)), "{per_ten_seconds}");
         }
+
         let noise = noise(20);
         assert!(!is_flat(|at| Some(50 + at / 10 + noise[at as usize])));
         assert!(!is_flat(|at| Some(50 + if at > 400 { 40 } else { 0 })), "a step is one too");
@@ -145,24 +161,29 @@ mod tests {
             let noise = noise(amplitude);
             assert!(is_flat(|at| Some(1_000 + noise[at as usize])), "{amplitude}");
         }
+
         assert!(is_flat(|at| Some(if at.is_multiple_of(97) { 100_000 } else { 50 })), "spikes");
         assert!(is_flat(|at| Some(if at / 4 % 3 == 0 { 10 } else { 90 })), "as a server hangs and goes on");
     }
 
     #[test]
     fn low_quantile_finds_a_leak_despite_bursts() {
+        assert!(is_flat_with_bursts(0));
+        assert!(!is_flat_with_bursts(1));
+    }
+
+    fn is_flat_with_bursts(leak_per_second: u64) -> bool {
+        let samples = samples(|at| {
+            let burst = if at > 450 && !at.is_multiple_of(5) { 3_000 } else { 0 };
+            Some(50 + leak_per_second * at + burst)
+        });
+
         let floor = Metric { quantile: 0.1, ..METRIC };
-        let is_flat = |leak: u64| {
-            let burst = move |at: u64| {
-                Some(50 + leak * at + if at > 450 && !at.is_multiple_of(5) { 3_000 } else { 0 })
-            };
-            judge(&samples(burst), &[floor]).unwrap()[0].is_flat()
-        };
-        assert!(is_flat(0) && !is_flat(1));
+        judge(&samples, &[floor]).unwrap()[0].is_flat()
     }
 
     fn noise(amplitude: u64) -> Vec<u64> {
-        let mut random = StdRng::seed_from_u64(7);
-        (0..600).map(|_| random.random_range(0..=amplitude)).collect()
+        let mut rng = StdRng::seed_from_u64(7);
+        (0..600).map(|_| rng.random_range(0..=amplitude)).collect()
     }
 }

@@ -14,13 +14,13 @@ use tokio::time::sleep;
 
 const TASKS: usize = 50;
 /// The number of contested names.
-const HOT: u32 = 6;
+const HOT_NAMES: u32 = 6;
 /// The number of rarely contested names.
-const COLD: u32 = 5_000;
+const COLD_NAMES: u32 = 5_000;
 
 /// The action of a task in one round.
 #[derive(Debug, Clone, Copy)]
-enum Habit {
+enum Operation {
     Release,
     /// Holds for a moment and drops the guard.
     Drop,
@@ -34,15 +34,16 @@ enum Habit {
     Try,
 }
 
-const HABITS: [Habit; 8] = [
-    Habit::Release,
-    Habit::Release,
-    Habit::Drop,
-    Habit::Renew,
-    Habit::Extend,
-    Habit::Cancel,
-    Habit::Wait,
-    Habit::Try,
+/// A round draws one of these, so `Release` is twice as likely as each other one.
+const OPERATIONS: [Operation; 8] = [
+    Operation::Release,
+    Operation::Release,
+    Operation::Drop,
+    Operation::Renew,
+    Operation::Extend,
+    Operation::Cancel,
+    Operation::Wait,
+    Operation::Try,
 ];
 
 /// The rounds that got their lock, and those that did not.
@@ -54,50 +55,67 @@ pub(super) struct Tally {
 
 pub(super) fn start(runtime: &Runtime, clients: Vec<Locks>, tally: Arc<Tally>) -> Load<(), Infallible> {
     Load::start(runtime.handle(), TASKS, UNTIL_STOPPED, move |task, number| {
-        let (locks, tally) = (clients[task % clients.len()].clone(), Arc::clone(&tally));
+        let locks = clients[task % clients.len()].clone();
+        let tally = Arc::clone(&tally);
         async move {
-            round(&locks, &mut StdRng::seed_from_u64((number * TASKS + task) as u64), &tally).await;
+            let mut rng = StdRng::seed_from_u64((number * TASKS + task) as u64);
+            round(&locks, &mut rng, &tally).await;
             Ok(())
         }
     })
 }
 
-async fn round(locks: &Locks, random: &mut StdRng, tally: &Tally) {
-    let habit = HABITS[random.random_range(0..HABITS.len())];
-    let name = match habit {
-        Habit::Wait | Habit::Try | Habit::Cancel => format!("hot:{}", random.random_range(0..HOT)),
-        Habit::Release | Habit::Drop | Habit::Renew | Habit::Extend if random.random_ratio(1, 4) => {
-            format!("hot:{}", random.random_range(0..HOT))
-        }
-        _ => format!("cold:{}", random.random_range(0..COLD)),
-    };
-    let moment = Duration::from_millis(random.random_range(1..80));
+async fn round(locks: &Locks, rng: &mut StdRng, tally: &Tally) {
+    let operation = OPERATIONS[rng.random_range(0..OPERATIONS.len())];
+    let name = draw_name(operation, rng);
+    let pause = Duration::from_millis(rng.random_range(1..80));
+
     let lock = locks.lock(name).wait_at_most(Duration::from_millis(400));
-    let count = if hold(lock, habit, moment).await { &tally.holds } else { &tally.misses };
+    let was_acquired = hold(lock, operation, pause).await;
+    let count = if was_acquired { &tally.holds } else { &tally.misses };
     count.fetch_add(1, Ordering::Relaxed);
-    sleep(moment).await;
+
+    sleep(pause).await;
+}
+
+fn draw_name(operation: Operation, rng: &mut StdRng) -> String {
+    let is_contested = match operation {
+        // These would test little on a free lock.
+        Operation::Wait | Operation::Try | Operation::Cancel => true,
+        Operation::Release | Operation::Drop | Operation::Renew | Operation::Extend => rng.random_ratio(1, 4),
+    };
+
+    if is_contested {
+        format!("hot:{}", rng.random_range(0..HOT_NAMES))
+    } else {
+        format!("cold:{}", rng.random_range(0..COLD_NAMES))
+    }
 }
 
 /// Returns whether the lock was acquired. Errors are expected under faults, and are ignored.
-async fn hold(lock: Lock, habit: Habit, moment: Duration) -> bool {
-    let acquired = match habit {
-        Habit::Cancel => tokio::time::timeout(moment / 8, lock.acquire()).await.ok().and_then(Result::ok),
-        Habit::Try => lock.try_acquire().await.ok().flatten(),
-        Habit::Renew => lock.ttl(Duration::from_millis(500)).acquire().await.ok(),
-        Habit::Release | Habit::Drop | Habit::Extend | Habit::Wait => lock.acquire().await.ok(),
+async fn hold(lock: Lock, operation: Operation, pause: Duration) -> bool {
+    let acquired = match operation {
+        Operation::Cancel => tokio::time::timeout(pause / 8, lock.acquire()).await.ok().and_then(Result::ok),
+        Operation::Try => lock.try_acquire().await.ok().flatten(),
+        Operation::Renew => lock.ttl(Duration::from_millis(500)).acquire().await.ok(),
+        Operation::Release | Operation::Drop | Operation::Extend | Operation::Wait => {
+            lock.acquire().await.ok()
+        }
     };
     let Some(guard) = acquired else { return false };
-    match habit {
-        Habit::Renew => sleep(Duration::from_millis(700) + moment).await,
-        _ => sleep(moment).await,
+
+    match operation {
+        Operation::Renew => sleep(Duration::from_millis(700) + pause).await,
+        _ => sleep(pause).await,
     }
-    match habit {
-        Habit::Drop | Habit::Cancel => drop(guard),
-        Habit::Extend => {
+
+    match operation {
+        Operation::Drop | Operation::Cancel => drop(guard),
+        Operation::Extend => {
             let _ = guard.extend().await;
             let _ = guard.release().await;
         }
-        Habit::Release | Habit::Renew | Habit::Wait | Habit::Try => {
+        Operation::Release | Operation::Renew | Operation::Wait | Operation::Try => {
             let _ = guard.release().await;
         }
     }

@@ -16,13 +16,14 @@ use super::{HUNG, Metric, RESTARTED, SoakError};
 
 /// The metrics, with their tolerated growth from the second quarter to the last.
 ///
-/// The tolerances cover the noise of a machine that is overloaded in only one quarter. A run of ten minutes still finds
-/// a leak at every hold, of which there are about a hundred a second. For connections and threads, it finds a leak at
-/// every pause or restart.
+/// The tolerances cover the noise of a machine that is overloaded in only one quarter.
+/// A run of ten minutes still finds a leak at every hold, of which there are about a hundred a second.
+/// For connections and threads, it finds a leak at every pause or restart.
 pub const METRICS: &[Metric] = &[
     // The allocator keeps the memory of the longest backlog.
     metric("memory (RSS, KiB)", 0.10, 16_384),
-    // Up to thousands of releases wait for the paused server. A leak shows in the minimum between those bursts.
+    // Up to thousands of releases wait for the paused server.
+    // A leak shows in the minimum between those bursts.
     Metric { quantile: 0.1, ..metric("tasks of the library", 0.25, 150) },
     // Look-ups of names take helper threads now and then.
     metric("threads", 0.0, 4),
@@ -88,11 +89,12 @@ impl fmt::Display for Left {
         if self.is_nothing() {
             return f.write_str("nothing");
         }
+
         let Self { open_guards, unsettled, threads, files, connections, lock_keys } = self;
         write!(
             f,
-            "{open_guards} open guards, {unsettled} unsettled releases, {threads} threads, {files} open files, \
-             {connections} connections, {lock_keys} lock keys"
+            "{open_guards} open guards, {unsettled} unsettled releases, {threads} threads, \
+             {files} open files, {connections} connections, {lock_keys} lock keys"
         )
     }
 }
@@ -116,34 +118,47 @@ impl Sampler {
     /// A real environment for one client. The tasks on its runtime count, fred's among them.
     pub(super) fn environment(&self) -> io::Result<Arc<dyn Env>> {
         let env = real_env()?;
+
+        // Only a task of the environment can get the handle of its runtime.
         let (sender, receiver) = mpsc::channel();
         env.spawn(Box::pin(async move {
             let _ = sender.send(Handle::current());
         }));
         let handle = receiver.recv().map_err(io::Error::other)?;
+
         self.runtimes.lock().unwrap_or_else(PoisonError::into_inner).push(handle);
         Ok(env)
     }
 
-    pub(super) fn sample(&self, at: Duration, fleet: &RedisFleet, hung: bool) -> Result<Sample, SoakError> {
-        let mut keys = (0, 0, 0);
+    pub(super) fn sample(
+        &self,
+        at: Duration,
+        fleet: &RedisFleet,
+        is_hung: bool,
+    ) -> Result<Sample, SoakError> {
+        let mut lock_keys = 0;
+        let mut all_keys = 0;
+        let mut steady_connections = 0;
         for server in steady(fleet) {
-            keys.0 += server.lock_keys()?.len() as u64;
-            keys.1 += count(&server.command(&["DBSIZE"])?);
-            keys.2 += connections(server)?;
+            lock_keys += server.lock_keys()?.len() as u64;
+            all_keys += count(&server.command(&["DBSIZE"])?);
+            steady_connections += connections(server)?;
         }
-        let restarted = connections(fleet.server(RESTARTED))?;
-        let hung = if hung { None } else { Some(connections(fleet.server(HUNG))?) };
+
+        let restarted_connections = connections(fleet.server(RESTARTED))?;
+        let hung_connections = if is_hung { None } else { Some(connections(fleet.server(HUNG))?) };
+
+        // The order is that of `METRICS`.
         let values = vec![
             Some(resident()? / 1024),
             Some(self.tasks()),
             Some(threads()?),
             Some(files()?),
-            Some(keys.0),
-            Some(keys.1),
-            Some(keys.2),
-            Some(restarted),
-            hung,
+            Some(lock_keys),
+            Some(all_keys),
+            Some(steady_connections),
+            Some(restarted_connections),
+            hung_connections,
         ];
         Ok(Sample { at, values })
     }
@@ -151,11 +166,14 @@ impl Sampler {
     /// Updates `left` with the usage above the baseline.
     pub(super) fn count_remaining(&self, fleet: &RedisFleet, left: &mut Left) -> Result<(), SoakError> {
         self.runtimes.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        (left.connections, left.lock_keys) = (0, 0);
+
+        left.connections = 0;
+        left.lock_keys = 0;
         for server in fleet {
             left.connections += connections(server)?;
             left.lock_keys += server.lock_keys()?.len() as u64;
         }
+
         left.threads = threads()?.saturating_sub(self.threads);
         left.files = files()?.saturating_sub(self.files);
         Ok(())
@@ -167,17 +185,23 @@ impl Sampler {
     }
 }
 
+/// The servers that get no faults.
 fn steady(fleet: &RedisFleet) -> impl Iterator<Item = &RedisServer> {
-    let is_hurt = |index| index == RESTARTED || index == HUNG;
-    fleet.iter().enumerate().filter(move |(index, _)| !is_hurt(*index)).map(|(_, server)| server)
+    fleet
+        .iter()
+        .enumerate()
+        .filter(|&(index, _)| index != RESTARTED && index != HUNG)
+        .map(|(_, server)| server)
 }
 
 /// The number of a server's connections, apart from that of this query.
 fn connections(server: &RedisServer) -> Result<u64, ServerError> {
     let reply = server.command(&["INFO", "clients"])?;
-    let clients =
-        reply.text().and_then(|text| text.lines().find_map(|line| line.strip_prefix("connected_clients:")));
-    Ok(clients.and_then(|clients| clients.trim().parse::<u64>().ok()).unwrap_or(0).saturating_sub(1))
+    let info = reply.text().unwrap_or_default();
+
+    let field = info.lines().find_map(|line| line.strip_prefix("connected_clients:"));
+    let clients: u64 = field.and_then(|value| value.trim().parse().ok()).unwrap_or(0);
+    Ok(clients.saturating_sub(1))
 }
 
 fn count(reply: &Reply) -> u64 {
