@@ -9,11 +9,13 @@
 //!   When the front dies, the socket between them closes. The keeper then kills the command at once and releases the lock.
 //! * The **command** first asks the kernel to kill it when the keeper dies, and then calls `exec`.
 //!
-//! The command always leads a process group of its own. On a terminal, that group and the caller's act as one job:
+//! By default the command leads a process group of its own. On a terminal, that group and the caller's act as one job:
 //!
 //! * A signal to the caller's group is repeated for the command's. The [`witness`] tells it from a signal to the front alone.
 //! * A signal of the terminal to the command's group is repeated for the caller's. The [`listener`](mod@listener) reports it.
 //! * The [`terminal`] goes to the group that needs it.
+//!
+//! With `--foreground` the command stays in the caller's group ([`grouping`]), so nothing is repeated or lent. The keeper is still outside.
 //!
 //! On Linux, orphans of the command become children of the keeper, or of the front if the keeper is dead (`PR_SET_CHILD_SUBREAPER`).
 //! This includes processes that have started a session of their own. So keeper and front can find every process of the command, and
@@ -27,11 +29,14 @@
 //! The front also watches the keeper, which reports until when the lock is valid. If that time comes near and no later one was
 //! reported, the front kills everything.
 
+mod by_name;
+mod callers;
 mod channel;
 mod descendants;
 mod exec;
 mod foreground;
 mod front;
+mod grouping;
 mod job;
 mod keeper;
 mod lease;

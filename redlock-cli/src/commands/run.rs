@@ -34,12 +34,13 @@ use crate::telemetry::{TelemetryArgs, warnings};
 /// If the command exits and leaves processes running, they have --grace to exit too. Then they are stopped, and the lock is released.
 /// If any process needs SIGKILL, an exit code of 0 becomes 137.
 /// With --close they go on, and the lock is released at once. If redlock itself is killed, so are the command and all that it has started (on
-/// macOS, its process group).
+/// macOS, except daemons).
 ///
 /// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. It has no time limit for that, unless you
 /// give --stop-timeout. These signals end the wait for the lock, and so do HUP, USR1, USR2 and ALRM.
 ///
-/// The command has a process group of its own. On a terminal, keys and pipelines work as under flock(1). A command that is stopped
+/// The command has a process group of its own, and borrows the terminal. Give --foreground if the caller uses the terminal too.
+/// A command that is stopped
 /// with Ctrl-Z keeps its lock. So does one that cleans up after Ctrl-C, even if the caller kills redlock at that key.
 ///
 /// redlock cannot stop a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
@@ -225,10 +226,8 @@ impl Args {
             warnings::show();
             let margins = self.source.margins(&locks, self.grace)?;
 
-            let waited = Instant::now().saturating_since(started);
-            let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
             let result = keeper
-                .standing_by(self.standby_after(), || self.acquire_unless_outdated(&locks, name, limit))
+                .standing_by(self.standby_after(), || self.acquire_unless_outdated(&locks, name, started))
                 .await;
             if let Some(acquired) = result.transpose() {
                 return Ok(Attempt { locks, margins, acquired });
@@ -255,8 +254,12 @@ impl Args {
         &self,
         locks: &Locks,
         name: &LockName,
-        limit: Option<Duration>,
+        started: Instant,
     ) -> Option<Acquired> {
+        // The wait begins again after Ctrl-Z, but its limit does not.
+        let waited = Instant::now().saturating_since(started);
+        let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
+
         tokio::select! {
             biased;
             acquired = self.acquire_and_explain_delays(locks, name, limit) => Some(acquired),

@@ -117,15 +117,24 @@ pub(crate) fn is_ancestor(pid: u32) -> bool {
 
 /// Whether no shell could continue this process's group after a stop.
 pub(super) fn is_orphaned_group() -> bool {
-    let Some(own) = Process::own() else { return false };
+    Process::own().is_some_and(|own| is_in_orphaned_group(&own))
+}
+
+/// The same for the group of any process.
+pub(super) fn is_in_orphaned_group(process: &Process) -> bool {
     let all = Process::all();
 
-    let mut members = all.iter().filter(|process| process.group == own.group && !process.is_zombie);
+    let mut members = all.iter().filter(|other| other.group == process.group && !other.is_zombie);
     !members.any(|member| has_parent_with_job_control(member, &all))
 }
 
 /// A shell with job control is in the session of its child, but in another group.
 fn has_parent_with_job_control(process: &Process, all: &[Process]) -> bool {
     let Some(parent) = process.parent_in(all) else { return false };
-    parent.group != process.group && parent.session == process.session
+    if parent.group == process.group || parent.session != process.session {
+        return false;
+    }
+
+    // So is the keeper of `elect --foreground`. Unlike a shell, it was started from that group.
+    parent.parent_in(all).is_none_or(|front| front.group != process.group)
 }

@@ -5,7 +5,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-use rustix::process::{Pid, Signal, getppid};
+use rustix::process::{Pid, Signal, getpid, getppid};
 
 use super::{channel, foreground, signals, system};
 use crate::log;
@@ -49,10 +49,13 @@ fn prepare(args: &Args) -> io::Result<()> {
         return Err(io::Error::other("the process that holds the lock has exited"));
     }
 
-    if args.await_stdin {
+    let leads_group = foreground::own_group() == Some(getpid());
+    if args.await_stdin && leads_group {
         // These signals are the requests for the terminal. A shell has `$(...)` ignore them.
         signals::restore_default(Signal::TTIN)?;
         signals::restore_default(Signal::TTOU)?;
+    }
+    if args.await_stdin {
         channel::receive_stdin()?;
     }
 

@@ -17,6 +17,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::channel::{self, Channel};
+use super::grouping::Grouping;
 use super::messages::ToFront;
 use super::notify::Notifier;
 use super::options::SignalArgs;
@@ -56,8 +57,10 @@ pub(crate) fn front(options: &SignalArgs, workload: Workload, clean_up: impl FnO
         // Conflicting options are refused before any process starts.
         options.rule(workload)?;
         require_proc()?;
+        let grouping = options.grouping()?;
+        grouping.validate()?;
 
-        let (code, death_by_signal) = run(workload, options.stop_timeout).await?;
+        let (code, death_by_signal) = run(workload, grouping, options.stop_timeout).await?;
         death = death_by_signal;
         Ok(code.into())
     });
@@ -83,19 +86,24 @@ fn require_proc() -> Result<(), CliError> {
 }
 
 /// Starts the keeper and watches it to its end. Returns the exit code, and any signal to die of instead.
-async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, Option<Death>), CliError> {
+async fn run(
+    workload: Workload,
+    grouping: Grouping,
+    stop_timeout: Option<Duration>,
+) -> Result<(u8, Option<Death>), CliError> {
     adopt_orphans();
 
     // Signals wait until both the witness and this process can record them.
-    let (witness, signals) = without_signals(|| (start_witness(), Signals::catch_handled()));
+    let (witness, signals) = without_signals(|| (start_witness(grouping), Signals::catch_handled()));
     let mut signals = signals?;
     let mut children = signal(SignalKind::child())?;
-    let mut front = Front::start(workload, stop_timeout, witness, signals.ignored())?;
+    let mut front = Front::start(workload, grouping, stop_timeout, witness, signals.ignored())?;
 
     // The keeper and the command must inherit the ignored signals, so handlers are installed after the start.
     signals.catch_ignored()?;
+    let lends_terminal = front.had_terminal && grouping == Grouping::Own;
     let mut terminal_requests =
-        Signals::catch(if front.had_terminal { &[Signal::TTIN, Signal::TTOU] } else { &[] })?;
+        Signals::catch(if lends_terminal { &[Signal::TTIN, Signal::TTOU] } else { &[] })?;
 
     loop {
         front.reap();
@@ -109,6 +117,8 @@ async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, 
             return Ok((code, front.death(code)));
         }
 
+        front.confirm_flush();
+        front.report_closed_terminal();
         front.detect_own_suspension();
         front.ping_watchdog();
 
@@ -124,9 +134,9 @@ async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, 
     }
 }
 
-/// The witness has no process if there is no terminal, or if its start fails.
-fn start_witness() -> Witness {
-    if !foreground::has_terminal() {
+/// The witness has no process if its start fails, or if the command shares neither a terminal nor a group with the caller.
+fn start_witness(grouping: Grouping) -> Witness {
+    if grouping == Grouping::Own && !foreground::has_terminal() {
         return Witness::default();
     }
 
@@ -134,6 +144,8 @@ fn start_witness() -> Witness {
 }
 
 struct Front {
+    workload: Workload,
+    grouping: Grouping,
     keeper: Pid,
     channel: Channel,
     /// How the keeper has ended.
@@ -149,9 +161,15 @@ struct Front {
     /// Whether the keeper has stalled or died while the command ran. Nobody renews the lock then.
     is_lost: bool,
     notifier: Option<Notifier>,
-    /// The id of the running command, and of its process group.
+    /// The id of the running command, and of its process group if it leads one.
     command: Option<Pid>,
     witness: Witness,
+    /// The unhandled signals to the caller's group that may have come before the command joined it.
+    early_signals: SignalSet,
+    /// Whether the keeper waits for the reply to [`ToFront::Flush`].
+    is_flushing: bool,
+    /// Whether the keeper knows that the terminal has closed.
+    has_reported_close: bool,
     /// Whether the session had a terminal at the start.
     had_terminal: bool,
     /// The signals that this process ignored at its start.
@@ -166,6 +184,7 @@ impl Front {
     /// Starts the keeper in a process group of its own, and passes it this process's stdin.
     fn start(
         workload: Workload,
+        grouping: Grouping,
         stop_timeout: Option<Duration>,
         mut witness: Witness,
         ignored: SignalSet,
@@ -196,6 +215,8 @@ impl Front {
         }
 
         Ok(Self {
+            workload,
+            grouping,
             keeper,
             channel: Channel::new(ours)?,
             keeper_status: None,
@@ -207,6 +228,9 @@ impl Front {
             notifier,
             command: None,
             witness,
+            early_signals: SignalSet::default(),
+            is_flushing: false,
+            has_reported_close: false,
             had_terminal: foreground::has_terminal(),
             ignored,
             resumes: 0,
@@ -228,6 +252,9 @@ impl Front {
                 self.command = Pid::from_raw(pid);
                 system::track_group(self.command);
                 self.witness.clear_recent();
+                if self.grouping == Grouping::Caller {
+                    self.early_signals = self.witness.pending();
+                }
             }
             ToFront::Until(until) => {
                 // The first deadline means that a command has begun to run under the lock.
@@ -237,6 +264,10 @@ impl Front {
                 self.until = Some(until);
             }
             ToFront::Free => {
+                if self.grouping == Grouping::Caller {
+                    // An interactive shell takes the terminal by itself, and cannot return it if it is killed.
+                    self.reclaim_terminal();
+                }
                 self.until = None;
                 self.command = None;
                 system::track_group(None);
@@ -249,6 +280,7 @@ impl Front {
 
             ToFront::Stopped { number, resumes } => self.suspend(number, resumes),
             ToFront::Relay(number) => self.relay(number),
+            ToFront::Flush => self.is_flushing = true,
             ToFront::Interrupted => self.witness.clear_recent(),
         }
     }

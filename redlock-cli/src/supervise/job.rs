@@ -14,10 +14,14 @@ use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
 use rustix::termios::isatty;
 
+use super::grouping::Grouping;
+use super::keeper::Keeper;
 use super::listener::Listener;
+use super::rule::Workload;
 use super::terminal::Terminal;
-use super::{channel, foreground, pipeline, system, this_program};
+use super::{callers, channel, foreground, pipeline, system, this_program};
 use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
+use crate::signal_mask::without_signals;
 
 /// The variable with the slot of a semaphore's permit.
 const SLOT: &str = "REDLOCK_SLOT";
@@ -51,7 +55,8 @@ pub(crate) struct Job {
 
 /// A command that has just started.
 pub(super) struct Started {
-    /// The id of the command, and of its process group.
+    pub(super) command: Pid,
+    /// The process group in which it has started.
     pub(super) group: Pid,
     pub(super) terminal: Terminal,
     pub(super) listener: Option<Listener>,
@@ -80,34 +85,75 @@ impl Job {
         Self { max_time: limit.filter(|limit| !limit.is_zero()), ..self }
     }
 
-    /// Starts the command in a new process group.
-    pub(super) fn start(&self, token: Option<FencingToken>, front_group: Option<Pid>) -> io::Result<Started> {
+    pub(super) fn start(&self, token: Option<FencingToken>, keeper: &Keeper) -> io::Result<Started> {
+        match keeper.grouping() {
+            Grouping::Own => self.start_in_own_group(token, keeper.front_group()),
+            Grouping::Caller => self.start_in_caller_group(token, keeper),
+        }
+    }
+
+    fn start_in_caller_group(&self, token: Option<FencingToken>, keeper: &Keeper) -> io::Result<Started> {
+        let group =
+            keeper.front_group().ok_or_else(|| io::Error::other("the caller's process group is unknown"))?;
+
+        // The new process waits for its stdin, because the keeper passes through the caller's group below.
+        let (ours, theirs) = UnixStream::pair()?;
+        let command = self.spawn(token, Some(group), Some(theirs))?;
+
+        // The kernel takes a parent in the session for a shell, which could continue a suspended job. A service
+        // needs that parent for its next term.
+        let terminal = Terminal::new(None, group, true);
+        if keeper.workload() == Workload::Job {
+            without_signals(|| terminal.detach());
+        }
+
+        // After a failure the process exits, and its status says so.
+        let _ = channel::send_file(&ours, io::stdin());
+        Ok(Started { command, group, terminal, listener: None })
+    }
+
+    fn start_in_own_group(
+        &self,
+        token: Option<FencingToken>,
+        front_group: Option<Pid>,
+    ) -> io::Result<Started> {
         if !foreground::has_terminal() && system::KILLS_WITH_PARENT {
-            let group = self.spawn(token, None)?;
-            return Ok(Started { group, terminal: Terminal::new(front_group, group, true), listener: None });
+            let group = self.spawn(token, None, None)?;
+            return Ok(Started {
+                command: group,
+                group,
+                terminal: Terminal::new(front_group, group, true),
+                listener: None,
+            });
         }
 
         // The new process waits for its stdin, so that the command begins with the listener and the terminal.
         let (ours, theirs) = UnixStream::pair()?;
-        let group = self.spawn(token, Some(theirs))?;
+        let group = self.spawn(token, None, Some(theirs))?;
 
         // A command without a stream on the terminal seldom uses it. Its listener starts with its first request.
         let has_stream = isatty(io::stdin()) || isatty(io::stdout()) || isatty(io::stderr());
         let needs_listener = has_stream || !system::KILLS_WITH_PARENT;
         let listener = if needs_listener { Listener::start(group).ok() } else { None };
 
-        // Without a listener, the caller would miss the keys.
-        let is_shared = listener.is_none() || pipeline::may_need_terminal();
-        let terminal = Terminal::new(front_group, group, is_shared);
+        // The caller would miss the keys without a listener, or if it cannot be signalled.
+        let is_shared =
+            listener.is_none() || pipeline::may_need_terminal() || callers::refuse_signals(front_group);
+        let mut terminal = Terminal::new(front_group, group, is_shared);
         terminal.lend_unless_shared();
 
         // After a failure the process exits, and its status says so.
         let _ = channel::send_file(&ours, io::stdin());
-        Ok(Started { group, terminal, listener })
+        Ok(Started { command: group, group, terminal, listener })
     }
 
-    /// Starts the process that becomes the command. With a socket, it waits there for its stdin.
-    fn spawn(&self, token: Option<FencingToken>, socket: Option<UnixStream>) -> io::Result<Pid> {
+    /// Starts the process that becomes the command, in this group or a new one. With a socket, it waits there for its stdin.
+    fn spawn(
+        &self,
+        token: Option<FencingToken>,
+        group: Option<Pid>,
+        socket: Option<UnixStream>,
+    ) -> io::Result<Pid> {
         let mut program = this_program()?;
         program.arg("exec-command");
         if let Some(socket) = socket {
@@ -120,7 +166,7 @@ impl Job {
             .args(&self.command_line)
             .env(LOCK_NAME, &self.lock_name)
             .env_remove(PASSWORD)
-            .process_group(0);
+            .process_group(Pid::as_raw(group));
         set_or_remove(&mut program, FENCING_TOKEN, token.map(FencingToken::get));
         set_or_remove(&mut program, SLOT, self.slot.map(u64::from));
 

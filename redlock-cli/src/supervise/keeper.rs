@@ -9,7 +9,9 @@ use redlock::{Instant, ReleaseError};
 use rustix::process::{Pid, Signal};
 use tokio::time::sleep;
 
+use super::by_name::ByName;
 use super::channel::{self, Channel};
+use super::grouping::Grouping;
 use super::messages::{Received, ToFront, ToKeeper};
 use super::options::SignalArgs;
 use super::rule::{Context, Meaning, Rule, Workload};
@@ -23,6 +25,9 @@ pub(crate) struct Keeper {
     channel: Channel,
     front_pid: u32,
     front_group: Option<Pid>,
+    grouping: Grouping,
+    /// Whether the session had a terminal at the start.
+    had_terminal: bool,
     rule: Rule,
     stop_timeout: Option<Duration>,
     /// How many SIGCONT the front has passed on.
@@ -33,6 +38,7 @@ pub(crate) struct Keeper {
     reported: Option<Instant>,
     /// `killall redlock` signals the keeper as well as the front, which forwards the signal. So the keeper itself ignores it.
     signals: Signals,
+    by_name: ByName,
 }
 
 impl Keeper {
@@ -46,12 +52,15 @@ impl Keeper {
             channel: Channel::new(socket)?,
             front_pid: std::os::unix::process::parent_id(),
             front_group: foreground::parent_group()?,
+            grouping: options.grouping()?,
+            had_terminal: foreground::has_terminal(),
             rule: options.rule(workload)?,
             stop_timeout: options.stop_timeout,
             resumes: 0,
             until: None,
             reported: None,
             signals: Signals::catch_handled()?,
+            by_name: ByName::default(),
         })
     }
 
@@ -136,10 +145,11 @@ impl Keeper {
         loop {
             while let Some(line) = self.channel.next_line() {
                 let Some(message) = ToKeeper::parse(&line) else { continue };
-                if matches!(message, ToKeeper::Signal(Received { signal: Signal::CONT, .. })) {
+                let ToKeeper::Signal(received) = message else { return Some(message) };
+                if received.signal == Signal::CONT {
                     self.resumes += 1;
                 }
-                return Some(message);
+                return Some(ToKeeper::Signal(self.by_name.on_report(received, Instant::now())));
             }
 
             if self.channel.is_closed() {
@@ -148,7 +158,12 @@ impl Keeper {
 
             tokio::select! {
                 biased;
-                signal = self.signals.next() => self.warn_of_kill_mode(signal),
+                signal = self.signals.next() => {
+                    self.warn_of_kill_mode(signal);
+                    if let Some(corrected) = self.by_name.on_copy(signal, Instant::now()) {
+                        return Some(ToKeeper::Signal(corrected));
+                    }
+                }
                 () = self.channel.wait() => self.report_until(),
             }
         }
@@ -243,6 +258,14 @@ impl Keeper {
     pub(super) fn is_front_a_job(&self) -> bool {
         let leads_its_group = u32::try_from(Pid::as_raw(self.front_group)) == Ok(self.front_pid);
         leads_its_group && env::var_os(LOCK_NAME).is_none()
+    }
+
+    pub(super) fn grouping(&self) -> Grouping {
+        self.grouping
+    }
+
+    pub(super) fn had_terminal(&self) -> bool {
+        self.had_terminal
     }
 
     pub(super) fn workload(&self) -> Workload {

@@ -14,6 +14,12 @@ pub(super) enum ToKeeper {
     ShareTerminal,
     /// The command waits for the terminal, but no shell can bring the job to the foreground.
     Detach,
+    /// The caller's group is suspended, because one of its processes has needed the terminal.
+    CallerSuspended,
+    /// The terminal has closed. A job that its shell has forgotten gets no SIGHUP.
+    TerminalClosed,
+    /// The reply to [`ToFront::Flush`].
+    Flushed,
 }
 
 /// The processes that a signal was sent to.
@@ -23,7 +29,7 @@ pub(super) enum Target {
     Front,
     /// The whole process group of the front, as by `kill %1`.
     CallerGroup,
-    /// The whole process group of the command, by the terminal.
+    /// The whole process group of the command: by the terminal, or by anybody with `--foreground`.
     CommandGroup,
 }
 
@@ -69,6 +75,8 @@ pub(super) enum ToFront {
     Relay(i32),
     /// The command has got the SIGINT of the whole job, so its exit code is its answer.
     Interrupted,
+    /// Report the signals that the caller's group has got so far, and then reply.
+    Flush,
     /// Print this. The keeper does not print it itself, so that the messages keep their order.
     Info(String),
     /// As `Info`, for a problem.
@@ -83,6 +91,9 @@ impl fmt::Display for ToKeeper {
             }
             Self::ShareTerminal => f.write_str("share"),
             Self::Detach => f.write_str("detach"),
+            Self::CallerSuspended => f.write_str("suspended"),
+            Self::TerminalClosed => f.write_str("closed"),
+            Self::Flushed => f.write_str("flushed"),
         }
     }
 }
@@ -93,6 +104,7 @@ impl fmt::Display for ToFront {
             Self::Until(at) => write!(f, "until {}", at.as_nanos()),
             Self::Interrupted => f.write_str("interrupted"),
             Self::Free => f.write_str("free"),
+            Self::Flush => f.write_str("flush"),
             Self::Stopping => f.write_str("stopping"),
             Self::Standby => f.write_str("standby"),
             Self::Started(pid) => write!(f, "started {pid}"),
@@ -109,6 +121,9 @@ impl ToKeeper {
         match line {
             "share" => Some(Self::ShareTerminal),
             "detach" => Some(Self::Detach),
+            "suspended" => Some(Self::CallerSuspended),
+            "closed" => Some(Self::TerminalClosed),
+            "flushed" => Some(Self::Flushed),
             _ => Received::parse(line).map(Self::Signal),
         }
     }
@@ -133,6 +148,7 @@ impl ToFront {
                 "stopping" => Some(Self::Stopping),
                 "interrupted" => Some(Self::Interrupted),
                 "free" => Some(Self::Free),
+                "flush" => Some(Self::Flush),
                 _ => None,
             };
         };
@@ -167,12 +183,16 @@ mod tests {
             ToKeeper::Signal(Received { signal: Signal::CONT, target: Target::Front, has_hung_up: true }),
             ToKeeper::ShareTerminal,
             ToKeeper::Detach,
+            ToKeeper::CallerSuspended,
+            ToKeeper::TerminalClosed,
+            ToKeeper::Flushed,
         ] {
             assert_eq!(ToKeeper::parse(&message.to_string()), Some(message));
         }
         for message in [
             ToFront::Until(Instant::from_nanos(u64::MAX)),
             ToFront::Free,
+            ToFront::Flush,
             ToFront::Standby,
             ToFront::Stopping,
             ToFront::Started(7),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 
+use super::grouping::Grouping;
 use super::rule::{self, HANDLED, Rule, Workload};
 use crate::duration;
 use crate::exit::CliError;
@@ -29,12 +30,23 @@ pub(crate) struct SignalArgs {
     /// the option for several signals, or separate them by commas.
     #[arg(long, value_name = "SIGNAL", value_parser = |text: &str| parse_list(text, parse_reload))]
     reload_signal: Vec<Signals>,
+    /// Leave the command in the caller's process group, as flock(1) does, so that both can use the terminal
+    ///
+    /// The default is REDLOCK_FOREGROUND (true or false). Use it if a script prompts or shows a progress bar beside the
+    /// command. `kill 0` in the command then reaches the caller too. All processes of the command are still stopped before
+    /// the lock ends. That needs Linux, and /proc without hidepid; elsewhere the option is refused.
+    #[arg(long)]
+    foreground: bool,
 }
 
 /// The value of one option. Without the alias, clap would expect a parser of single signals.
 type Signals = Vec<Signal>;
 
 impl SignalArgs {
+    pub(super) fn grouping(&self) -> Result<Grouping, CliError> {
+        Grouping::new(self.foreground)
+    }
+
     /// The rule for signals. Fails if the options give one signal two meanings.
     pub(super) fn rule(&self, workload: Workload) -> Result<Rule, CliError> {
         let stop = self.stop_signal.concat();

@@ -3,6 +3,7 @@
 //! A lost lock is reported even if the command exits with 0. Many commands do so on SIGTERM, and their last
 //! step may have overlapped with the next holder.
 
+mod caller_group;
 mod forwarding;
 mod job_control;
 mod stopping;
@@ -90,7 +91,7 @@ impl Job {
 
         loop {
             let has_processes = supervisor.reap();
-            let has_ended = !has_processes && supervisor.listener.is_none();
+            let has_ended = !has_processes && supervisor.listener.is_none() && !supervisor.awaits_reports();
             if has_ended || supervisor.is_given_up {
                 return Ok(supervisor.finish());
             }
@@ -158,19 +159,24 @@ struct Supervisor<'a, L> {
     lease: &'a L,
     margins: Margins,
     keeper: &'a mut Keeper,
-    /// The id of the command, and of its process group.
+    command: Pid,
+    /// The process group in which the command has started. It may be the caller's, so never signal it as a whole.
     group: Pid,
     terminal: Terminal,
     /// Runs on a terminal, until the command itself has ended.
     listener: Option<Listener>,
     /// The signals that last went to the command's whole group.
     group_signals: SignalSet,
+    /// Until when the front may report a signal that has ended a command in the caller's group.
+    reports_due: Option<Instant>,
     /// Whether the front is alive.
     has_front: bool,
     /// Whether the terminal or the front is gone, so that nobody would notice a stop that never ends.
     is_unattended: bool,
     /// The time of the latest request to stop, if that was a key.
     interrupted_at: Option<Instant>,
+    /// When to say which processes keep the lock after a key.
+    explain_at: Option<Instant>,
     /// Whether processes may outlive the command (`--close`). A forced stop ends that.
     leaves_services: bool,
     /// Known once the command itself has ended.
@@ -196,6 +202,8 @@ struct Supervisor<'a, L> {
     stop_signal: Option<Signal>,
     /// Whether the job has got SIGTSTP, and no SIGCONT since.
     is_suspending: bool,
+    /// Whether that SIGTSTP came from this process, and so may have overtaken a SIGCONT to the group.
+    has_sent_suspension: bool,
     /// The deadline and the length of `--max-time`.
     max_time: Option<(Instant, Duration)>,
     has_timed_out: bool,
@@ -204,22 +212,25 @@ struct Supervisor<'a, L> {
 impl<'a, L: Lease> Supervisor<'a, L> {
     /// Starts the command, and reports its process id to the front.
     fn start(job: &Job, lease: &'a L, margins: Margins, keeper: &'a mut Keeper) -> io::Result<Self> {
-        let Started { group, terminal, listener } = job.start(lease.token(), keeper.front_group())?;
-        system::track_group(Some(group));
-        keeper.send(&ToFront::Started(group.as_raw_pid()));
+        let Started { command, group, terminal, listener } = job.start(lease.token(), keeper)?;
+        system::track_group(Some(command));
+        keeper.send(&ToFront::Started(command.as_raw_pid()));
 
         Ok(Self {
             lease,
             margins,
             stop: Stop::new(margins.grace, keeper.stop_timeout()),
             keeper,
+            command,
             group,
             terminal,
             listener,
             group_signals: SignalSet::default(),
+            reports_due: None,
             has_front: true,
             is_unattended: false,
             interrupted_at: None,
+            explain_at: None,
             leaves_services: job.leaves_services,
             exit_code: None,
             reason: EndReason::Normal,
@@ -234,6 +245,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
             terminated: Vec::new(),
             stop_signal: None,
             is_suspending: false,
+            has_sent_suspension: false,
             max_time: job.max_time.map(|length| (Instant::now().saturating_add(length), length)),
             has_timed_out: false,
         })
@@ -260,7 +272,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
         if let Some(signal) = status.stopping_signal().and_then(Signal::from_named_raw) {
             return self.child_stopped(child, signal);
         }
-        if child != self.group {
+        if child != self.command {
             return;
         }
 
@@ -269,6 +281,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
         if let Some(listener) = &mut self.listener {
             listener.dismiss();
         }
+        self.request_reports();
 
         if let Some(code) = status.exit_status() {
             self.exit_code = Some(u8::try_from(code).unwrap_or(u8::MAX));
@@ -301,7 +314,9 @@ impl<'a, L: Lease> Supervisor<'a, L> {
 
         self.enforce_max_time();
         self.advance_stop();
+        self.explain_wait();
         self.advance_terminal();
+        self.advance_orphaned_group();
     }
 
     /// Stops a command that has reached `--max-time`.

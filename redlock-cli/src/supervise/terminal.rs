@@ -8,12 +8,19 @@ use std::time::Duration;
 use redlock::Instant;
 use rustix::process::{Pid, Signal, setpgid, setsid};
 
-use super::foreground;
 use super::pipeline::{self, Paused};
 use super::process::Process;
+use super::{callers, foreground};
 
 /// The longest time that a request waits for busy processes.
 const MAX_SETTLE_TIME: Duration = Duration::from_secs(1);
+
+/// The least time that a caller has the terminal after a key, even if the command asks for it.
+const MIN_CALLER_TURN: Duration = Duration::from_millis(250);
+/// The time after which that turn ends without a request.
+const USUAL_CALLER_TURN: Duration = Duration::from_secs(1);
+/// The time after which it ends even if the caller is busy.
+const MAX_CALLER_TURN: Duration = Duration::from_secs(3);
 
 /// The reply to a request for the terminal.
 #[derive(Debug, Clone, Copy)]
@@ -36,14 +43,18 @@ pub(super) struct Terminal {
     command: Pid,
     /// Whether the caller's group may need the terminal while the command runs.
     is_shared: bool,
+    /// Whether the command has got the terminal. The shell of a suspended caller may have taken it since.
+    is_lent: bool,
+    /// Since when the caller has the terminal to handle a key.
+    caller_turn: Option<Instant>,
     request: Option<Request>,
     readers: Option<Paused>,
 }
 
 impl Terminal {
-    /// Takes the ids of the two process groups.
+    /// Takes the ids of the two process groups. Without the caller's, the terminal never moves.
     pub(super) fn new(caller: Option<Pid>, command: Pid, is_shared: bool) -> Self {
-        Self { caller, command, is_shared, request: None, readers: None }
+        Self { caller, command, is_shared, is_lent: false, caller_turn: None, request: None, readers: None }
     }
 
     /// Lends the terminal only on request from now on.
@@ -51,15 +62,41 @@ impl Terminal {
         self.is_shared = true;
     }
 
-    pub(super) fn lend_unless_shared(&self) {
+    pub(super) fn lend_unless_shared(&mut self) {
         if !self.is_shared {
             foreground::pass(self.caller, Some(self.command));
+        }
+        self.is_lent = foreground::is(Some(self.command));
+    }
+
+    /// Records that the caller was suspended for using the terminal. Returns whether the command had it.
+    pub(super) fn end_loan(&mut self) -> bool {
+        std::mem::take(&mut self.is_lent)
+    }
+
+    /// Gives the caller the terminal for a moment, also if a nested run has it.
+    pub(super) fn begin_caller_turn(&mut self) {
+        if foreground::pass_within_job(Some(self.command), self.caller) {
+            self.is_lent = false;
+            self.caller_turn = Some(Instant::now());
+        }
+    }
+
+    fn advance_caller_turn(&mut self) {
+        let Some(since) = self.caller_turn else { return };
+        let elapsed = Instant::now().saturating_since(since);
+
+        let length = if self.request.is_some() { MIN_CALLER_TURN } else { USUAL_CALLER_TURN };
+        if elapsed >= MAX_CALLER_TURN || (elapsed >= length && !callers::are_busy(&Process::all())) {
+            self.caller_turn = None;
+            self.lend_unless_shared();
         }
     }
 
     /// Returns the terminal to the caller if the command has it, and continues the paused readers.
     pub(super) fn give_back(&mut self) {
         foreground::pass(Some(self.command), self.caller);
+        self.is_lent = false;
         self.readers = None;
     }
 
@@ -83,13 +120,18 @@ impl Terminal {
 
     /// Whether [`poll`](Self::poll) waits for something.
     pub(super) fn is_pending(&self) -> bool {
-        self.request.is_some() || self.readers.is_some()
+        self.request.is_some() || self.readers.is_some() || self.caller_turn.is_some()
     }
 
     /// Moves the terminal if that is due, and returns the reply to a request.
     pub(super) fn poll(&mut self) -> Option<Reply> {
         if self.readers.as_ref().is_some_and(Paused::have_input) {
             self.give_back();
+        }
+
+        self.advance_caller_turn();
+        if self.caller_turn.is_some() {
+            return None;
         }
 
         let request = self.request?;
@@ -103,6 +145,7 @@ impl Terminal {
             return Some(Reply::Refused(request.signal));
         }
 
+        self.is_lent = true;
         if self.readers.is_none() {
             self.readers = Paused::new(&all);
         }
@@ -118,8 +161,8 @@ impl Terminal {
         !is_command_busy && !pipeline::readers(all).iter().any(|reader| reader.is_busy)
     }
 
-    /// Moves this process out of the session, and returns whether that worked. The command's group is orphaned then, so the
-    /// kernel fails its use of the terminal instead of suspending it.
+    /// Moves this process out of the session, and returns whether that worked. Unless a shell is left, the command's group is
+    /// orphaned then. The kernel fails its use of the terminal instead of suspending it.
     pub(super) fn detach(&self) -> bool {
         // The leader of a group cannot start a session.
         let _ = setpgid(None, Some(self.command));

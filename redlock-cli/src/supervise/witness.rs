@@ -1,6 +1,7 @@
 //! Distinguishes signals to the front's whole process group, such as Ctrl-C or `kill %1`, from signals to the front alone.
 //!
-//! The kernel does not say which it was. So a child in the same group records the signals that it gets. It runs only on a terminal.
+//! The kernel does not say which it was. So a child in the same group records the signals that it gets. It runs only on a terminal,
+//! or with `--foreground`.
 //!
 //! Ctrl-Z does not suspend that child. So it also wakes a suspended front if the keeper dies, because workers may still run.
 
@@ -70,6 +71,12 @@ impl Witness {
             self.is_suspended = false;
         }
         is_for_group
+    }
+
+    /// The signals to the group that the front has yet to handle.
+    pub(super) fn pending(&mut self) -> SignalSet {
+        self.update();
+        self.pending
     }
 
     /// Whether the group runs again after a SIGCONT that the front has yet to handle.

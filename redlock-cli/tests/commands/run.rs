@@ -5,6 +5,7 @@ mod cleanup;
 mod codes;
 mod conflicts;
 mod elect;
+mod foreground;
 #[cfg(linux_side)] // Only that side reads `/proc`.
 mod hidden;
 #[cfg(target_os = "linux")] // The fixture reads `/proc`, and compares with util-linux.

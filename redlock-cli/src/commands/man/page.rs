@@ -115,6 +115,9 @@ The user for that password, with a list of URLs that have no login.
 \\fBREDLOCK_CA_FILE\\fR
 The certificate authorities (caFile), with a list of URLs that all have TLS (rediss://).
 .TP
+\\fBREDLOCK_FOREGROUND\\fR
+true or false: whether run and elect act as with \\-\\-foreground. The command inherits it.
+.TP
 \\fBNO_COLOR\\fR
 If it is set and not empty, the output has no colours.
 ";

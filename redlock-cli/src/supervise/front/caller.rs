@@ -2,7 +2,9 @@
 
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
+use super::super::grouping::Grouping;
 use super::super::messages::{Received, Target, ToKeeper};
+use super::super::rule::Workload;
 use super::super::signals::{ignoring, with_default_action};
 use super::super::{descendants, foreground, listener, rule, system};
 use super::Front;
@@ -39,7 +41,7 @@ fn signal_own_group(signal: Signal) {
 impl Front {
     /// Passes a signal that this process has received to the keeper.
     pub(super) fn forward(&mut self, signal: Signal) {
-        let target = if self.witness.claim(signal) { Target::CallerGroup } else { Target::Front };
+        let target = self.claim(signal);
         self.send(signal, target);
         // The group may have been suspended again, and the keeper must get that last.
         if signal == Signal::CONT && self.witness.is_suspended() {
@@ -47,12 +49,51 @@ impl Front {
         }
     }
 
+    /// Finds out who else has got a signal. Call it once for each.
+    fn claim(&mut self, signal: Signal) -> Target {
+        if !self.witness.claim(signal) {
+            return Target::Front;
+        }
+
+        let is_early = self.early_signals.take(signal);
+        if self.grouping == Grouping::Caller && self.command.is_some() && !is_early {
+            return Target::CommandGroup;
+        }
+        Target::CallerGroup
+    }
+
+    /// Replies to the keeper once every signal to the group that could end a command was passed on.
+    pub(super) fn confirm_flush(&mut self) {
+        if !self.is_flushing {
+            return;
+        }
+
+        let pending = self.witness.pending();
+        if rule::HANDLED.iter().any(|&(_, signal)| rule::is_fatal(signal) && pending.contains(signal)) {
+            return;
+        }
+
+        self.is_flushing = false;
+        self.channel.send(&ToKeeper::Flushed.to_string());
+    }
+
+    pub(super) fn report_closed_terminal(&mut self) {
+        if !self.has_reported_close && self.has_hung_up() {
+            self.has_reported_close = true;
+            self.channel.send(&ToKeeper::TerminalClosed.to_string());
+        }
+    }
+
+    fn has_hung_up(&self) -> bool {
+        self.had_terminal && !foreground::has_terminal()
+    }
+
     fn send(&mut self, signal: Signal, target: Target) {
         if signal == Signal::CONT {
             self.resumes += 1;
         }
 
-        let has_hung_up = self.had_terminal && !foreground::has_terminal();
+        let has_hung_up = self.has_hung_up();
         self.channel.send(&ToKeeper::Signal(Received { signal, target, has_hung_up }).to_string());
     }
 
@@ -77,6 +118,7 @@ impl Front {
         if !is_in_script && without_signals(|| foreground::pass_within_job(group, group)) {
             signal_own_group(Signal::CONT);
         } else if !foreground::is(group) {
+            self.channel.send(&ToKeeper::CallerSuspended.to_string());
             self.stop(signal, false);
         }
     }
@@ -85,7 +127,8 @@ impl Front {
     pub(super) fn suspend(&mut self, number: i32, resumes: u64) {
         let is_outdated = resumes < self.resumes || self.suspended_at == Some(resumes);
         // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
-        let is_for_group = foreground::has_terminal() && !self.witness.is_suspended();
+        let is_for_group =
+            self.grouping == Grouping::Own && foreground::has_terminal() && !self.witness.is_suspended();
         if is_outdated || self.witness.was_continued() {
             return;
         }
@@ -99,7 +142,7 @@ impl Front {
         if !self.can_suspend(signal) {
             // The kernel ignores Ctrl-Z for such a process, so the command goes on too.
             if number == Signal::TSTP.as_raw() {
-                self.send(Signal::CONT, Target::Front);
+                self.undo_suspension();
             } else if rule::wants_terminal(signal) {
                 self.channel.send(&ToKeeper::Detach.to_string());
             }
@@ -108,6 +151,16 @@ impl Front {
 
         self.suspended_at = Some(resumes);
         self.stop(signal, is_for_group);
+    }
+
+    fn undo_suspension(&mut self) {
+        // The kernel takes the keeper of such a service for a shell, and so has suspended the caller too.
+        let keeper_counts_as_shell = self.grouping == Grouping::Caller && self.workload == Workload::Service;
+        if keeper_counts_as_shell && self.witness.is_suspended() && descendants::is_orphaned_group() {
+            signal_own_group(Signal::CONT);
+        } else {
+            self.send(Signal::CONT, Target::Front);
+        }
     }
 
     /// Whether the signal would stop this process, and a shell could continue it.
@@ -141,9 +194,10 @@ impl Front {
         });
     }
 
-    /// Takes the terminal back from the command after the keeper's death.
+    /// Takes the terminal back from the group of a command that has ended.
     pub(super) fn reclaim_terminal(&self) {
-        if without_signals(|| foreground::pass(self.command, foreground::own_group())) {
+        let has_moved = without_signals(|| foreground::pass(self.command, foreground::own_group()));
+        if has_moved && self.grouping == Grouping::Own {
             // The keeper may have paused readers of the command's output.
             signal_own_group(Signal::CONT);
         }

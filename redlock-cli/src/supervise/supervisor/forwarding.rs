@@ -1,5 +1,7 @@
 //! Applies the rule for signals to a running command.
 
+use std::time::Duration;
+
 use redlock::Instant;
 use rustix::process::{Signal, kill_process, kill_process_group};
 
@@ -13,11 +15,14 @@ use super::super::{descendants, system};
 use super::Supervisor;
 use crate::exit;
 
+/// How long processes may keep the lock after a key, until a line names them.
+const SILENT_WAIT: Duration = Duration::from_secs(3);
+
 impl<L: Lease> Supervisor<'_, L> {
     /// Handles a signal that the front or the listener has received.
     pub(super) fn forward(&mut self, received: Received) {
         let Received { signal, target, .. } = received;
-        let running_command = self.exit_code.is_none().then_some(self.group);
+        let running_command = self.exit_code.is_none().then_some(self.command);
         let meaning = self.keeper.meaning(received, running_command);
         let is_for_group = self.is_for_group(received);
 
@@ -28,16 +33,16 @@ impl<L: Lease> Supervisor<'_, L> {
         }
         self.record(received, meaning);
 
-        // In a pipeline, the command may have reached the end of its input before Ctrl-C is repeated for it.
-        if is_for_group
-            && signal == Signal::INT
-            && (target == Target::CommandGroup || descendants::find(self.group).is_some())
-        {
+        if is_for_group && signal == Signal::INT && self.was_in_time(target) {
             self.keeper.send(&ToFront::Interrupted);
         }
 
-        if is_for_group && target == Target::CallerGroup {
+        let undoes_own_signal = meaning == Meaning::Resume && self.has_sent_suspension;
+        if is_for_group && (target == Target::CallerGroup || undoes_own_signal) {
             self.signal_group(signal);
+        }
+        if undoes_own_signal {
+            self.has_sent_suspension = false;
         }
         self.signal_recipients(received, meaning);
 
@@ -52,6 +57,17 @@ impl<L: Lease> Supervisor<'_, L> {
         if target == Target::CommandGroup && self.exit_code == Some(exit::signal_code(signal.as_raw())) {
             self.command_died_of(signal);
         }
+    }
+
+    /// Whether the command still ran when a signal to this group came.
+    fn was_in_time(&self, target: Target) -> bool {
+        if target != Target::CommandGroup {
+            // In a pipeline, the command may have reached the end of its input before Ctrl-C is repeated for it.
+            return descendants::find(self.command).is_some();
+        }
+
+        // The listener ends with the command, but the front goes on reporting.
+        !self.shares_group() || self.exit_code.is_none() || self.reports_due.is_some()
     }
 
     /// Whether every process in the command's group is to have the signal.
@@ -70,13 +86,19 @@ impl<L: Lease> Supervisor<'_, L> {
             Meaning::Stop => {
                 self.was_stop_requested = true;
                 self.interrupted_at = is_key(received).then(Instant::now);
+                if self.explain_at.is_none_or(|at| at <= Instant::now()) {
+                    self.explain_at = self.interrupted_at.map(|at| at.saturating_add(SILENT_WAIT));
+                }
                 if received.signal == Signal::HUP && received.has_hung_up {
                     self.is_unattended = true;
                 }
                 self.begin_stop(Cause::Signal, received.signal);
             }
             Meaning::Fatal => self.fatal_signals = self.fatal_signals.with(received.signal),
-            Meaning::Suspend => self.is_suspending = true,
+            Meaning::Suspend => {
+                self.is_suspending = true;
+                self.has_sent_suspension |= received.target != Target::CommandGroup;
+            }
             Meaning::Resume => {
                 self.is_suspending = false;
                 self.terminal.lend_unless_shared();
@@ -186,29 +208,37 @@ impl<L: Lease> Supervisor<'_, L> {
             return None;
         }
 
-        roots(tree).find(|process| process.local_pid() == Some(self.group))
+        roots(tree).find(|process| process.local_pid() == Some(self.command))
     }
 
     /// Signals the command itself, unless it has got the signal with its group.
     pub(super) fn signal_command(&self, signal: Signal) {
         // The command may have moved to another group.
-        if self.group_signals.contains(signal) && process::group_of(self.group) == Some(self.group) {
+        if self.group_signals.contains(signal) && process::group_of(self.command) == Some(self.group) {
             return;
         }
 
         // Once the command was waited for, its process id may be used again.
         if self.exit_code.is_none() {
-            let _ = kill_process(self.group, signal);
+            let _ = kill_process(self.command, signal);
         }
     }
 
-    /// Signals the command's process group.
+    /// Signals the command's process group, but no process of the caller.
     pub(super) fn signal_group(&self, signal: Signal) {
+        if self.shares_group() {
+            self.signal_own_members(signal);
+        }
+        self.signal_led_group(signal);
+    }
+
+    /// Signals the group that the command leads, if there is one.
+    pub(super) fn signal_led_group(&self, signal: Signal) {
         // After the command's exit, the group's id may be used again.
         if self.exit_code.is_none() {
-            let _ = kill_process_group(self.group, signal);
+            let _ = kill_process_group(self.command, signal);
         } else {
-            system::signal_group(self.group, signal);
+            system::signal_group(self.command, signal);
         }
     }
 

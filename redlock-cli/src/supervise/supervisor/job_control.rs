@@ -10,8 +10,9 @@ use super::super::listener::Listener;
 use super::super::messages::{Received, Target, ToFront, ToKeeper};
 use super::super::stop::Cause;
 use super::super::terminal::Reply;
-use super::super::{foreground, process, rule};
+use super::super::{callers, foreground, process, rule};
 use super::{EndReason, Supervisor};
+use crate::log;
 
 /// A front that dies so soon after a key was killed by its caller. Python's `subprocess.run` does that after 0.25 s.
 const CALLER_REACTION_TIME: Duration = Duration::from_secs(2);
@@ -22,6 +23,33 @@ impl<L: Lease> Supervisor<'_, L> {
             ToKeeper::Signal(received) => self.forward(received),
             ToKeeper::ShareTerminal => self.terminal.set_shared(),
             ToKeeper::Detach => self.detach(),
+            ToKeeper::CallerSuspended => self.explain_suspension(),
+            // Without a key, the job may be meant to outlive the terminal, as under `nohup`.
+            ToKeeper::TerminalClosed => self.is_unattended |= self.interrupted_at.is_some(),
+            ToKeeper::Flushed => self.reports_due = None,
+        }
+    }
+
+    /// Prints the line itself, because the front is suspended. A job in the background would be suspended under flock(1) too.
+    fn explain_suspension(&mut self) {
+        if self.terminal.end_loan() {
+            log::warn(
+                "the caller needs the terminal, which the command had; continue with fg, \
+                 and use --foreground or REDLOCK_FOREGROUND=true next time",
+            );
+        }
+    }
+
+    /// Lets the caller have the terminal before it gets this key, if it may need it.
+    fn prepare_caller(&mut self, key: Signal) {
+        // Such a command, like an interactive shell, would fail to read instead of asking for the terminal.
+        if self.processes().iter().any(|process| process.ignored.contains(Signal::TTIN)) {
+            return;
+        }
+
+        // watch(1) restores the terminal's modes in its handler.
+        if callers::handle(key) {
+            self.terminal.begin_caller_turn();
         }
     }
 
@@ -34,6 +62,9 @@ impl<L: Lease> Supervisor<'_, L> {
         // A paused reader could not react to the signal.
         if signal != Signal::WINCH {
             self.terminal.resume_readers();
+        }
+        if matches!(signal, Signal::INT | Signal::QUIT) {
+            self.prepare_caller(signal);
         }
         // The front passes Ctrl-Z on when it suspends itself.
         if signal != Signal::TSTP {
@@ -48,8 +79,13 @@ impl<L: Lease> Supervisor<'_, L> {
         let is_listener = Some(child) == self.listener_pid();
         if is_listener {
             let _ = kill_process(child, Signal::CONT);
-        } else if child != self.group && self.exit_code.is_none() {
+        } else if child != self.command && self.exit_code.is_none() {
             // An orphan counts only as a service that has outlived its wrapper.
+            return;
+        }
+
+        if rule::wants_terminal(signal) && self.shares_group() {
+            // The kernel has suspended the front too.
             return;
         }
 
@@ -82,7 +118,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Distinguishes an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
     fn has_suspended_itself(&self, signal: Signal, is_whole_group: bool) -> bool {
-        if !foreground::is(Some(self.group)) {
+        if self.shares_group() || !foreground::is(Some(self.group)) {
             return false;
         }
 
@@ -93,6 +129,11 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Suspends the front, so that its caller notices. The lock is still renewed.
     pub(super) fn suspend_front(&mut self, signal: Signal) {
         self.terminal.resume_readers();
+
+        // A caller of another user runs on. With the terminal, it gets the next Ctrl-Z itself.
+        if callers::refuse_signals(self.keeper.front_group()) {
+            self.terminal.give_back();
+        }
         self.keeper.report_stop(signal.as_raw());
     }
 

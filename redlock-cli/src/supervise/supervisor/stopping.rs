@@ -25,6 +25,10 @@ impl<L: Lease> Supervisor<'_, L> {
         if self.exit_code.is_some() && self.listener.is_some() {
             return;
         }
+        // So may the front, but it must not delay a stop that has begun.
+        if self.stop.stage() == Stage::Running && self.awaits_reports() {
+            return;
+        }
 
         let is_serving = self.exit_code.is_none() || self.service.iter().any(Process::is_alive);
         if is_serving && self.exit_code.is_some() && self.needs_time_limit() {
@@ -41,6 +45,27 @@ impl<L: Lease> Supervisor<'_, L> {
             Action::TerminateOrphans => self.terminate_orphans(),
             Action::Kill(limit) => self.kill_at_limit(limit),
         }
+    }
+
+    /// Names the processes that keep the lock, although a key has ended the command itself.
+    pub(super) fn explain_wait(&mut self) {
+        let is_due = self.explain_at.is_some_and(|at| Instant::now() >= at);
+        if !is_due || self.exit_code.is_none() || self.stop.stage() != Stage::Requested {
+            return;
+        }
+
+        self.explain_at = None;
+        let mut awaited = self.processes();
+        awaited.retain(|process| self.service.iter().any(|known| known.is(process)));
+        if awaited.is_empty() {
+            return;
+        }
+
+        let names: Vec<String> = awaited.iter().map(Process::to_string).collect();
+        self.keeper.info(format!(
+            "waits: the command has ended, but the lock is kept for {}; end these processes, or limit the wait with --stop-timeout",
+            names.join(", ")
+        ));
     }
 
     /// Whether the wait for the processes that an exited command has left must not be endless.
@@ -85,7 +110,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
 
         // The command itself needs no entry, because its exit code shows its end.
-        service.retain(|process| process.local_pid() != Some(self.group));
+        service.retain(|process| process.local_pid() != Some(self.command));
         self.service.extend(service.into_iter().cloned());
         tree
     }
@@ -202,10 +227,10 @@ impl<L: Lease> Supervisor<'_, L> {
 
         // The search for orphans comes before the signal to their group, so that it finds their names.
         if self.exit_code.is_none() && system::ADOPTS_ORPHANS {
-            self.signal_group(Signal::KILL);
+            self.signal_led_group(Signal::KILL);
         }
         let Delivery { signalled, refused } = self.killer.kill_all();
-        self.signal_group(Signal::KILL);
+        self.signal_led_group(Signal::KILL);
 
         if let EndReason::LockLost(Some(reason)) = reason
             && self.stop.stage() != Stage::Killed

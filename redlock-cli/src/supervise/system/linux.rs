@@ -10,11 +10,12 @@
 //! it among the children of its parent.
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fmt, fs, io};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 
+use crate::mounts;
 use crate::supervise::process::{Process, below};
 use crate::supervise::signals::SignalSet;
 
@@ -58,6 +59,14 @@ pub(crate) fn descendants() -> Vec<Process> {
     let mut found = below(own.pid, &all, |parent| unlisted_children(parent, &all));
     found.retain(|process| !process.is_zombie);
     found
+}
+
+/// Why [`descendants`] may miss a process that only a signal to its group would reach.
+pub(crate) fn why_search_is_incomplete() -> Option<&'static str> {
+    let proc = mounts::containing(Path::new("/proc"), "self")?;
+    proc.file_system
+        .contains("hidepid=")
+        .then_some("/proc hides processes (hidepid, or ProtectProc under systemd)")
 }
 
 /// The children that are missing from `all`, because they are new or hidden.
@@ -105,6 +114,10 @@ pub(crate) fn was_killed(pid: i32) -> bool {
 impl Process {
     pub(crate) fn own() -> Option<Self> {
         read("self")
+    }
+
+    pub(crate) fn with_id(pid: i32) -> Option<Self> {
+        read(pid)
     }
 
     pub(crate) fn all() -> Vec<Self> {

@@ -27,6 +27,10 @@ pub(crate) fn die_with_parent() -> io::Result<()> {
 
 pub(crate) fn forbid_piped_core_dump() {}
 
+pub(crate) fn why_search_is_incomplete() -> Option<&'static str> {
+    Some("only Linux can tell the command's orphans from the caller's processes")
+}
+
 pub(crate) fn may_have_hidden_child() -> bool {
     false
 }
@@ -46,6 +50,10 @@ impl Process {
             session: ps::session_of(pid),
             ..Self::default()
         })
+    }
+
+    pub(crate) fn with_id(pid: i32) -> Option<Self> {
+        Self::all().into_iter().find(|process| process.pid == pid)
     }
 
     pub(crate) fn all() -> Vec<Self> {

@@ -1,5 +1,8 @@
 //! Types the same lines into bash and dash, with flock(1) and with `redlock run`, and compares the screens.
 
+mod callers;
+#[cfg(linux_side)] // The portable side refuses the option.
+mod foreground;
 mod session;
 
 use session::Step::{Feed, Hold, Release, See, Stopped, Type, Waiting};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::processes::{children, hold, is_alive, is_suspended, keeper, send, until_gone};
-use crate::support::{Process, Sandbox, eventually, finish, wrapped};
+use crate::support::{Process, Sandbox, eventually, finish, fleet, on, wrapped};
 
 /// A command that prints the process ids of itself, of a child, and of a process in another session. All ignore what can be ignored.
 const FAMILY: &str = r#"
@@ -263,4 +263,33 @@ fn abort_reaches_the_service_and_frees_the_lock() {
         assert_eq!(leader.finish().exits(134).stderr, "", "nothing needs SIGKILL");
         assert!(!is_alive(service) && sandbox.is_free("a"));
     }
+}
+
+#[test]
+fn suspension_uses_up_the_wait_but_leaves_one_attempt() {
+    let fleet = fleet(1);
+    let start = |name| {
+        let mut holder = Process::start(on(&fleet, &["run", name, "-c", "echo held; cat"]));
+        assert_eq!(holder.line(), "held");
+
+        let waiter = Process::start(on(&fleet, &["run", "-v", "-w", "6", name, "true"]).process_group(0));
+        waiter.wait_for_stderr("waits");
+        waiter.signal(Signal::TSTP);
+        eventually("the waiter is suspended", || is_suspended(waiter.pid()));
+        (holder, waiter)
+    };
+    let (_holder, refused) = start("kept");
+    let (mut holder, served) = start("released");
+
+    // The first second of the limit has passed before the message.
+    thread::sleep(Duration::from_secs(5));
+    holder.close_stdin();
+    holder.finish().exits(0);
+    served.signal(Signal::CONT);
+    served.finish().exits(0);
+
+    // A new wait of 6 s would be explained twice.
+    let before = refused.stderr().matches("waits:").count();
+    refused.signal(Signal::CONT);
+    assert!(refused.finish().exits(1).stderr.matches("waits:").count() < before + 2);
 }

@@ -13,6 +13,8 @@ pub(super) enum Wrapper {
     Flock,
     Run,
     Elect,
+    /// This subcommand with `--foreground`.
+    Foreground(&'static str),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -56,10 +58,32 @@ pid, terminal = pty.fork()
 if pid == 0: os.execvp(sys.argv[1], sys.argv[1:])
 with open(terminal) as screen: print(screen.readline())
 os.wait()" "$@"'
+# As watch(1), which restores the terminal after Ctrl-C.
+program restoring 'exec python3 -Sc "import signal, subprocess, sys, termios
+def restore(*_):
+    termios.tcsetattr(0, termios.TCSANOW, termios.tcgetattr(0))
+    print(\"restored\")
+signal.signal(signal.SIGINT, restore)
+subprocess.call(sys.argv[1:])" "$@"'
+program nobody 'chmod -R a+rwX . 2>/dev/null; exec setpriv --reuid 65534 --regid 65534 --clear-groups "$@"'
+# As `rollback`, but it begins when the front has passed Ctrl-C on. A later signal comes back after that one.
+program late_rollback 'trap : INT; trap back=1 URG; work a; kill -URG $(cat pid); until [ "$back" ]; do sleep 0.01; done
+echo >cue; work rollback; stty -echo 2>/dev/null; echo rolled back'
+program survives 'trap : INT HUP; echo a runs; while :; do sleep 0.1; done 2>/dev/null'
+# As `remote`, with a shell that signals no job at a hang-up. Types a line and a key, and hangs up at the next prompt.
+program abandon 'exec python3 -Sc "import os, pty, sys
+pid, terminal = pty.fork()
+if pid == 0: os.execvp(\"env\", [\"env\", \"PS1=>>\", \"dash\", \"-i\"])
+for keys, awaited in (sys.argv[2] + chr(10), b\"runs\"), (chr(ord(sys.argv[1]) - 64), b\">>\"):
+    os.write(terminal, keys.encode())
+    screen = bytes()
+    while awaited not in screen: screen += os.read(terminal, 999)
+os.close(terminal)
+os.wait()" "$@"'
 echo 'for host in a b; do locked work $host; done' >deploy
 printf 'all: a b\na b:\n\tlocked work $@\n' >Makefile
 echo a b >hosts
-chmod +x locked work ask stopped rollback reloads pause foreground inner impatient remote
+chmod +x locked work ask stopped rollback reloads pause foreground inner impatient remote restoring nobody late_rollback survives abandon
 mkfifo food cue"#;
 
 /// Typed text is not echoed, because the echo may come before or after the output.
@@ -79,6 +103,9 @@ impl Session {
             Wrapper::Flock => "flock file".to_owned(),
             Wrapper::Run => format!("{redlock} run --config etc.toml --ttl 30 a"),
             Wrapper::Elect => format!("{redlock} elect --config etc.toml --ttl 30 a"),
+            Wrapper::Foreground(subcommand) => {
+                format!("{redlock} {subcommand} --foreground --config etc.toml --ttl 30 a")
+            }
         };
         let path = format!("{}:{}", self.sandbox.path("").display(), std::env::var("PATH").unwrap());
         let mut command = Command::new(program);

@@ -1,0 +1,55 @@
+//! The process group in which the command starts.
+
+use std::env;
+
+use super::{foreground, system};
+use crate::exit::CliError;
+use crate::parse;
+
+/// The variable that stands for `--foreground`. The command inherits it.
+const VARIABLE: &str = "REDLOCK_FOREGROUND";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Grouping {
+    /// The command leads a group of its own, and borrows the terminal.
+    Own,
+    /// The command stays in the caller's group (`--foreground`). That group has strangers, so processes are signalled one by one.
+    Caller,
+}
+
+impl Grouping {
+    /// The choice of the flag, or else of the variable.
+    pub(super) fn new(has_flag: bool) -> Result<Self, CliError> {
+        if has_flag {
+            return Ok(Self::Caller);
+        }
+
+        let Some(text) = env::var_os(VARIABLE) else { return Ok(Self::Own) };
+        match parse::boolean(&text) {
+            Some(true) => Ok(Self::Caller),
+            Some(false) => Ok(Self::Own),
+            None => Err(CliError::Misconfigured(format!("{VARIABLE}: expected true, false, 1 or 0"))),
+        }
+    }
+
+    /// Refuses the caller's group where the command could not join it, or could outlive the lock in it. Call it in the front.
+    pub(super) fn validate(self) -> Result<(), CliError> {
+        if self == Self::Own {
+            return Ok(());
+        }
+
+        if let Some(why) = system::why_search_is_incomplete() {
+            return Err(refusal(&format!("{why}, so work could outlive the lock")));
+        }
+        if foreground::own_group().is_none() {
+            return Err(refusal("the caller's process group lies outside of this PID namespace"));
+        }
+        Ok(())
+    }
+}
+
+fn refusal(why: &str) -> CliError {
+    CliError::Misconfigured(format!(
+        "cannot use --foreground: {why}; leave the option out, and unset {VARIABLE}"
+    ))
+}

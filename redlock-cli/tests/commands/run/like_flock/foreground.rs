@@ -1,0 +1,85 @@
+//! `--foreground` on a terminal.
+
+use super::*;
+
+const RUN: Wrapper = Wrapper::Foreground("run");
+const ELECT: Wrapper = Wrapper::Foreground("elect");
+
+/// These rows fail without the option.
+const SHARED_GROUP: &[Row] = &[
+    (
+        "bash -c 'locked sh -c \"echo >cue; read end <food\" <&0 & read go <cue; ask; wait'",
+        &[ASKS, PASSWORD, See("got secret"), END, SUCCESS],
+    ),
+    // pv sets this mode, and prints its bar beside the command.
+    (
+        "stty tostop; bash -c '{ read go <cue; echo bar >&2; } | locked sh -c \"echo row; echo >cue; cat\"'",
+        &[See("row"), See("bar"), SUCCESS],
+    ),
+    ("locked setsid sh -c 'exit 3'", &[See("code=3>>")]),
+    ("echo | locked foreground", &[See("foreground=1"), SUCCESS]),
+];
+
+#[test]
+fn caller_and_command_share_the_terminal() {
+    for wrapper in [Wrapper::Flock, RUN, ELECT] {
+        follow(SHARED_GROUP, wrapper);
+    }
+}
+
+#[test]
+fn keys_reach_the_whole_job() {
+    for wrapper in [RUN, ELECT] {
+        follow(&BASIC[..4], wrapper);
+        follow(&[("impatient locked late_rollback", ROLLED_BACK)], wrapper);
+    }
+}
+
+#[test]
+#[ignore = "second tier: needs much CPU time"]
+fn every_table_holds() {
+    for rows in [BASIC, KEYS, CALLERS, PIPELINES, BACKGROUND] {
+        compare(rows, RUN);
+    }
+    compare(BASIC, ELECT);
+
+    for wrapper in [RUN, ELECT] {
+        follow(&THIRD_PARTIES[2..], wrapper);
+        follow(GROUPS, wrapper);
+    }
+}
+
+#[test]
+fn ctrl_c_is_noticed_after_the_exit_of_the_command() {
+    screen("bash", RUN, "locked sh -c 'trap \"exit 5\" INT; work a'", &[RUNS, CTRL_C, See("code=5>>")]);
+    screen("bash", ELECT, "${WRAPPER% a} --restart a work a", &[RUNS, CTRL_C, INTERRUPTED]);
+}
+
+#[test]
+fn closed_terminal_frees_the_lock() {
+    for wrapper in [RUN, ELECT] {
+        follow(HANG_UPS, wrapper);
+        follow(&[callers::FORGOTTEN_JOB, ("abandon Z 'locked work a'", &[SUCCESS])], wrapper);
+    }
+}
+
+#[test]
+fn ctrl_z_is_ignored_without_a_shell() {
+    let line = "exec sh -c 'trap - TSTP; locked work a; echo went on; read line'";
+    for wrapper in [RUN, ELECT] {
+        screen("dash", wrapper, line, &[RUNS, CTRL_Z, END, See("went on")]);
+    }
+}
+
+#[test]
+fn terminal_returns_from_a_killed_shell() {
+    follow(&[("sh -c 'locked dash -ic \"kill -9 \\$\\$\"; ask'", ANSWERED)], RUN);
+}
+
+#[test]
+fn worker_of_a_suspended_job_dies_with_the_keeper() {
+    let line = "${WRAPPER% a} b sh -c 'trap \"\" TSTP; echo $PPID >keeper; work a; :'";
+    let kill = Type("kill -9 $(cat keeper)\n");
+    let steps = [RUNS, CTRL_Z, SUSPENDED, kill, See("and the command with it"), Type("wait\n"), PROMPT];
+    screen("bash", RUN, line, &steps);
+}
