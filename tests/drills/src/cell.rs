@@ -17,25 +17,37 @@ pub(crate) enum Layout {
     ZooKeeper,
 }
 
-/// `docs/testing.md` describes each event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Event {
     Nothing,
+    /// All servers are some milliseconds away, so each further round trip shows.
     Distant,
+    /// The master, the leader or one node gets SIGKILL. Only a single Redis or memcached returns, and is empty.
     Killed,
+    /// That server gets SIGSTOP. Only a single Redis or memcached resumes.
     Frozen,
+    /// That server stops, and soon starts again. Only memcached loses its data.
     Restarted,
+    /// A gateway restarts. Old connections stay silent, and new ones fail briefly.
     Gateway,
     ReplicaKilled,
     ReplicaFrozen,
+    /// A replica or follower leaves, and its address still accepts connections.
     ReplicaVanishes,
+    /// The replicas are distant from their master. That of a Cluster is distant from the clients.
     ReplicaDistant,
+    /// The first sentinel is silent.
     SentinelVanishes,
+    /// The first sentinel is in another region.
     SentinelDistant,
+    /// `SENTINEL FAILOVER`, `CLUSTER FAILOVER`, or SIGTERM for the leader of etcd.
     Failover,
+    /// `SENTINEL FAILOVER` with replicas in another region, and a short TTL.
     FailoverDistant,
+    /// The clients list all members of ZooKeeper. They use one follower, which gets SIGSTOP.
     MemberFrozen,
     ShorterOutage,
+    /// All connections are closed, and new ones fail for longer than any leadership lasts.
     Outage,
 }
 
