@@ -21,7 +21,7 @@ jobs:
           sudo apt-get update && sudo apt-get install --yes redis-server
           cargo install --path .redlock/tests/chaos --locked
       - name: Inject faults
-        run: redlock-chaos --for 3m --fail-fast --report chaos.html -- docker run "$IMAGE"
+        run: redlock-chaos --fail-fast --report chaos.html -- docker run "$IMAGE"
       - uses: actions/upload-artifact@v6
         if: ${{ !cancelled() }}
         with:

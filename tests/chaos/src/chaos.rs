@@ -4,6 +4,7 @@ mod built_in;
 mod commands;
 mod external;
 mod json;
+mod monitor;
 mod options;
 mod progress;
 mod session;

@@ -1,9 +1,12 @@
 //! The kinds of faults, their schedule and their injection.
 
 mod aim;
+mod checklist;
 mod classify;
+mod coverage;
 mod draw;
 mod effects;
+mod executor;
 mod grants;
 mod injection;
 mod limits;
@@ -14,13 +17,18 @@ mod schedule;
 pub(crate) mod sizing;
 mod span;
 mod steps;
+mod stop;
+mod trial;
 
 pub use aim::Holder;
+pub(crate) use checklist::{Checklist, Course, Monitor, expected_length};
+pub(crate) use coverage::omissions;
 pub(crate) use grants::Grants;
 pub use injection::{
     ClientControl, Figures, HoldChange, HoldWatcher, Injection, Injector, LineWatcher, Prolongation,
     ReportLine,
 };
+pub(crate) use play::Player;
 pub use play::{Progress, play};
 pub use possible::{check, possible};
 pub(crate) use refusals::Refusals;
@@ -78,10 +86,12 @@ pub enum FaultKind {
     LateGrant,
     /// Client: its release arrives when the next holder has the lock.
     LateRelease,
+    /// Client: SIGTERM for its main process, SIGKILL after a grace period, and another process in its place.
+    ClientStop,
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Kill,
         Self::Amnesia,
         Self::Power,
@@ -104,6 +114,7 @@ impl FaultKind {
         Self::Stall,
         Self::LateGrant,
         Self::LateRelease,
+        Self::ClientStop,
     ];
 
     pub const fn name(self) -> &'static str {
@@ -130,6 +141,7 @@ impl FaultKind {
             Self::Stall => "stall",
             Self::LateGrant => "late-grant",
             Self::LateRelease => "late-release",
+            Self::ClientStop => "client-stop",
         }
     }
 
@@ -162,14 +174,19 @@ impl FaultKind {
         matches!(self, Self::Stall | Self::LateGrant | Self::LateRelease)
     }
 
+    /// Whether the built-in clients cannot have this fault.
+    pub const fn needs_program(self) -> bool {
+        self.waits_for_step() || matches!(self, Self::ClientStop)
+    }
+
     /// Whether the processes of a client do not run.
     pub const fn pauses_client(self) -> bool {
         matches!(self, Self::ClientPause | Self::Stall)
     }
 
-    /// Whether it pauses or kills the processes of a client.
+    /// Whether it pauses, stops or kills the processes of a client.
     pub const fn signals_client(self) -> bool {
-        self.pauses_client() || matches!(self, Self::ClientKill)
+        self.pauses_client() || matches!(self, Self::ClientKill | Self::ClientStop)
     }
 
     pub const fn moves_clock(self) -> bool {

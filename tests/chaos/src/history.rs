@@ -7,11 +7,13 @@
 mod event;
 mod format;
 mod journal;
+mod omission;
 
 use std::time::Duration;
 
 pub use event::{ClientEvent, Event, FaultId, HoldId, IdleLock, IdleState, RunEvent, Target, Write};
 pub use journal::{HistoryFile, Journal, Recorder, Sink};
+pub use omission::{Omission, OmissionReason};
 
 /// The name of the built-in clients' election. A term is recorded as a hold of this name.
 pub const ELECTION: &str = "chaos-leader";
@@ -93,6 +95,25 @@ pub struct Run {
     /// The end of the run, on the clock of the events. A wait for a hold that never comes leaves no event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<u64>,
+    /// Whether SIGTERM or SIGHUP ended the run.
+    #[serde(default)]
+    pub is_terminated: bool,
+    #[serde(default)]
+    pub omissions: Vec<Omission>,
+    /// The expected length of a run that leaves no fault out, in milliseconds.
+    #[serde(default)]
+    pub complete_length_millis: u64,
+}
+
+impl Run {
+    /// The longest TTL that a correct key can have, in milliseconds.
+    pub(crate) fn longest_key_ttl_millis(&self) -> u64 {
+        let Workload::Program(program) = self.workload else { return self.max_ttl_millis };
+
+        // A validity is a little below its TTL.
+        let validity = program.max_validity_millis;
+        self.max_ttl_millis.max(validity.saturating_add(validity / 10))
+    }
 }
 
 /// The kind of clients in a run.

@@ -22,12 +22,14 @@ mod left;
 mod liveness;
 mod loss;
 mod majority;
+mod omissions;
 mod period;
 mod starvation;
 mod terms;
 mod updates;
 mod verdict;
 
+pub(crate) use inconclusive::MIN_FAULTS;
 pub use verdict::{
     Figures, Outcome, OwnLocks, Percentiles, Rule, RuleResult, Status, Terms, Updates, Verdict, Violation,
 };
@@ -54,7 +56,8 @@ pub fn evaluate(history: &History) -> Verdict {
 
     let missing_evidence = match uncertain.first() {
         Some(violation) => Some(starvation::reason(violation)),
-        None => inconclusive::reason(&history.run, &indexed, &figures),
+        None => inconclusive::reason(&history.run, &indexed, &figures)
+            .or_else(|| inconclusive::termination(&history.run)),
     };
 
     Verdict {
@@ -62,6 +65,8 @@ pub fn evaluate(history: &History) -> Verdict {
         rules,
         missing_evidence,
         untested: caveats::untested(history, &indexed),
+        left_out: omissions::left_out(&history.run),
+        advice: omissions::advice(&history.run),
         warnings: warnings(history, &indexed),
         idle_locks: indexed.idle_locks.iter().map(|&(lock, _)| lock.clone()).collect(),
         interrupted_after: history.run.interrupted_after_millis.map(Duration::from_millis),

@@ -7,6 +7,7 @@ import argparse
 import itertools
 import os
 import random
+import signal
 import socket
 import time
 
@@ -17,6 +18,7 @@ CORRECT = {
     "correct-fenced": ("fenced", "no bug: short holds with tokens"),
     "correct-late": ("job", "no bug: sometimes enters late in its TTL"),
     "correct-leader": ("leader", "no bug: long holds with renewal"),
+    "correct-graceful": ("job", "no bug: finishes its work after SIGTERM, and then releases"),
 }
 BUGS = {
     "set-without-nx": ("job", "acquires with a plain `SET`"),
@@ -29,6 +31,7 @@ BUGS = {
     "quorum-rounds-down": ("job", "needs 2 of 5 nodes"),
     "first-reachable-node": ("job", "asks only the first node that replies"),
     "grants-add-up": ("job", "adds up the grants of several attempts"),
+    "fails-open": ("job", "works without the lock if no node replies"),
     "validity-from-reply": ("job", "starts the validity after the acquire"),
     "validity-in-ticks": ("leader", "counts its sleeps instead of reading a clock"),
     "renewal-from-reply": ("leader", "starts the new validity after the renewal"),
@@ -39,6 +42,7 @@ BUGS = {
     "get-then-del": ("job", "releases with `GET`, then `DEL`"),
     "cleanup-any-owner": ("job", "sends `DEL` after a failed attempt"),
     "release-before-work": ("job", "releases before its work has ended"),
+    "release-on-term": ("job", "releases on SIGTERM, and then finishes its work"),
     "token-before-lock": ("fenced", "takes its token before the lock"),
     "token-not-stored": ("fenced", "takes the highest counter of its grants, and does not write it back"),
     "token-expires": ("fenced", "lets the counter expire like the lock"),
@@ -122,6 +126,13 @@ class Client:
         self.ticks = 0
         self.counters: list[int] = []
         self.own_tokens = itertools.count(1)
+        self.is_stopping = False
+
+    def on_sigterm(self, *_: object) -> None:
+        self.is_stopping = True
+        if self.bug == "release-on-term":
+            self.release()
+            time.sleep(10 * TICK)
 
     def report(self, line: str) -> None:
         print(line, file=self.chaos, flush=True)
@@ -196,6 +207,8 @@ class Client:
                 grants += len(self.nodes) - len(replies)
             case "majority-of-replies":
                 return grants > len(replies) // 2
+            case "fails-open" if not replies:
+                return True
             case "grants-add-up":
                 grants += self.grants
                 self.grants = 0 if self.is_quorum(grants) else grants
@@ -298,7 +311,9 @@ def main() -> None:
     parser.add_argument("--no-valid", action="store_true", help="send `alive` in place of `valid`")
     options = parser.parse_args()
     client = Client(options.name, sends_valid=not options.no_valid)
-    while True:
+    if options.name in ("correct-graceful", "release-on-term"):
+        signal.signal(signal.SIGTERM, client.on_sigterm)
+    while not client.is_stopping:
         client.turn()
         time.sleep(random.uniform(TICK, 3 * TICK))
 

@@ -1,7 +1,8 @@
 """Runs redlock-chaos with its default options against each variant of the client, and prints a table.
 
-Each variant runs with and without `valid`. The exit code is 1 after a false alarm or an error, if a bug
-passes with `valid` or without a word on what went untested, or if fewer than 90 % fail with `valid`.
+Each variant runs with several TTLs, and without `valid`. The exit code is 1 after an error, if a correct
+variant does not pass, if a bug passes with `valid` or without a word on what went untested, or if fewer
+than 90 % fail with `valid`.
 """
 
 import argparse
@@ -20,7 +21,11 @@ from buggy_client import BUGS, CORRECT
 CLIENT = Path(__file__).with_name("buggy_client.py")
 BEGIN, END = "<!-- bugs: made by `measure.py --write` -->\n", "<!-- end of bugs -->\n"
 VARIANTS = CORRECT | BUGS
-WITH, WITHOUT = MODES = ("with", "without")
+WITHOUT = "no-valid"
+# The client's own TTL in each mode, in seconds. The tool learns it from `valid`.
+MODES = {"2s": 2, "10s": 10, "30s": 30, WITHOUT: 2}
+# Only these variants run with the longest TTL, unless others are named.
+FEW = ("correct-job", "correct-leader", "fails-open", "release-on-term", "get-then-del", "quorum-rounds-down")
 
 
 @dataclass
@@ -30,6 +35,7 @@ class Result:
     outcome: str
     cause: str | None
     untested: str | None
+    seconds: float
 
 
 def run(tool: str, folder: Path, name: str, mode: str, seed: int) -> Result:
@@ -37,12 +43,13 @@ def run(tool: str, folder: Path, name: str, mode: str, seed: int) -> Result:
     options = ["--json", "--fail-fast", "--seed", str(seed), "--report", str(report)]
     client = [sys.executable, str(CLIENT), name, *(["--no-valid"] if mode == WITHOUT else [])]
     with report.with_suffix(".log").open("w") as log:
-        command = [tool, *options, "--", *client]
+        command = [tool, *options, "--", "env", f"CHAOS_TTL_MS={MODES[mode] * 1000}", *client]
         result = json.loads(subprocess.run(command, stdout=subprocess.PIPE, stderr=log, check=False).stdout)
     cause = result.get("cause") or {}
     text = cause.get("text", result["reason"])
-    print(f"{name} {mode} valid, seed {seed}: {result['outcome']}: {text}", file=sys.stderr)
-    return Result(name, mode, result["outcome"], cause.get("kind"), result.get("untested"))
+    seconds = result.get("duration_seconds", 0)
+    print(f"{name}, {mode}, seed {seed}: {result['outcome']} in {seconds:.0f} s: {text}", file=sys.stderr)
+    return Result(name, mode, result["outcome"], cause.get("kind"), result.get("untested"), seconds)
 
 
 def outcomes(results: list[Result], names: Container[str], mode: str) -> Counter[str]:
@@ -55,24 +62,32 @@ def row(title: str, results: list[Result], names: Container[str]) -> str:
     return f"| {title} | {' | '.join(cells)} |"
 
 
+def durations(results: list[Result], mode: str) -> str:
+    seconds = [result.seconds for result in results if result.name in CORRECT and result.mode == mode]
+    return f"{min(seconds):.0f} to {max(seconds):.0f} s" if seconds else ""
+
+
 def table(results: list[Result]) -> str:
-    lines = ["| variant | behaviour | with `valid` | without | named causes |", "|---|---|---|---|---|"]
+    lines = [f"| variant | behaviour | {' | '.join(MODES)} | named causes |", "|---" * (len(MODES) + 3) + "|"]
     for name in dict.fromkeys(result.name for result in results):
         causes = sorted({f"`{result.cause}`" for result in results if result.name == name and result.cause})
         lines.append(row(f"`{name}` | {VARIANTS[name][1]}", results, [name]) + f" {', '.join(causes)} |")
-    return "\n".join([*lines, row("**all bugs** |", results, BUGS) + " |\n"])
+    lines.append(row("**all bugs** |", results, BUGS) + " |")
+    lines.append(f"| **a correct run took** | | {' | '.join(durations(results, mode) for mode in MODES)} | |")
+    return "\n".join(lines) + "\n"
 
 
 def is_wrong(result: Result) -> bool:
     if result.name in BUGS and result.outcome == "passed":
-        return result.mode == WITH or not result.untested
-    return result.outcome == "error" or result.name in CORRECT and result.outcome == "failed"
+        return result.mode != WITHOUT or not result.untested
+    return result.outcome == "error" or result.name in CORRECT and result.outcome != "passed"
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("names", nargs="*", metavar="NAME", help="the variants to run (default: all)")
     parser.add_argument("--tool", default="redlock-chaos", help="the path of redlock-chaos")
+    parser.add_argument("--mode", action="append", choices=MODES, help="repeatable (default: all)")
     parser.add_argument("--seeds", type=int, default=5, help="the runs in each mode (default: 5)")
     parser.add_argument("--jobs", type=int, default=5, help="the runs at a time (default: 5)")
     parser.add_argument("--write", type=Path, metavar="FILE", help="replace the table in this document")
@@ -84,7 +99,8 @@ def main() -> int:
 
     folder = Path(tempfile.mkdtemp(prefix="redlock-bugs-"))
     print(f"The reports are in {folder}", file=sys.stderr)
-    cases = [(name, mode) for name in options.names or VARIANTS for mode in MODES]
+    cases = [(name, mode) for name in options.names or VARIANTS for mode in options.mode or MODES]
+    cases = [(name, mode) for name, mode in cases if mode != "30s" or name in (options.names or FEW)]
     results: list[Result] = []
     with ThreadPoolExecutor(options.jobs) as pool:
         rounds = [
@@ -98,7 +114,7 @@ def main() -> int:
                 before, rest = options.write.read_text().split(BEGIN)
                 options.write.write_text(before + BEGIN + table(results) + END + rest.split(END)[1])
     print(table(results), end="")
-    buggy = outcomes(results, BUGS, WITH)
+    buggy = Counter(result.outcome for result in results if result.name in BUGS and result.mode != WITHOUT)
     return int(any(map(is_wrong, results)) or buggy["failed"] < 0.9 * buggy.total())
 
 

@@ -26,7 +26,7 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
     let clients = (0..plan.clients).map(|client| worker_options(session, client, &resource));
     let workers =
         Workers { session, pool: WorkerPool::start(session.tool, clients.collect::<Result<_>>()?)? };
-    let injected = session.inject_faults(&workers)?;
+    let injected = session.inject_schedule(&workers)?;
 
     progress.phase("faults repaired; every client acquires every lock once more");
     recorder.run(RunEvent::FaultsRepaired);

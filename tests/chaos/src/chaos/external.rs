@@ -1,6 +1,7 @@
 //! A run with copies of the user's program as the clients.
 
 mod recovery;
+mod ttl_advice;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -14,12 +15,13 @@ use redlock_testkit::network::Protocol;
 
 use super::Result;
 use super::commands::CommandCounter;
+use super::monitor::final_violations;
 use super::session::{Clients, Session, millis};
 use crate::fault::{ClientControl, Refusals, Scope};
-use crate::fleet;
 use crate::history::{Event, History, ProgramRun, RunEvent, Workload};
 use crate::program::{Copies, DockerRun, Invocation, Launcher, Sampler, time_to_stop};
 use crate::text::readable;
+use crate::{fleet, oracle};
 
 /// Parts of the messages with which programs report that they cannot reach a server.
 const NETWORK_WORDS: [&str; 7] =
@@ -29,6 +31,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const WARM_UP: Duration = Duration::from_secs(2);
 /// A program did not run if every copy exits this often without any work.
 const MAX_FALSE_STARTS: usize = 2;
+/// The time that --fail-fast gives overlapping holders to report once more.
+const LAST_REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 struct Program<'a> {
     session: &'a Session<'a>,
@@ -64,9 +68,12 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<History> {
                 program.servers()
             ));
         }
-        session.inject_faults(program)?;
-        program.wait_for_recovery()?;
-        program.wait_for_stale_holders()?;
+        session.inject_checklist(program)?;
+        if !program.fails_fast()? {
+            program.wait_for_recovery()?;
+            // The last pause no longer excuses an overlap after this time.
+            program.wait_for_stale_holders(time_to_stop(session.plan.ttl) + session.plan.ttl)?;
+        }
         session.save_explanations(program)
     })?;
 
@@ -178,32 +185,45 @@ impl<'a> Program<'a> {
     /// Adds the last exit code and output of the first client to an error, and advice if no client has connected.
     fn explain(&self, problem: &str) -> String {
         let last = self.copies.exits().swap_remove(0).last;
-        // Shells and Docker use these codes for a program that they could not start.
-        let has_started = !matches!(last, Some((125..=127, _)));
-        // A program that fails for a reason of its own, such as a missing script, needs no advice on the network.
-        let has_other_error = last.as_ref().is_some_and(|(code, output)| {
-            let output = output.to_lowercase();
-            *code != 0 && !output.is_empty() && !NETWORK_WORDS.iter().any(|word| output.contains(word))
-        });
+        let may_be_network = last.as_ref().is_none_or(|(code, output)| may_be_network_error(*code, output));
         let (state, output) = match last {
+            Some((code @ 129..=159, output)) => {
+                (format!("exited with code {code} (signal {})", code - 128), output)
+            }
             Some((code, output)) => (format!("exited with code {code}"), output),
             None => ("was still running".to_owned(), self.copies.output(0)),
         };
+
+        // The library's own advice is for permanent nodes, and would mislead here.
+        if let Some(advice) = ttl_advice::for_output(&output, self.session.options) {
+            return advice;
+        }
+
         let text = match output.as_str() {
             "" => format!("{problem}\nClient 0 {state}, and printed nothing."),
             _ => format!("{problem}\nClient 0 {state}. Its output:\n  {}", output.replace('\n', "\n  ")),
         };
-        if has_started && !has_other_error && self.connected() == 0 {
-            format!("{text}\n{}", self.connection_advice())
-        } else {
-            text
+        if may_be_network && self.connected() == 0 {
+            return format!("{text}\n{}", self.connection_advice());
         }
+
+        text
     }
 
-    /// Waits until overlapping holds have ended, or until the last pause no longer excuses them.
-    fn wait_for_stale_holders(&self) -> Result<()> {
-        let ttl = self.session.plan.ttl;
-        let deadline = Instant::now() + time_to_stop(ttl) + ttl;
+    /// Whether --fail-fast has its violation, so that the run need not wait for the clients to recover.
+    fn fails_fast(&self) -> Result<bool> {
+        if !self.session.options.fail_fast {
+            return Ok(false);
+        }
+
+        // The next report of a holder can still withdraw its validity.
+        self.wait_for_stale_holders(LAST_REPORT_TIMEOUT)?;
+        Ok(final_violations(&oracle::evaluate(&self.history()?)) > 0)
+    }
+
+    /// Waits until overlapping holds have ended.
+    fn wait_for_stale_holders(&self, timeout: Duration) -> Result<()> {
+        let deadline = Instant::now() + timeout;
         while self.copies.has_overlap() && Instant::now() < deadline && !self.session.is_interrupted() {
             self.check_health()?;
             thread::sleep(POLL_INTERVAL);
@@ -252,6 +272,10 @@ impl Clients for Program<'_> {
         self.copies.error().map_or(Ok(()), |error| Err(error.into()))
     }
 
+    fn max_validity(&self) -> Duration {
+        self.copies.max_validity()
+    }
+
     fn before_fault(&self) {
         let Session { options, fleet, network, .. } = self.session;
         if options.check.is_some() && fleet.protocol() == Some(Protocol::Resp) {
@@ -268,6 +292,17 @@ impl Clients for Program<'_> {
 
     fn history(&self) -> Result<History> {
         Ok(self.session.history(Workload::Program(self.observed()), self.events()))
+    }
+}
+
+/// A program that fails for a reason of its own, such as a missing script, needs no advice on the network.
+fn may_be_network_error(code: u8, output: &str) -> bool {
+    let output = output.to_lowercase();
+    match code {
+        0 => true,
+        // Shells and Docker use these codes for a program that they could not start, or that a signal has ended.
+        125..=127 | 129..=159 => false,
+        _ => output.is_empty() || NETWORK_WORDS.iter().any(|word| output.contains(word)),
     }
 }
 

@@ -37,6 +37,8 @@ pub(super) fn result(summary: &Summary<'_>) -> Value {
         "late_overlaps": figures.late_overlaps,
         "faults": figures.faults.iter().cloned().collect::<BTreeMap<_, _>>(),
         "not_injected": summary.not_injected(),
+        "left_out": verdict.left_out,
+        "advice": verdict.advice,
         "server": run.server,
         "seed": run.seed,
         "command": run.command,

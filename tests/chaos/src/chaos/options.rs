@@ -10,14 +10,14 @@ use clap::builder::EnumValueParser;
 use clap::{Args, ValueEnum as _, value_parser};
 use redlock::backend::redis::RedisConfig;
 
-use crate::fault::{self, FaultKind, Plan, Scope, sizing};
+use crate::fault::{self, Course, FaultKind, Plan, Scope, sizing};
 use crate::fleet::{self, Fleet, UrlFleet};
 use crate::program::DockerRun;
 use crate::text::option_value;
 use crate::value::{Lenient, duration, items, normalise, one_of};
 
 /// The default faults for a program. Plain Redlock promises to survive them.
-const BASIC_FAULTS: [FaultKind; 8] = [
+const BASIC_FAULTS: [FaultKind; 9] = [
     FaultKind::Kill,
     FaultKind::Pause,
     FaultKind::Partition,
@@ -26,12 +26,17 @@ const BASIC_FAULTS: [FaultKind; 8] = [
     FaultKind::Stall,
     FaultKind::LateGrant,
     FaultKind::LateRelease,
+    FaultKind::ClientStop,
 ];
 const MIN_HANDOVERS: usize = 20;
+/// The length of a run without --for. A program may need longer.
+pub(super) const DEFAULT_LENGTH: Duration = Duration::from_secs(60);
+/// Released versions drew smaller seeds. With --for, those keep their schedules.
+const FIRST_CHECKLIST_SEED: u64 = 1 << 32;
 
 const KINDS: &str = "\
 The faults to inject, separated by commas
-[default: kill,pause,partition,client-kill,client-pause,stall,late-grant,late-release;
+[default: kill,pause,partition,client-kill,client-pause,stall,late-grant,late-release,client-stop;
 with --fleet sentinel, promote in place of kill; without a PROGRAM: all]
 
 kill          a node restarts with its data
@@ -51,6 +56,7 @@ delay, reset  the network delays messages, or resets connections
 reply-lost    a request arrives, but its reply does not
 client-kill   all processes of a client are killed
 client-pause  all processes of a client freeze
+client-stop   a PROGRAM's main process gets SIGTERM, and SIGKILL 10 s later
 stall         a PROGRAM freezes between two commands
 late-grant    a PROGRAM gets a granting reply after the TTL
 late-release  a PROGRAM's release arrives when the next holder has the lock
@@ -71,15 +77,19 @@ pub struct Options {
     /// The number of clients [default: 3; without a PROGRAM: 8]
     #[arg(long, value_name = "N", value_parser = Lenient(value_parser!(u32).range(1..=64)))]
     clients: Option<u32>,
-    /// How long to inject faults
-    #[arg(long = "for", default_value = "60s", value_name = "DURATION", value_parser = duration)]
-    pub length: Duration,
+    /// How long to inject faults [default: until each fault is tested; without a PROGRAM: 60s]
+    ///
+    /// A complete run takes about 70 s with a TTL of 2 s, 3 min with 10 s, and 8 min with 30 s.
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    pub length: Option<Duration>,
     /// The TTL of the locks. The length of the faults depends on it [default: 2s; with --fleet sentinel: 5s]
     ///
     /// Without this option, the faults grow to fit a longer validity that the PROGRAM reports at its start.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// The seed of the fault schedule [default: random]
+    ///
+    /// With --for, a seed below 2^32 has only random faults, in the order of earlier versions.
     #[arg(long, value_parser = Lenient(str::parse::<u64>))]
     pub seed: Option<u64>,
     /// Call the run inconclusive with fewer handovers under faults [default: 20]
@@ -126,7 +136,7 @@ pub struct Options {
     nodes: Option<u32>,
     /// The maxExpiration of clients that use this library [default: the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Nodes")]
-    max_ttl: Option<Duration>,
+    pub(super) max_ttl: Option<Duration>,
 
     /// Print the result as JSON
     #[arg(long, help_heading = "Output")]
@@ -194,6 +204,11 @@ impl std::str::FromStr for Faults {
 impl Options {
     /// Finds mistakes before the run rather than after it.
     pub(super) fn validate(&self) -> Result<(), String> {
+        // The parser drops a `--` that nothing follows, as in `redlock-chaos -- $UNSET`.
+        if !self.has_program() && std::env::args_os().any(|word| word == "--") {
+            return Err("expected a PROGRAM after `--`; omit `--` to test the built-in clients".to_owned());
+        }
+
         if self.ttl() < Duration::from_millis(10) || self.longest_ttl() < self.ttl() {
             return Err("--ttl must be at least 10ms, and at most --max-ttl".to_owned());
         }
@@ -232,8 +247,23 @@ impl Options {
         !self.program.is_empty()
     }
 
+    pub(super) fn draw_seed(&self) -> u64 {
+        let first = if self.has_program() { FIRST_CHECKLIST_SEED } else { 0 };
+        self.seed.unwrap_or_else(|| first + u64::from(rand::random::<u32>()))
+    }
+
+    pub(super) fn course(&self) -> Course {
+        if self.length.is_none() {
+            return Course::Complete;
+        }
+
+        let has_released_seed = self.seed.is_some_and(|seed| seed < FIRST_CHECKLIST_SEED);
+        let has_released_faults = !self.faults.concat().contains(&Faults::One(FaultKind::ClientStop));
+        if has_released_seed && has_released_faults { Course::Replay } else { Course::Limited }
+    }
+
     pub(super) fn kinds(&self, fleet: &dyn Fleet) -> Result<Vec<FaultKind>, String> {
-        let needs_program = |kind: FaultKind| kind.waits_for_step() && !self.has_program();
+        let needs_program = |kind: FaultKind| kind.needs_program() && !self.has_program();
         let mut possible = fault::possible(fleet);
         possible.retain(|&kind| !needs_program(kind));
         // The purpose of sentinels is to replace a master that was killed.
@@ -295,13 +325,19 @@ impl Options {
 
     /// The longer TTL that a reported validity needs, if the other options allow it.
     pub(super) fn fitted_ttl(&self, validity: Duration) -> Option<Duration> {
+        let limit = self.length.map_or(sizing::MAX_AWAITED_VALIDITY, |length| length / sizing::MIN_RUN_TTLS);
+        self.fitted_ttl_within(validity, limit)
+    }
+
+    /// The same for a run that has room for a TTL up to `limit`.
+    pub(super) fn fitted_ttl_within(&self, validity: Duration, limit: Duration) -> Option<Duration> {
         let max_ttl = self.max_ttl.unwrap_or(Duration::MAX);
         if self.has_fixed_ttl() || validity > max_ttl {
             return None;
         }
 
         let ttl = sizing::longer_ttl(self.ttl(), validity)?.min(max_ttl);
-        let fits_run = ttl <= self.length / sizing::MIN_RUN_TTLS;
+        let fits_run = ttl <= limit;
         let fits_period = self.once_per.is_none_or(|period| ttl <= period / 2);
 
         (fits_run && fits_period).then_some(ttl)
@@ -323,7 +359,7 @@ impl Options {
         let fleet = if self.uses_existing_servers() { "URLS" } else { &self.fleet };
         let options = [
             ("seed", Some(plan.seed.to_string())),
-            ("for", Some(option_value(self.length))),
+            ("for", self.length.map(option_value)),
             ("ttl", Some(option_value(plan.ttl))),
             ("timeout", self.has_program().then(|| option_value(self.timeout))),
             ("once-per", self.once_per.map(option_value)),
@@ -406,6 +442,7 @@ mod tests {
         for (option, validity, expected) in [
             ("--json", 9_890, Some(10_000)),
             ("--json", 10_000, Some(10_000)),
+            ("--json", 29_400, Some(30_000)),
             ("--json", 300, None),
             ("--json", 2_001, None),
             ("--json", u64::MAX, None),
@@ -418,6 +455,16 @@ mod tests {
             let ttl = parse(&[option, "--", "program"]).fitted_ttl(Duration::from_millis(validity));
             assert_eq!(ttl, expected.map(Duration::from_millis), "{option}, valid {validity}");
         }
+    }
+
+    #[test]
+    fn only_a_released_command_is_replayed() {
+        assert_eq!(parse(&["--seed=7", "--", "program"]).course(), Course::Complete);
+        assert_eq!(parse(&["--seed=7", "--for=9", "--", "program"]).course(), Course::Replay);
+
+        let first = parse(&["--for=9", "--", "program"]);
+        let repeated = parse(&["--for=9", "--seed", &first.draw_seed().to_string(), "--", "program"]);
+        assert_eq!([first.course(), repeated.course()], [Course::Limited; 2]);
     }
 
     #[test]

@@ -30,15 +30,19 @@ impl Progress {
         self.show(text);
     }
 
-    pub(super) fn start_faults(&self, length: Duration) {
+    pub(super) fn start_faults(&self, length: Duration, text: &str) {
         self.bar.set_length(length.as_secs());
         if let Ok(style) = ProgressStyle::with_template("[{bar:24}] {pos}/{len} s  {prefix}\n{wide_msg}") {
             self.bar.set_style(style.progress_chars("=> "));
         }
-        self.show("injecting faults");
+        self.show(text);
     }
 
     pub(super) fn advance(&self, elapsed: Duration) {
+        // A complete run can take longer than expected.
+        if self.bar.length() < Some(elapsed.as_secs()) {
+            self.bar.set_length(elapsed.as_secs());
+        }
         self.bar.set_position(elapsed.as_secs());
     }
 
@@ -66,13 +70,17 @@ impl Progress {
         }
     }
 
-    /// Prints a line that stays above the bar.
     pub(super) fn warn(&self, text: &str) {
-        // A closed stderr must not end the run.
-        let _ = self.bar.suspend(|| writeln!(io::stderr(), "warning: {text}"));
+        self.note(&format!("warning: {text}"));
     }
 
-    fn show(&self, text: &str) {
+    /// Prints a line that stays above the bar.
+    pub(super) fn note(&self, text: &str) {
+        // A closed stderr must not end the run.
+        let _ = self.bar.suspend(|| writeln!(io::stderr(), "{text}"));
+    }
+
+    pub(super) fn show(&self, text: &str) {
         self.bar.set_message(text.to_owned());
         if !self.has_bar() {
             // A closed stderr must not end the run.

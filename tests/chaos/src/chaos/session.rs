@@ -1,26 +1,28 @@
 //! The parts of a run that do not depend on its clients: nodes, proxies and faults.
 
-use std::cell::{Cell, OnceCell};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::config::Config;
 use redlock_testkit::network::{Network, Protocol};
 use tempfile::TempDir;
 
+use super::monitor::RunMonitor;
+use super::options::DEFAULT_LENGTH;
 use super::progress::Progress;
+use super::stop::Interruption;
 use super::{Options, Result, stop};
 use crate::diagnosis::Diagnosis;
-use crate::fault::{self, ClientControl, Injection, Injector, Plan, Store};
+use crate::fault::sizing::{FULL_RUN_TTLS, MAX_AWAITED_VALIDITY};
+use crate::fault::{self, Checklist, ClientControl, Course, Injection, Injector, Plan, Player, Store};
 use crate::fleet::{self, Fleet, Servers};
-use crate::history::{Event, History, Recorder, Run, RunEvent, Workload};
-use crate::oracle::{self, Rule};
-
-const EVALUATION_INTERVAL: Duration = Duration::from_millis(500);
+use crate::history::{Event, History, Omission, OmissionReason, Recorder, Run, Workload};
+use crate::oracle;
+use crate::text::option_value;
 
 /// The clients of a run.
 pub(super) trait Clients {
@@ -28,6 +30,11 @@ pub(super) trait Clients {
 
     /// Returns an error if the run cannot continue.
     fn check_health(&self) -> Result<()>;
+
+    /// The longest reported validity, or zero.
+    fn max_validity(&self) -> Duration {
+        Duration::ZERO
+    }
 
     /// Runs just before each fault is injected.
     fn before_fault(&self) {}
@@ -51,7 +58,9 @@ pub(super) struct Session<'a> {
     pub(super) recorder: Recorder,
     pub(super) progress: Progress,
     pub(super) diagnosis: Diagnosis,
-    interrupted: Arc<OnceLock<Duration>>,
+    interrupted: Arc<OnceLock<Interruption>>,
+    /// The faults that the run has left out. They are known once the faults have ended.
+    omissions: OnceLock<Vec<Omission>>,
 }
 
 impl<'a> Session<'a> {
@@ -69,13 +78,13 @@ impl<'a> Session<'a> {
         let kinds = options.kinds(&*fleet)?;
         let protocol = fleet.protocol().unwrap_or(Protocol::Bytes);
         let plan = Plan {
-            seed: options.seed.unwrap_or_else(|| rand::random::<u32>().into()),
+            seed: options.draw_seed(),
             scope: options.scope(&kinds)?,
             kinds,
             nodes: network.nodes(),
             store: Store { servers: fleet.servers(), protocol, granularity: Duration::ZERO },
             clients: options.clients(),
-            length: options.length,
+            length: options.length.unwrap_or(DEFAULT_LENGTH),
             ttl: options.ttl(),
             max_ttl: options.longest_ttl(),
             interval: options.fault_interval(options.ttl()),
@@ -85,8 +94,19 @@ impl<'a> Session<'a> {
         if protocol == Protocol::Resp {
             diagnosis.observe(&network);
         }
-        let mut session =
-            Self { options, tool, plan, network, fleet, folder, recorder, progress, diagnosis, interrupted };
+        let mut session = Self {
+            options,
+            tool,
+            plan,
+            network,
+            fleet,
+            folder,
+            recorder,
+            progress,
+            diagnosis,
+            interrupted,
+            omissions: OnceLock::new(),
+        };
         if !options.uses_existing_servers() {
             // New nodes have no locks, so they need no quarantine.
             let addresses = fleet::direct_addresses(&*session.fleet);
@@ -129,63 +149,109 @@ impl<'a> Session<'a> {
         self.interrupted.get().is_some()
     }
 
-    /// Injects the faults, repairs them all, and returns them.
-    pub(super) fn inject_faults(&self, clients: &dyn Clients) -> Result<Vec<Injection>> {
-        let injector = Injector { fleet: &*self.fleet, network: &self.network, clients: clients.control() };
-        let injections = fault::schedule(&self.plan);
-        let (stop, failure, due) = (AtomicBool::new(false), OnceCell::new(), Cell::new(Instant::now()));
-        let late_overlaps = Cell::new(0);
-        let record = |event| {
-            if matches!(event, RunEvent::Fault { .. }) {
-                clients.before_fault();
-            }
-            self.progress.event(&event);
-            self.recorder.run(event);
-        };
-        let on_tick = |progress: fault::Progress| {
-            self.progress.advance(progress.elapsed);
-            let is_done = clients.check_health().and_then(|()| self.evaluate(clients, &due, &late_overlaps));
-            let is_done = is_done.unwrap_or_else(|error| {
-                failure.get_or_init(|| error);
-                true
-            });
-            stop.fetch_or(is_done || self.is_interrupted(), Ordering::SeqCst);
-        };
-        self.progress.start_faults(self.plan.length);
-        let injected = fault::play(&injector, &self.plan, &injections, &record, &stop, &on_tick)?;
-        failure.into_inner().map_or(Ok(injected), Err)
+    /// The longest wait for a hold while no fault is in effect.
+    pub(super) fn recovery_timeout(&self, validity: Duration) -> Duration {
+        let mut expiry = 3 * self.plan.max_ttl;
+        if validity <= MAX_AWAITED_VALIDITY {
+            // A validity is a little below its TTL.
+            expiry = expiry.max(validity + validity / 10);
+        }
+
+        self.options.timeout + expiry + self.options.once_per.unwrap_or_default()
     }
 
-    /// Shows the evidence so far, if that is due. Returns whether the faults can end early.
-    fn evaluate(
-        &self,
-        clients: &dyn Clients,
-        due: &Cell<Instant>,
-        late_overlaps: &Cell<usize>,
-    ) -> Result<bool> {
-        let Options { fail_fast, until_handovers, .. } = *self.options;
-        let started = Instant::now();
-        let needs_saving = self.diagnosis.needs_saving();
-        let is_needed = fail_fast || until_handovers.is_some() || self.progress.has_bar() || needs_saving;
-        if started < due.get() || !is_needed {
-            return Ok(false);
+    /// Injects a random schedule into the built-in clients, repairs all faults, and returns them.
+    pub(super) fn inject_schedule(&self, clients: &dyn Clients) -> Result<Vec<Injection>> {
+        let monitor = RunMonitor::new(self, clients);
+        self.announce_fixed_length();
+
+        let injected = fault::play(
+            &self.injector(clients),
+            &self.plan,
+            &fault::schedule(&self.plan),
+            &|event| monitor.record(event),
+            &monitor.stop,
+            &|progress| monitor.on_tick(progress),
+        )?;
+
+        let has_ended_early = monitor.stop.load(Ordering::SeqCst);
+        let reason = if has_ended_early { OmissionReason::EndedEarly } else { OmissionReason::NoTime };
+        self.omissions.get_or_init(|| fault::omissions(&self.plan, None, &self.recorder.events(), reason));
+        monitor.finish()?;
+        Ok(injected)
+    }
+
+    /// Injects the faults into a program, and repairs them all.
+    pub(super) fn inject_checklist(&self, clients: &dyn Clients) -> Result<()> {
+        let monitor = RunMonitor::new(self, clients);
+        let course = self.options.course();
+        if course == Course::Complete {
+            let length = fault::expected_length(&self.plan);
+            self.progress.note(&format!(
+                "testing every fault with a TTL of {} should take about {}; --for sets a limit",
+                option_value(self.plan.ttl),
+                option_value(length)
+            ));
+            self.progress.start_faults(length, "injecting faults");
+        } else {
+            self.announce_fixed_length();
         }
-        let verdict = oracle::evaluate(&clients.history()?);
-        // A long history takes long to check, and the next fault must wait for that.
-        due.set(Instant::now() + EVALUATION_INTERVAL.max(started.elapsed() * 30));
-        let has_new_overlap = late_overlaps.replace(verdict.figures.late_overlaps) < late_overlaps.get();
-        if needs_saving {
-            self.save_explanations(clients)?;
-        } else if fail_fast && has_new_overlap && !clients.control().reports_validity() {
-            clients.inspect_traffic()?;
+
+        let reason = Checklist::new(
+            Player::new(
+                &self.injector(clients),
+                &self.plan,
+                &|event| monitor.record(event),
+                &monitor.stop,
+                &|progress| monitor.on_tick(progress),
+            ),
+            &monitor,
+        )
+        .run(course)?;
+
+        let mut omissions =
+            fault::omissions(&self.plan, Some(clients.control()), &self.recorder.events(), reason);
+        if self.is_too_short_for(clients.max_validity()) {
+            omissions.push(Omission { fault: "lock-expiry".to_owned(), reason: OmissionReason::NoTime });
         }
-        // Events that are not written yet may still excuse a violation of the other rules.
-        let is_final = |rule| matches!(rule, Rule::MutualExclusion | Rule::TokenOrder | Rule::OncePerPeriod);
-        let violations = verdict.violations.iter().filter(|violation| is_final(violation.rule)).count();
-        let handovers = verdict.figures.handovers;
-        self.progress.evidence(handovers, violations);
-        let has_enough = until_handovers.is_some_and(|enough| handovers >= enough);
-        Ok(fail_fast && violations > 0 || has_enough && verdict.missing_evidence.is_none())
+        self.omissions.get_or_init(|| omissions);
+        monitor.finish()
+    }
+
+    fn announce_fixed_length(&self) {
+        self.progress.start_faults(
+            self.plan.length,
+            &format!("injecting faults for {}", option_value(self.plan.length)),
+        );
+    }
+
+    fn injector<'s>(&'s self, clients: &'s dyn Clients) -> Injector<'s> {
+        Injector { fleet: &*self.fleet, network: &self.network, clients: clients.control() }
+    }
+
+    /// Whether --for has kept the faults shorter than the program's locks.
+    fn is_too_short_for(&self, validity: Duration) -> bool {
+        self.options.fitted_ttl(validity).is_none() && self.complete_ttl(validity) > self.plan.ttl
+    }
+
+    /// The TTL that would size the faults without --for.
+    fn complete_ttl(&self, validity: Duration) -> Duration {
+        self.options.fitted_ttl_within(validity, MAX_AWAITED_VALIDITY).unwrap_or(self.plan.ttl)
+    }
+
+    /// The length of a run that leaves no fault out.
+    fn complete_length(&self, workload: Workload) -> Duration {
+        let Workload::Program(program) = workload else {
+            return (self.plan.max_ttl * FULL_RUN_TTLS).max(2 * self.plan.length);
+        };
+
+        let ttl = self.complete_ttl(Duration::from_millis(program.max_validity_millis));
+        fault::expected_length(&Plan {
+            ttl,
+            max_ttl: self.plan.max_ttl.max(ttl),
+            length: DEFAULT_LENGTH,
+            ..self.plan.clone()
+        })
     }
 
     /// Explains the violations so far, before their traffic is dropped or their keys are released.
@@ -213,7 +279,13 @@ impl<'a> Session<'a> {
             without: options.without.iter().cloned().collect(),
             workload,
             min_handovers: options.min_handovers(),
-            interrupted_after_millis: self.interrupted.get().copied().map(millis),
+            interrupted_after_millis: self.interrupted.get().map(|signal| millis(signal.after)),
+            is_terminated: self.interrupted.get().is_some_and(|signal| !signal.is_ctrl_c),
+            omissions: self.omissions.get().cloned().unwrap_or_default(),
+            complete_length_millis: self
+                .omissions
+                .get()
+                .map_or(0, |_| millis(self.complete_length(workload))),
             ended_at: Some(redlock::Instant::now().as_nanos()),
         };
         History::new(run, events)

@@ -9,7 +9,7 @@ use std::time::Duration;
 use console::style;
 
 use crate::diagnosis::{Explanations, main_causes};
-use crate::history::{Event, History, ProgramRun, Workload};
+use crate::history::{Event, History, Omission, ProgramRun, Workload};
 use crate::oracle::{Outcome, Percentiles, Status, Terms, Updates, Verdict};
 use crate::report::remedy;
 use crate::text::{count, grouped, readable, wrap};
@@ -38,6 +38,9 @@ impl fmt::Display for Summary<'_> {
             Outcome::Inconclusive => title.yellow(),
         };
         writeln!(f, "{title}: {}", wrap(&self.verdict.headline(), outcome.title().len() + 2))?;
+        if let Some(left_out) = self.verdict.left_out_text() {
+            headline(f, "Left out:", &left_out)?;
+        }
         if let Some(untested) = self.verdict.caveat() {
             headline(f, "Not tested:", untested)?;
         }
@@ -125,8 +128,8 @@ impl Summary<'_> {
         line(f, "duration", readable(Duration::from_nanos(end - start)))?;
         line(f, "nodes", format!("{} ({}, {})", run.nodes.len(), run.fleet, run.server))?;
         line(f, "faults", counts(&figures.faults))?;
-        if !self.not_injected().is_empty() {
-            line(f, "not injected", self.not_injected().join(", "))?;
+        if !run.omissions.is_empty() {
+            line(f, "not injected", Omission::describe(&run.omissions))?;
         }
         if figures.faults_without_effect > 0 {
             line(f, "without effect", count(figures.faults_without_effect, "more fault", "more faults"))?;

@@ -60,7 +60,7 @@ fn blocked_state(
         return None;
     }
 
-    let lasting = copies.iter().filter(|copy| copy.outlasts(timeline.run.max_ttl_millis)).count();
+    let lasting = copies.iter().filter(|copy| copy.outlasts(timeline.run.longest_key_ttl_millis())).count();
     if trace.prevents_majority(key, lasting) {
         return Some(IdleState::Stuck);
     }

@@ -7,8 +7,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use redlock_testkit::network::Protocol;
-use redlock_testkit::support::poll;
 
+use super::executor::Executor;
 use super::limits::{Limits, Place};
 use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation, Scope};
 use crate::fleet::Action;
@@ -47,27 +47,33 @@ impl<'a> Aim<'a> {
     }
 
     /// Waits for a long hold in its early part, which will probably need renewals throughout a split.
-    pub(super) fn wait_for_long_hold(&self) {
+    pub(super) fn wait_for_long_hold(&self, executor: &Executor<'_>) {
         let ttl = self.plan.ttl;
-        let is_early = |holder: &Holder| (ttl / 4..3 * ttl).contains(&holder.age());
-        poll(2 * ttl, || self.injector.clients.holders(), |holders| holders.iter().any(is_early));
+        let early = ttl / 4..3 * ttl;
+        executor.wait_until(2 * ttl, || {
+            self.injector.clients.holders().iter().any(|holder| early.contains(&holder.age()))
+        });
     }
 
     /// Extends a hold on one side of a split, so that a hold on the other side would overlap it.
     ///
     /// The split has slowed the acquire, so only a reported validity or the Redis traffic makes that safe.
-    pub(super) fn extend_hold_in_split(&self) {
+    pub(super) fn extend_hold_in_split(&self, executor: &Executor<'_>) {
         if self.injector.clients.reports_validity() || self.plan.store.protocol == Protocol::Resp {
             let request = Prolongation { name: None, at_most: self.plan.ttl / 2 };
-            self.injector.clients.prolong_next_hold(&request, self.plan.ttl / 4);
+            executor.prolong_next_hold(&request, self.plan.ttl / 4);
         }
     }
 
     /// Returns the fault with its real target, and a note if that target holds or granted a lock.
-    pub(super) fn redirect(&mut self, planned: &Injection) -> (Injection, Option<String>) {
+    pub(super) fn redirect(
+        &mut self,
+        planned: &Injection,
+        executor: &Executor<'_>,
+    ) -> (Injection, Option<String>) {
         let holder = match self.last.take() {
             Some((at, holder)) if at == planned.after => holder,
-            _ => self.find_holder(planned),
+            _ => self.find_holder(planned, executor),
         };
         let (target, is_hit, verb) = match planned.target {
             Target::Node(node) => {
@@ -98,10 +104,12 @@ impl<'a> Aim<'a> {
         (injection, note)
     }
 
-    fn find_holder(&self, planned: &Injection) -> Option<Holder> {
+    fn find_holder(&self, planned: &Injection, executor: &Executor<'_>) -> Option<Holder> {
         let is_failover = planned.kind == FaultKind::Promote && self.injector.clients.reports_holds();
         if is_failover {
             self.let_replicas_lag(planned.after);
+            // A lock that the replicas have copied would keep the next client out, like the lost one.
+            executor.sleep(self.plan.ttl);
         }
         let is_wipe = is_failover || self.plan.scope == Scope::Majority && planned.kind.loses_data();
         // Waiting postpones the whole schedule, so only faults that are pointless without a holder wait.
@@ -116,16 +124,17 @@ impl<'a> Aim<'a> {
         // Other faults may have slowed the acquire, unless the scope is a majority. An extension is unsafe then.
         if is_wipe
             && self.plan.scope == Scope::Majority
-            && let Some(holder) = self.injector.clients.prolong_next_hold(&request, timeout)
+            && let Some(holder) = executor.prolong_next_hold(&request, timeout)
         {
             return Some(holder);
         }
-        let newest = || {
-            let holders = self.injector.clients.holders().into_iter();
-            let running = holders.filter(|holder| self.processes.is_idle(holder.client, planned.after));
-            running.max_by_key(|holder| holder.since)
-        };
-        poll(timeout.saturating_sub(started.elapsed()), newest, Option::is_some)
+        executor.wait_for(timeout.saturating_sub(started.elapsed()), || self.newest_holder(planned.after))
+    }
+
+    fn newest_holder(&self, now: Duration) -> Option<Holder> {
+        let holders = self.injector.clients.holders().into_iter();
+        let running = holders.filter(|holder| self.processes.is_idle(holder.client, now));
+        running.max_by_key(|holder| holder.since)
     }
 
     /// Gives each healthy node a replica that has no current lock. The nodes of the next hold are not known yet.
@@ -137,8 +146,6 @@ impl<'a> Aim<'a> {
                 scope.spawn(move || drop(fleet.act(node, Action::Lag)));
             }
         });
-        // A lock that the replicas have copied would keep the next client out, like the lost one.
-        thread::sleep(self.plan.ttl);
     }
 
     fn client(&mut self, placeholder: usize, planned: &Injection, holder: Option<&Holder>) -> (usize, bool) {

@@ -178,6 +178,7 @@ impl<'a> Draw<'a> {
             | FaultKind::Switchover
             | FaultKind::Backup
             | FaultKind::Reset
+            | FaultKind::ClientStop
             | FaultKind::ClientKill => return None,
         };
         Some(self.between(from, to))
@@ -187,7 +188,7 @@ impl<'a> Draw<'a> {
         let node = self.random.random_range(0..self.plan.nodes.max(1));
         let client = self.random.random_range(0..self.plan.clients.max(1));
         match kind {
-            FaultKind::ClientKill | FaultKind::ClientPause => Target::Client(client),
+            FaultKind::ClientKill | FaultKind::ClientStop | FaultKind::ClientPause => Target::Client(client),
             _ if kind.waits_for_step() => Target::Client(client),
             FaultKind::ReplyLost => Target::Way { client, node },
             FaultKind::Partition | FaultKind::Delay | FaultKind::Reset => {

@@ -257,6 +257,8 @@ impl Observed {
 
 fn stopped_client(injection: &Injection) -> Option<usize> {
     match injection.target {
+        // A program may go on working after SIGTERM.
+        _ if injection.kind == FaultKind::ClientStop => None,
         Target::Client(client) if injection.kind.signals_client() => Some(client),
         _ => None,
     }

@@ -11,6 +11,9 @@ use super::{FaultKind, Holder};
 use crate::fleet::{Action, Fleet};
 use crate::history::{FaultId, Target};
 
+/// The start of the description of each part of a split.
+pub(super) const SPLIT: &str = "split";
+
 /// One scheduled fault, with its time and target.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Injection {
@@ -86,9 +89,9 @@ impl Injection {
             Figures::ReplyTo(Some(word)) => format!("the next reply to {word}"),
             Figures::Reaches(nodes) => {
                 let names: Vec<_> = nodes.iter().map(|node| format!("node {node}")).collect();
-                format!("split: reaches only {}", names.join(" and "))
+                format!("{SPLIT}: reaches only {}", names.join(" and "))
             }
-            Figures::ReachedBy(client) => format!("split: only client {client} reaches it"),
+            Figures::ReachedBy(client) => format!("{SPLIT}: only client {client} reaches it"),
             Figures::Step(description) => description.clone(),
             Figures::While(down) => {
                 let nodes: Vec<_> = down.iter().map(usize::to_string).collect();
@@ -142,6 +145,16 @@ pub trait ClientControl: Send + Sync {
     /// SIGKILL, and another process in its place.
     fn kill_and_replace(&self, client: usize) -> io::Result<()>;
 
+    /// Sends SIGTERM to the main process. Only [`Self::kill_and_replace`] starts the client again.
+    fn request_stop(&self, _client: usize) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    /// Whether the main process still runs after [`Self::request_stop`].
+    fn is_stopping(&self, _client: usize) -> bool {
+        false
+    }
+
     /// The clients that are known to hold a contested lock now.
     fn holders(&self) -> Vec<Holder> {
         Vec::new()
@@ -149,6 +162,20 @@ pub trait ClientControl: Send + Sync {
 
     /// Whether the clients report their holds and wait for a reply. The methods below need that.
     fn reports_holds(&self) -> bool {
+        self.hold_count() > 0
+    }
+
+    fn hold_count(&self) -> usize {
+        0
+    }
+
+    /// The holders that wait for no delayed reply.
+    fn working_holders(&self) -> Vec<Holder> {
+        Vec::new()
+    }
+
+    /// Whether any hold has ended with `leave`.
+    fn reports_releases(&self) -> bool {
         false
     }
 
@@ -167,8 +194,15 @@ pub trait ClientControl: Send + Sync {
         false
     }
 
-    /// Waits for a hold, and extends it within its validity. Returns `None` if that is not possible.
-    fn prolong_next_hold(&self, _request: &Prolongation, _timeout: Duration) -> Option<Holder> {
+    /// Extends the next suitable hold within its validity.
+    fn request_prolongation(&self, _request: &Prolongation) {}
+
+    fn is_hold_prolonged(&self) -> bool {
+        false
+    }
+
+    /// Withdraws the request, and returns the holder that it has extended.
+    fn finish_prolongation(&self) -> Option<Holder> {
         None
     }
 }
@@ -232,6 +266,7 @@ impl Injector<'_> {
             (FaultKind::ClientPause | FaultKind::Stall, _) => {
                 self.client(injection, |client| self.clients.pause(client))
             }
+            (FaultKind::ClientStop, _) => self.client(injection, |client| self.clients.request_stop(client)),
             // The proxies already hold the messages of the step.
             (FaultKind::LateGrant | FaultKind::LateRelease, Figures::Step(_)) => Ok(()),
             (kind, figures) => Err(format!("the fault `{kind}` cannot be injected with {figures:?}")),
@@ -254,6 +289,7 @@ impl Injector<'_> {
             FaultKind::ClientPause | FaultKind::Stall => {
                 self.client(injection, |client| self.clients.resume(client))
             }
+            FaultKind::ClientStop => self.client(injection, |client| self.clients.kill_and_replace(client)),
             FaultKind::Power
             | FaultKind::Flush
             | FaultKind::Promote

@@ -52,7 +52,7 @@ impl<'a> Limits<'a> {
                 has_nodes && self.plan.clients > 0 && self.plan.store.protocol == Protocol::Resp
             }
             FaultKind::Outage => self.most_down() > 0,
-            FaultKind::ClientKill | FaultKind::ClientPause => self.plan.clients > 0,
+            FaultKind::ClientKill | FaultKind::ClientPause | FaultKind::ClientStop => self.plan.clients > 0,
             FaultKind::Partition | FaultKind::Delay | FaultKind::Reset | FaultKind::ReplyLost => {
                 has_nodes && self.plan.clients > 0
             }
@@ -269,7 +269,7 @@ impl Place {
     pub(super) const fn of(kind: FaultKind) -> Self {
         match kind {
             FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset => Self::Ways,
-            FaultKind::ClientKill | FaultKind::ClientPause => Self::Client,
+            FaultKind::ClientKill | FaultKind::ClientPause | FaultKind::ClientStop => Self::Client,
             _ if kind.waits_for_step() => Self::Client,
             _ => Self::Node,
         }

@@ -58,6 +58,7 @@ const fn needs(kind: FaultKind) -> &'static [Action] {
         | FaultKind::Delay
         | FaultKind::Reset
         | FaultKind::ClientKill
+        | FaultKind::ClientStop
         | FaultKind::ClientPause
         | FaultKind::Stall
         | FaultKind::LateGrant

@@ -91,18 +91,12 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
     let mut kinds = plan.kinds.clone();
     kinds.sort_unstable();
     kinds.dedup();
-    kinds.retain(|&kind| limits.allow(kind));
+    kinds.retain(|&kind| is_scheduled(kind) && limits.allow(kind));
     kinds.sort_by_key(|&kind| limits.needs_room(kind));
     let at_steps: Vec<_> = kinds.extract_if(.., |kind| kind.waits_for_step()).collect();
     let is_mixed = !kinds.is_empty();
     if plan.scope == Scope::Majority {
-        let hits_majority = |kind: &mut FaultKind| {
-            Place::of(*kind) == Place::Node
-                && !kind.moves_clock()
-                && !kind.is_harmless()
-                && *kind != FaultKind::Outage
-        };
-        let of_nodes: Vec<_> = kinds.extract_if(.., hits_majority).collect();
+        let of_nodes: Vec<_> = kinds.extract_if(.., |kind| can_hit_majority(*kind)).collect();
         injections = majorities(&of_nodes, plan, &limits, &mut draw);
     }
     for &kind in &kinds {
@@ -132,8 +126,17 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
 
 /// The kinds of a plan that its schedule has no room for: there are too few nodes or clients, or it is too short.
 pub fn left_out(plan: &Plan, injections: &[Injection]) -> Vec<FaultKind> {
-    let is_missing = |kind: &&FaultKind| injections.iter().all(|injection| injection.kind != **kind);
-    plan.kinds.iter().filter(is_missing).copied().collect()
+    let scheduled = plan.kinds.iter().copied().filter(|&kind| is_scheduled(kind));
+    scheduled.filter(|&kind| injections.iter().all(|injection| injection.kind != kind)).collect()
+}
+
+/// A graceful stop follows the schedule. Drawing it would change the schedules of released seeds.
+fn is_scheduled(kind: FaultKind) -> bool {
+    kind != FaultKind::ClientStop
+}
+
+pub(super) fn can_hit_majority(kind: FaultKind) -> bool {
+    Place::of(kind) == Place::Node && !kind.moves_clock() && !kind.is_harmless() && kind != FaultKind::Outage
 }
 
 /// The number of faults to draw. Some of them will not fit.

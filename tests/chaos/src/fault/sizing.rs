@@ -4,8 +4,12 @@ use std::time::Duration;
 
 /// A shorter run has no room for the longest faults.
 pub(crate) const MIN_RUN_TTLS: u32 = 4;
-/// The length of a default run, which has room for each kind of fault.
+/// A random schedule of this length has room for each kind of fault.
 pub(crate) const FULL_RUN_TTLS: u32 = 30;
+/// The length of a fault that need not outlast a lock, unless the TTL is shorter.
+pub(crate) const SHORT_FAULT: Duration = Duration::from_secs(2);
+/// The tool waits for no longer validity unless its options say so. A program may report an endless one.
+pub(crate) const MAX_AWAITED_VALIDITY: Duration = Duration::from_secs(300);
 
 /// The TTL that fits `validity`, unless the faults for `ttl` already outlast it.
 pub(crate) fn longer_ttl(ttl: Duration, validity: Duration) -> Option<Duration> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::indexed::{Fault, IndexedHistory};
 use crate::fault::FaultKind;
-use crate::fault::sizing::{FULL_RUN_TTLS, longer_ttl};
+use crate::fault::sizing::longer_ttl;
 use crate::history::{History, ProgramRun, Run, Target, Workload, nanos};
 use crate::text::{option_value, readable};
 
@@ -53,10 +53,8 @@ pub(super) fn resize_warning(run: &Run) -> Option<String> {
     let ttl = Duration::from_millis(run.ttl_millis);
 
     Some(format!(
-        "the program reported a validity above CHAOS_TTL_MS, so the faults were sized as with --ttl {}; a \
-         full set of them takes --for {}",
-        option_value(ttl),
-        option_value(ttl * FULL_RUN_TTLS)
+        "the program reported a validity above CHAOS_TTL_MS, so the faults were sized as with --ttl {}",
+        option_value(ttl)
     ))
 }
 
@@ -67,9 +65,7 @@ fn options_for(ttl: Duration, history: &History, program: &ProgramRun) -> String
     if Duration::from_millis(history.run.max_ttl_millis) < ttl {
         options += &format!(" --max-ttl {}", option_value(ttl));
     }
-    if length(history) < ttl * FULL_RUN_TTLS {
-        options += &format!(" --for {}", option_value(ttl * FULL_RUN_TTLS));
-    }
+
     if program.once_per_millis.is_some_and(|period| Duration::from_millis(period) < 2 * ttl) {
         options += &format!(" --once-per {}, and give the job that period", option_value(2 * ttl));
     }
@@ -82,19 +78,10 @@ fn advice_for_more_faults(history: &History, program: &ProgramRun) -> String {
         return "add --faults client-pause".to_owned();
     }
 
-    let full_run = Duration::from_millis(history.run.ttl_millis) * FULL_RUN_TTLS;
-    let longer_run = option_value(full_run.max(2 * length(history)));
-
     match program.until_handovers {
-        Some(_) => format!("use --for {longer_run} without --until-handovers"),
-        None => format!("use --for {longer_run}"),
+        Some(_) => "run without --for and --until-handovers".to_owned(),
+        None => "run to the end, without --for".to_owned(),
     }
-}
-
-/// The duration of the run, in whole seconds.
-fn length(history: &History) -> Duration {
-    let (start, end) = history.span();
-    Duration::from_secs(Duration::from_nanos(end - start).as_secs())
 }
 
 /// Whether faults kept a holder from renewing its lock for a whole validity.

@@ -1,13 +1,13 @@
 //! Explains why a run cannot pass even without a violation, and says what to change.
 
 use super::indexed::{Effect, Fault, IndexedHistory};
-use super::{Figures, evidence, late_work, liveness};
+use super::{Figures, evidence, late_work, liveness, omissions};
 use crate::history::{ProgramRun, Run, Target, Workload};
 use crate::text::count;
 
 /// A run that only `--check` evaluates needs this many faults, and this many commands after the first of
 /// them.
-const MIN_FAULTS: usize = 3;
+pub(crate) const MIN_FAULTS: usize = 3;
 const MIN_COMMANDS: usize = 10;
 
 pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> Option<String> {
@@ -38,6 +38,11 @@ pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures)
     with_reports(run, program, indexed).or_else(|| few_handovers(run, indexed, figures))
 }
 
+/// A timeout or a cancelled job must not look like a pass.
+pub(super) fn termination(run: &Run) -> Option<String> {
+    run.is_terminated.then(|| "SIGTERM or SIGHUP ended the run before it was complete".to_owned())
+}
+
 /// The reason why the faults did not reach the program.
 fn ineffective_faults(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> Option<String> {
     if let Some(client) = evading_client(indexed) {
@@ -63,7 +68,7 @@ fn ineffective_faults(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures
     }
 
     if effective == 0 {
-        return Some("no fault was injected; run for longer with --for".to_owned());
+        return Some("no fault was injected; run for longer".to_owned());
     }
 
     None
@@ -100,9 +105,7 @@ fn without_reports(run: &Run, program: &ProgramRun, faults: usize) -> Option<Str
 
     if faults < MIN_FAULTS {
         let faults = count(faults, "fault was", "faults were");
-        return Some(format!(
-            "only {faults} injected, expected at least {MIN_FAULTS}; run for longer with --for"
-        ));
+        return Some(format!("only {faults} injected, expected at least {MIN_FAULTS}; run for longer"));
     }
 
     if let Some(commands) = program.commands
@@ -152,7 +155,10 @@ fn few_handovers(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> 
         return None;
     }
 
-    let advice = if found > 0 {
+    let advice = if found > 0 && omissions::advice(run).is_some() {
+        // The advice for the faults that were left out names the length.
+        "run for longer".to_owned()
+    } else if found > 0 {
         let seconds = seconds_needed(indexed, expected as f64 / found as f64);
         format!("at this rate, use --for {seconds}s")
     } else if run.clients == 1 {

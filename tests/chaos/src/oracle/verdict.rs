@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::history::{HoldId, IdleLock};
+use crate::history::{HoldId, IdleLock, Omission};
 use crate::text::{count, locks};
 
 #[derive(Debug, Clone, PartialEq, Default)]
@@ -15,6 +15,10 @@ pub struct Verdict {
     pub missing_evidence: Option<String>,
     /// The behaviour that a pass says nothing about, with the reason.
     pub untested: Option<String>,
+    /// The faults that apply, but have not taken effect.
+    pub left_out: Vec<Omission>,
+    /// The change of `--for` that makes room for them.
+    pub advice: Option<String>,
     /// Suspicious observations that break no rule.
     pub warnings: Vec<String>,
     pub idle_locks: Vec<IdleLock>,
@@ -50,6 +54,19 @@ impl Verdict {
         self.untested.as_deref()
     }
 
+    /// The faults that were left out, with the reasons and the advice. They do not matter after a violation.
+    pub(crate) fn left_out_text(&self) -> Option<String> {
+        if !self.is_good() || self.left_out.is_empty() {
+            return None;
+        }
+
+        let faults = Omission::describe(&self.left_out);
+        Some(match &self.advice {
+            Some(advice) => format!("{faults}. To test everything, {advice}"),
+            None => faults,
+        })
+    }
+
     /// The headline and the caveat, in one line.
     pub fn reason(&self) -> String {
         match self.caveat() {
@@ -60,13 +77,19 @@ impl Verdict {
 
     /// The reason for the outcome.
     pub(crate) fn headline(&self) -> String {
-        let reason = if !self.is_good() {
+        let mut reason = if !self.is_good() {
             self.reason_for_failure()
         } else if let Some(missing_evidence) = &self.missing_evidence {
             missing_evidence.clone()
         } else {
             self.reason_for_pass()
         };
+
+        // This comes first, because a long reason wraps.
+        if self.left_out_text().is_some() {
+            let faults = count(self.left_out.len(), "fault was", "faults were");
+            reason = format!("{faults} left out; {reason}");
+        }
 
         match self.interrupted_after {
             Some(time) => format!("{reason} (interrupted after {:.0} s)", time.as_secs_f64()),

@@ -3,9 +3,10 @@
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
-use std::{io, mem, thread};
+use std::{io, mem};
 
 use redlock_testkit::network::Network;
+use rustix::process::Pid;
 
 use super::process::{Launcher, Process};
 use super::reports::Prolong;
@@ -42,9 +43,17 @@ struct Member {
     launcher: Launcher,
     process: Process,
     started: Instant,
-    is_paused: bool,
+    state: State,
     exits: Exits,
     events: Vec<Event>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Running,
+    Paused,
+    /// This main process has got SIGTERM.
+    Stopping(Pid),
 }
 
 impl Copies {
@@ -62,7 +71,7 @@ impl Copies {
                 launcher,
                 process,
                 started,
-                is_paused: false,
+                state: State::Running,
                 exits,
                 events,
             }));
@@ -138,10 +147,6 @@ impl Copies {
         locked(&self.server.reports).error.clone()
     }
 
-    pub(crate) fn hold_count(&self) -> usize {
-        locked(&self.server.reports).holds.len()
-    }
-
     /// The greatest value of `valid` so far, or zero.
     pub(crate) fn max_validity(&self) -> Duration {
         locked(&self.server.reports).max_validity
@@ -190,28 +195,58 @@ impl Copies {
 impl ClientControl for Copies {
     fn pause(&self, client: usize) -> io::Result<()> {
         let mut member = locked(&self.members[client]);
-        member.is_paused = true;
+        member.state = State::Paused;
         member.process.pause()
     }
 
     fn resume(&self, client: usize) -> io::Result<()> {
         let mut member = locked(&self.members[client]);
-        member.is_paused = false;
+        member.state = State::Running;
         member.process.resume()
     }
 
     fn kill_and_replace(&self, client: usize) -> io::Result<()> {
         let mut member = locked(&self.members[client]);
         member.process.kill()?;
+
+        member.state = State::Running;
+        locked(&self.server.reports).stopping.remove(&client);
         member.restart()
+    }
+
+    fn request_stop(&self, client: usize) -> io::Result<()> {
+        let mut member = locked(&self.members[client]);
+        locked(&self.server.reports).stopping.insert(client);
+
+        if let Some(main) = member.process.request_stop()? {
+            member.state = State::Stopping(main);
+        }
+        Ok(())
+    }
+
+    fn is_stopping(&self, client: usize) -> bool {
+        let mut member = locked(&self.members[client]);
+        let State::Stopping(main) = member.state else { return false };
+
+        member.process.main_process() == Some(main)
     }
 
     fn holders(&self) -> Vec<Holder> {
         locked(&self.server.reports).holders.values().cloned().collect()
     }
 
-    fn reports_holds(&self) -> bool {
-        self.hold_count() > 0
+    fn hold_count(&self) -> usize {
+        locked(&self.server.reports).holds.len()
+    }
+
+    fn working_holders(&self) -> Vec<Holder> {
+        let reports = locked(&self.server.reports);
+        let working = reports.holders.iter().filter(|&(&index, _)| !reports.holds[index].is_delayed(now()));
+        working.map(|(_, holder)| holder.clone()).collect()
+    }
+
+    fn reports_releases(&self) -> bool {
+        locked(&self.server.reports).has_releases
     }
 
     fn watch_holds(&self, watcher: HoldWatcher) {
@@ -231,18 +266,16 @@ impl ClientControl for Copies {
         locked(&self.server.reports).has_validities
     }
 
-    fn prolong_next_hold(&self, request: &Prolongation, timeout: Duration) -> Option<Holder> {
-        if !self.reports_holds() {
-            return None;
-        }
-        let (reports, requested) =
-            (&self.server.reports, || Prolong::Requested { ttl: self.ttl, request: request.clone() });
-        locked(reports).prolong = requested();
-        let started = Instant::now();
-        while locked(reports).prolong == requested() && started.elapsed() < timeout {
-            thread::sleep(Duration::from_millis(2));
-        }
-        match mem::replace(&mut locked(reports).prolong, Prolong::Idle) {
+    fn request_prolongation(&self, request: &Prolongation) {
+        locked(&self.server.reports).prolong = Prolong::Requested { ttl: self.ttl, request: request.clone() };
+    }
+
+    fn is_hold_prolonged(&self) -> bool {
+        matches!(locked(&self.server.reports).prolong, Prolong::Granted(_))
+    }
+
+    fn finish_prolongation(&self) -> Option<Holder> {
+        match mem::replace(&mut locked(&self.server.reports).prolong, Prolong::Idle) {
             Prolong::Granted(holder) => Some(holder),
             _ => None,
         }
@@ -252,7 +285,7 @@ impl ClientControl for Copies {
 impl Member {
     fn restart_if_exited(&mut self) -> io::Result<()> {
         let Some(code) = self.process.wait(Duration::ZERO)? else { return Ok(()) };
-        if self.is_paused || code != 0 && self.started.elapsed() < RESTART_INTERVAL {
+        if self.state != State::Running || code != 0 && self.started.elapsed() < RESTART_INTERVAL {
             return Ok(());
         }
         match code {

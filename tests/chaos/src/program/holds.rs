@@ -87,6 +87,10 @@ impl ReportedHold {
         self.last_line = at;
     }
 
+    pub(super) fn is_delayed(&self, at: u64) -> bool {
+        self.delay.is_some_and(|(_, until)| at < until)
+    }
+
     /// Records that the holder extended or overwrote the key of another client. Only the first time counts.
     pub fn renewed_foreign_key(&mut self, at: u64) {
         self.foreign_renewal.get_or_insert(at);

@@ -11,7 +11,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use redlock_testkit::support::poll;
-use rustix::process::{Pid, Signal};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::container::{Container, DockerRun};
 use super::excerpt::Excerpt;
@@ -113,11 +113,34 @@ impl Process {
 
     /// Returns when no process runs any more. Waits for a container that is still starting.
     pub(super) fn pause(&mut self) -> io::Result<()> {
-        // A pause before the keeper has started the command would miss it.
+        self.wait_for_start();
+        self.control(tree::pause, Container::pause)
+    }
+
+    /// A signal before the keeper has started the command would miss it.
+    fn wait_for_start(&mut self) {
         while self.root().is_some_and(|root| tree::descendants(root).is_empty()) {
             thread::sleep(Duration::from_millis(2));
         }
-        self.control(tree::pause, Container::pause)
+    }
+
+    /// The command itself. For a container that is `docker run`, which exits with it.
+    pub(super) fn main_process(&mut self) -> Option<Pid> {
+        tree::main_process(self.root()?)
+    }
+
+    /// Sends SIGTERM to the main process alone, and returns that process unless the program has exited.
+    pub(super) fn request_stop(&mut self) -> io::Result<Option<Pid>> {
+        self.wait_for_start();
+        let main = self.main_process();
+
+        if self.container.is_some() {
+            self.control(|_| {}, |container| container.terminate())?;
+        } else if let Some(main) = main {
+            // The process can exit at any time.
+            let _ = kill_process(main, Signal::TERM);
+        }
+        Ok(main)
     }
 
     pub(super) fn resume(&mut self) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! The reports of all clients so far.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::holds::ReportedHold;
@@ -26,6 +26,9 @@ pub(super) struct Reports {
     /// Whether any line has followed an `enter`.
     pub(super) has_second_line: bool,
     pub(super) has_tokens: bool,
+    pub(super) has_releases: bool,
+    /// The clients in a graceful stop.
+    pub(super) stopping: BTreeSet<usize>,
     /// The time from the first byte of a line to its end.
     pub(super) line_timeout: Duration,
     /// The first error, which ends the run.
@@ -86,6 +89,7 @@ impl Reports {
             (Line::Alive, Some(index)) => self.holds[index].alive(at),
             (Line::Leave, Some(index)) => {
                 self.holds[index].leave(at);
+                self.has_releases = true;
                 self.end_hold(task, HoldChange::Left);
             }
         }

@@ -94,6 +94,12 @@ async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>) {
     }
     .await;
     locked(&reports).close(&mut task);
+
+    // A signal handler may report while the interrupted work awaits its reply, or holds nothing.
+    if locked(&reports).stopping.contains(&client) {
+        return;
+    }
+
     if let Err(Failure::Protocol(error)) = result {
         let quoted = String::from_utf8_lossy(&line[..line.len().min(QUOTED)]);
         locked(&reports).fail(format!("client {client} reported {:?}: {error}", quoted.trim_end()));

@@ -61,6 +61,11 @@ pub(super) fn descendants(root: Pid) -> Vec<Pid> {
     all
 }
 
+/// The oldest child of the root. That is the command itself, or the daemon that it has left behind.
+pub(super) fn main_process(root: Pid) -> Option<Pid> {
+    children(root).first().copied()
+}
+
 fn children(pid: Pid) -> Vec<Pid> {
     let lists: String = thread_files(pid, "children").collect();
     lists.split_ascii_whitespace().filter_map(|word| Pid::from_raw(word.parse().ok()?)).collect()

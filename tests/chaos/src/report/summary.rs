@@ -55,6 +55,10 @@ fn disabled_safeguards(names: &[String]) -> Markup {
 /// The observations that are no violations.
 pub(super) fn notices(verdict: &Verdict) -> Markup {
     html! {
+        @if let Some(left_out) = verdict.left_out_text() {
+            p.notice { "Left out: " (left_out) "." }
+        }
+
         @if let Some(untested) = verdict.caveat() {
             p.notice { "Not tested: " (sentence(untested)) "." }
         }

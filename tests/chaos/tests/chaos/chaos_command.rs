@@ -193,6 +193,8 @@ fn invalid_options_are_explained() {
             &["--fleet", "elsewhere"],
             "expected one of process, docker, sentinel, memcached, etcd, zookeeper, file, or URLs",
         ),
+        (&["--"], "expected a PROGRAM after `--`"),
+        (&["--faults", "client-stop"], "the fault `client-stop` needs a PROGRAM"),
         (&["--faults", ","], "expected at least one fault"),
         (&["--faults", "stall"], "the fault `stall` needs a PROGRAM"),
         (&["--fleet", "file", "--nodes", "2"], "expected --nodes 1"),

@@ -1,6 +1,7 @@
 //! Tests of runs with a user's program.
 
 mod bugs;
+mod completeness;
 mod containers;
 mod effects;
 mod errors;
@@ -16,3 +17,4 @@ mod rules;
 mod run;
 mod sentinel;
 mod sizing;
+mod stop;

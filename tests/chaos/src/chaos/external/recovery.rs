@@ -18,8 +18,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Program<'_> {
     pub(super) fn recovery_timeout(&self) -> Duration {
-        let options = self.session.options;
-        options.timeout + 3 * self.session.plan.max_ttl + options.once_per.unwrap_or_default()
+        self.session.recovery_timeout(self.copies.max_validity())
+    }
+
+    /// Whether a correct lock can outlast the wait. Only a key beyond the reported validity shows a fault then.
+    fn may_outlast_wait(&self) -> bool {
+        self.copies.max_validity() > self.recovery_timeout()
     }
 
     /// Waits for one more hold, and for each overdue lock. Without a new hold, liveness stays untested after a signal,
@@ -50,7 +54,7 @@ impl Program<'_> {
             }
             if now >= deadline {
                 self.record_idle_locks(recovery)?;
-                break has_entered || !is_kept;
+                break has_entered || !is_kept && !self.may_outlast_wait();
             }
             if now >= settled && blocked.is_none() {
                 blocked = Some(self.blocked_locks(recovery)?);
@@ -77,11 +81,13 @@ impl Program<'_> {
         // A client may have entered while the nodes were asked.
         for Overdue { name, holds, demand } in self.copies.overdue(recovery) {
             let unexplained = (demand == Demand::Frequent).then_some(IdleState::Unexplained);
-            if let Some(state) = blocked.get(&name).copied().or(unexplained) {
-                let idle =
-                    RunEvent::LockIdle { lock: IdleLock { name, holds, state }, since: recovery.start };
-                self.session.recorder.run_at(Instant::now(), idle);
+            let Some(state) = blocked.get(&name).copied().or(unexplained) else { continue };
+            if state != IdleState::Stuck && self.may_outlast_wait() {
+                continue;
             }
+
+            let idle = RunEvent::LockIdle { lock: IdleLock { name, holds, state }, since: recovery.start };
+            self.session.recorder.run_at(Instant::now(), idle);
         }
         Ok(())
     }

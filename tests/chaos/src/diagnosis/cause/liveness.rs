@@ -63,7 +63,7 @@ fn blocked<'t>(
         return Some(with_origin(trace, CauseKind::NoTtl, text, permanent[0]));
     }
 
-    let max_ttl_millis = trace.timeline.run.max_ttl_millis;
+    let max_ttl_millis = trace.timeline.run.longest_key_ttl_millis();
     let lasting: Vec<_> = copies.iter().copied().filter(|copy| copy.outlasts(max_ttl_millis)).collect();
     if trace.prevents_majority(key, lasting.len()) {
         let shortest_millis = lasting.iter().filter_map(|copy| copy.ttl_millis).min()?;

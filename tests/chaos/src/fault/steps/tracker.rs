@@ -34,7 +34,7 @@ pub(super) enum Step {
 
 /// The meaning of a message for a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Role {
+pub(in crate::fault) enum Role {
     Acquire,
     Check,
     Grant,

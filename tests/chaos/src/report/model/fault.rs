@@ -37,7 +37,9 @@ impl<'a> Fault<'a> {
         }
 
         match FaultKind::from_str(self.kind) {
-            Ok(Kind::Kill | Kind::Amnesia | Kind::Power | Kind::Outage | Kind::ClientKill) => "down",
+            Ok(
+                Kind::Kill | Kind::Amnesia | Kind::Power | Kind::Outage | Kind::ClientKill | Kind::ClientStop,
+            ) => "down",
             Ok(Kind::Pause | Kind::ClientPause | Kind::Stall) => "paused",
             Ok(Kind::Partition | Kind::ReplyLost | Kind::Reset) => "cut",
             Ok(Kind::Delay | Kind::LateGrant | Kind::LateRelease) => "late",

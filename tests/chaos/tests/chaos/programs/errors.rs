@@ -3,7 +3,7 @@
 use redlock_testkit::support::eventually;
 use rustix::process::Signal;
 
-use super::run::Run;
+use super::run::{Run, built};
 
 const HOLDS: &str = "while report enter job-$CHAOS_CLIENT; do sleep 0.1; report leave; done";
 
@@ -105,4 +105,26 @@ fn a_signal_ends_the_check() {
     eventually("the check runs", || !run.read("checking").is_empty());
     run.signal(Signal::TERM);
     run.expect_reason("inconclusive", "the data check did not finish");
+}
+
+#[test]
+fn crash_gets_no_advice_on_containers() {
+    let result = Run::script("--clients 1", "ulimit -c 0; kill -SEGV $$").expect(2, "error");
+    assert!(result["reason"].as_str().unwrap().ends_with("code 139 (signal 11), and printed nothing."));
+}
+
+#[test]
+fn advised_flag_starts_a_client_with_its_own_ttl() {
+    built("redlock");
+    for setting in ["--ttl 10s", "--max-ttl 30s"] {
+        let command = format!("redlock run {setting} job -- redlock-chaos hold job -- true");
+        let program: Vec<_> = command.split(' ').collect();
+        let options = "--nodes 1 --clients 1 --for 0s";
+
+        let refused = Run::start(options, &program, &[]).expect(2, "error")["reason"].to_string();
+        assert!(refused.contains(&format!("add {setting} before")) && !refused.contains("redlock init"));
+
+        let started = Run::start(&format!("{options} {setting}"), &program, &[]).expect(2, "inconclusive");
+        assert!(started["holds"].as_u64() > Some(0));
+    }
 }

@@ -6,7 +6,7 @@ use redlock_chaos::oracle::Outcome;
 use serde_json::json;
 
 use super::rules::{hold, program, reported};
-use super::run::Run;
+use super::run::{Run, status};
 use crate::oracle::forge::{Forge, MILLI};
 use crate::report::page;
 
@@ -70,4 +70,35 @@ fn only_the_blocked_lock_fails() {
     let (top, rest) = page.split_once("id=\"timeline\"").unwrap();
     assert!(top.contains("has no TTL") && !top.contains("<table"));
     assert!(rest.contains("<details class=\"commands\">") && !rest.contains(" open>"));
+}
+
+/// The client leaves its key behind after three holds. Without `valid`, the tool would wait for 3.6 s.
+fn abandon_key(expiry: &str, validity: &str) -> Run {
+    let script = format!(
+        r#"
+        hold() {{ report enter job; report valid {validity}; report leave; }}
+        hold; hold; use_node
+        while sleep 0.05; do
+            echo SET job $$ NX {expiry} >&4; read -r reply <&4
+            [[ $reply == +OK* ]] && hold
+        done"#
+    );
+    Run::script("--for 1s --ttl 200ms --timeout 3s --clients 1 --faults delay", &script)
+}
+
+#[test]
+fn liveness_waits_for_the_reported_validity() {
+    let result = abandon_key("PX 6000", "5900").expect(2, "inconclusive");
+    assert_eq!(status(&result, "liveness"), "passed");
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn long_validity_excuses_only_a_key_that_expires() {
+    for validity in ["5900", "1e30"] {
+        assert_eq!(abandon_key("", validity).expect(1, "failed")["cause"]["kind"], "no_ttl");
+    }
+
+    let result = abandon_key("EX 3600", "3550000").expect(2, "inconclusive");
+    assert_eq!(status(&result, "liveness"), "not_exercised");
 }

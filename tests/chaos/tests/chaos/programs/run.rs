@@ -54,6 +54,12 @@ impl Run {
         Self { process, folder }
     }
 
+    /// Runs a variant of the client in `examples/bugs`, which has its own TTL.
+    pub(super) fn variant(options: &str, variant: &str, ttl_millis: u64) -> Self {
+        let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
+        Self::start(options, &["env", &format!("CHAOS_TTL_MS={ttl_millis}"), "python3", client, variant], &[])
+    }
+
     /// Runs a script after [`PRELUDE`], with one node.
     pub(super) fn script(options: &str, script: &str) -> Self {
         Self::start(&format!("--nodes 1 {options}"), &["bash", "-c", &format!("{PRELUDE}{script}")], &[])

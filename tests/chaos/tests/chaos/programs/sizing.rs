@@ -36,10 +36,10 @@ fn assert_caveat(forge: &Forge, end: &str) {
 #[test]
 fn longer_validity_names_each_option_that_must_grow() {
     let mut forge = forged(9_890, &[(ClientPause, Client(0), 250)]);
-    assert_caveat(&forge, "use --ttl 10s --max-ttl 10s --for 5m");
+    assert_caveat(&forge, "use --ttl 10s --max-ttl 10s");
 
     forge.run.max_ttl_millis = 30_000;
-    assert_caveat(&forge, "use --ttl 10s --for 5m");
+    assert_caveat(&forge, "use --ttl 10s");
 
     program(&mut forge).once_per_millis = Some(4_000);
     assert_caveat(&forge, "--once-per 20s, and give the job that period");
@@ -55,10 +55,10 @@ fn short_faults_name_the_option_for_more() {
     assert_caveat(&forged(99, &[(Pause, Node(0), 50)]), "add --faults client-pause");
 
     let mut forge = forged(99, &[(ClientPause, Client(0), 50)]);
-    assert_caveat(&forge, "use --for 3s");
+    assert_caveat(&forge, "without --for");
 
     program(&mut forge).until_handovers = Some(1);
-    assert_caveat(&forge, "use --for 3s without --until-handovers");
+    assert_caveat(&forge, "without --for and --until-handovers");
 }
 
 #[test]
@@ -131,9 +131,10 @@ fn advised_fault_tests_expiry() {
 #[ignore = "second tier: depends on chance"]
 fn advised_length_tests_expiry() {
     let options = "--faults client-pause --ttl 3s";
-    let advice = advised_options(start(&format!("{options} --for 2s"), "correct-leader"));
+    let result = start(&format!("{options} --for 2s"), "correct-leader").expect(0, "passed");
+    assert!(result["untested"].as_str().unwrap().ends_with("without --for"));
 
-    assert_expiry_tested(start(&format!("{options} {advice}"), "correct-leader"));
+    assert_expiry_tested(start(options, "correct-leader"));
 }
 
 #[test]

@@ -1,0 +1,416 @@
+//! Injects each fault into a program in turn, until all have taken effect and the run has enough evidence.
+
+use std::time::{Duration, Instant};
+
+use redlock_testkit::network::Proxy;
+
+use super::coverage::{Coverage, lacks_release};
+use super::limits::Place;
+use super::sizing::{FULL_RUN_TTLS, SHORT_FAULT};
+use super::steps::RESET_INTERVAL;
+use super::stop::stop_holder;
+use super::trial::{Trial, short_length};
+use super::{ClientControl, FaultKind, Injection, Plan, Player, Prolongation, Scope, schedule};
+use crate::history::{Event, OmissionReason};
+
+/// The further attempts at a fault that has not taken effect.
+const RETRIES: usize = 2;
+/// No race is repeated after this many TTLs, which keeps a default run below 20.
+const REPEAT_TTLS: u32 = 14;
+/// The most graceful stops in a row.
+const STOPS: usize = 5;
+
+/// The order of the random schedule and the checklist, and the end of the run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Course {
+    /// The run lasts until it has tested everything, and at least for the plan's length.
+    Complete,
+    /// The checklist comes first, and random faults fill the rest of the plan's length.
+    Limited,
+    /// The random schedule takes the plan's length, as in released versions. One graceful stop follows.
+    Replay,
+}
+
+/// The view of the run that the checklist needs.
+pub(crate) trait Monitor {
+    fn events(&self) -> Vec<Event>;
+
+    /// Whether evidence is missing, and has grown recently. A run without progress must end too.
+    fn needs_evidence(&self) -> bool;
+
+    /// The longest time that a correct program makes no progress.
+    fn idle_timeout(&self) -> Duration;
+
+    fn announce(&self, text: &str);
+}
+
+/// The usual length of a complete run, rounded up to 10 s.
+pub(crate) fn expected_length(plan: &Plan) -> Duration {
+    let mut once = Duration::ZERO;
+    let mut repeats = Duration::ZERO;
+    for trial in Trial::all(plan) {
+        once += trial.expected_length(plan);
+        if trial.is_race() {
+            repeats += trial.expected_length(plan);
+        }
+    }
+
+    let length = if has_room_for_schedule(plan) {
+        plan.length + 5 * plan.ttl
+    } else {
+        (once + repeats).min(plan.ttl * (REPEAT_TTLS + 2)).max(once).max(plan.length)
+    };
+    Duration::from_secs(length.as_secs().next_multiple_of(10))
+}
+
+fn has_room_for_schedule(plan: &Plan) -> bool {
+    plan.length >= plan.ttl * FULL_RUN_TTLS && has_random_faults(plan)
+}
+
+fn has_random_faults(plan: &Plan) -> bool {
+    plan.kinds != [FaultKind::ClientStop]
+}
+
+/// The result of a part of the run. An error ends the faults, and is the reason for those that are left.
+type Flow = Result<(), OmissionReason>;
+
+pub(crate) struct Checklist<'a> {
+    player: Player<'a>,
+    plan: &'a Plan,
+    clients: &'a dyn ClientControl,
+    monitor: &'a dyn Monitor,
+    trials: Vec<Trial>,
+    /// The number of draws so far.
+    turn: u64,
+}
+
+impl<'a> Checklist<'a> {
+    pub(crate) fn new(player: Player<'a>, monitor: &'a dyn Monitor) -> Self {
+        Self {
+            plan: player.plan,
+            clients: player.executor.injector.clients,
+            monitor,
+            trials: Trial::all(player.plan),
+            turn: 0,
+            player,
+        }
+    }
+
+    /// Injects and repairs the faults. Returns the reason for any that has never begun.
+    pub(crate) fn run(mut self, course: Course) -> Result<OmissionReason, String> {
+        let flow = match course {
+            Course::Complete => self.run_complete(),
+            Course::Limited => self.run_limited(),
+            Course::Replay => self.replay(),
+        };
+        self.player.finish()?;
+
+        Ok(flow.err().unwrap_or(OmissionReason::NotReached))
+    }
+
+    fn run_complete(&mut self) -> Flow {
+        if has_room_for_schedule(self.plan) {
+            self.player.play_whole_length(&schedule(self.plan));
+
+            // A random loss of the quorum can be too brief for a client to notice.
+            let mut rest = self.trials.clone();
+            rest.retain(|&trial| trial == Trial::QuorumLoss || self.is_missing(trial));
+            self.run_each(&rest)?;
+        } else {
+            self.run_all()?;
+        }
+
+        if self.monitor.needs_evidence() {
+            self.monitor.announce("injecting more faults, until there are enough handovers");
+            self.player.wait_for_nodes();
+        }
+        while self.monitor.needs_evidence() && self.has(FaultKind::ClientStop) {
+            self.force_handover()?;
+        }
+        while self.monitor.needs_evidence() || self.player.executor.elapsed() < self.plan.length {
+            self.add_random_faults()?;
+        }
+
+        self.check_running()
+    }
+
+    fn run_limited(&mut self) -> Flow {
+        self.player.executor.time_limit = self.plan.length;
+
+        // The length is kept even if the program is idle for long.
+        match self.run_all() {
+            Ok(()) | Err(OmissionReason::NoProgress) => {}
+            ended => return ended,
+        }
+        loop {
+            self.add_random_faults()?;
+        }
+    }
+
+    fn replay(&mut self) -> Flow {
+        self.player.play_whole_length(&schedule(self.plan));
+        self.check_running()?;
+
+        if self.has(FaultKind::ClientStop) && !self.plan.length.is_zero() {
+            stop_holder(&mut self.player.executor, (2 * self.plan.ttl).min(self.plan.length / 10));
+        }
+        Err(OmissionReason::NoTime)
+    }
+
+    fn run_all(&mut self) -> Flow {
+        let trials = self.trials.clone();
+        self.run_each(&trials)?;
+
+        // Variants and repetitions come last, so that they displace no other fault.
+        for &trial in &trials {
+            if matches!(trial, Trial::Kind(kind) if kind.waits_for_step()) {
+                self.wait_for_hold()?;
+                let parts = self.draw(trial, short_length(self.plan));
+                for planned in self.player.enqueue(&parts) {
+                    self.player.steps.run_variants(&planned, &mut self.player.executor);
+                }
+            }
+        }
+
+        // A leader needs the rest of the time for its handovers.
+        if self.monitor.needs_evidence() && self.player.steps.has_long_holds() {
+            return Ok(());
+        }
+
+        for &trial in trials.iter().rev().filter(|trial| trial.is_race()) {
+            if self.player.executor.elapsed() < self.plan.ttl * REPEAT_TTLS {
+                self.attempt(trial, short_length(self.plan))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn run_each(&mut self, trials: &[Trial]) -> Flow {
+        let done = self.trials.len() - trials.len();
+        for (&trial, number) in trials.iter().zip(done + 1..) {
+            self.check_running()?;
+            if self.fits(trial) {
+                self.monitor.announce(&format!(
+                    "testing {} ({number} of {})",
+                    trial.name(),
+                    self.trials.len()
+                ));
+                self.attempt(trial, short_length(self.plan))?;
+            }
+        }
+
+        for &trial in trials {
+            for _ in 0..RETRIES {
+                self.check_running()?;
+                if self.is_missing(trial) {
+                    // A quiet client may only send its renewals.
+                    self.attempt(trial, short_length(self.plan).max(self.plan.ttl / 2))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Injects and repairs one fault, if there is time for it. A short fault lasts for `short`.
+    fn attempt(&mut self, trial: Trial, short: Duration) -> Flow {
+        if !self.fits(trial) || lacks_release(trial, self.clients) {
+            return Ok(());
+        }
+
+        self.prepare(trial)?;
+        if !self.fits(trial) {
+            return Ok(());
+        }
+
+        let parts = self.draw(trial, short);
+        match trial {
+            Trial::Kind(FaultKind::ClientStop) => self.stop_holders()?,
+            Trial::Kind(kind) if kind.waits_for_step() => {
+                for planned in self.player.enqueue(&parts) {
+                    self.player.steps.run(&planned, &mut self.player.executor);
+                }
+            }
+            Trial::QuorumLoss => self.lose_quorum(&parts),
+            _ => self.player.play(&parts, Duration::MAX, &|| false),
+        }
+
+        self.observe_aftermath(trial);
+        Ok(())
+    }
+
+    /// Waits until a fault can take effect.
+    fn prepare(&mut self, trial: Trial) -> Flow {
+        match trial {
+            Trial::QuorumLoss => {}
+            Trial::Kind(FaultKind::ClientPause) => self.player.wait_for_long_hold(),
+            Trial::Kind(FaultKind::LateRelease) => {
+                // Only a new holder may release its lock soon.
+                let has_leader = self.player.steps.has_long_holds() && self.player.steps.is_long_hold_open();
+                if has_leader && self.has(FaultKind::ClientStop) && self.is_missing(trial) {
+                    stop_holder(&mut self.player.executor, self.plan.ttl);
+                }
+            }
+            Trial::Kind(kind) if Place::of(kind) == Place::Client => {}
+            _ => self.player.wait_for_nodes(),
+        }
+
+        // Short faults also test the clients that wait.
+        if trial.is_short() {
+            return self.check_running();
+        }
+        self.wait_for_hold()
+    }
+
+    /// Gives a wrong client the time to show its bug, before the next fault hides or excuses it.
+    fn observe_aftermath(&self, trial: Trial) {
+        let executor = &self.player.executor;
+        executor.sleep(short_length(self.plan) / 2);
+
+        // A restart stays in effect for a while. Most later faults block the lock, and give few handovers.
+        if trial == Trial::Kind(FaultKind::Kill) && self.clients.reports_holds() {
+            let timeout = self.plan.ttl.min(self.plan.length / 6);
+            executor.wait_until(timeout, || {
+                !self.monitor.needs_evidence() || self.player.steps.is_long_hold_open()
+            });
+        }
+    }
+
+    fn lose_quorum(&mut self, parts: &[Injection]) {
+        for part in self.player.enqueue(parts) {
+            self.player.begin(&part);
+        }
+
+        // Clients that work without a lock must overlap, however short their holds are.
+        let executor = &mut self.player.executor;
+        let length = parts.iter().map(Injection::ends).max().unwrap_or_default();
+        if self.clients.reports_validity() {
+            self.clients.request_prolongation(&Prolongation { name: None, at_most: length / 4 });
+        }
+
+        // A client with a long timeout would otherwise see no error.
+        let started = Instant::now();
+        while started.elapsed() < length && !executor.is_stopped() {
+            executor.sleep(RESET_INTERVAL);
+            if self.plan.kinds.contains(&FaultKind::Partition) {
+                executor.injector.network.proxies().for_each(Proxy::reset);
+            }
+        }
+
+        self.clients.finish_prolongation();
+        executor.end(Duration::MAX);
+    }
+
+    /// Repeats the stop while that is quick, because the signal can miss a short hold.
+    fn stop_holders(&mut self) -> Flow {
+        let started = Instant::now();
+        for _ in 0..STOPS {
+            stop_holder(&mut self.player.executor, self.monitor.idle_timeout());
+            self.player.executor.sleep(short_length(self.plan) / 10);
+            self.wait_for_hold()?;
+
+            if started.elapsed() >= 2 * short_length(self.plan) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Stops a holder that keeps its lock. That takes no TTL if the program releases the lock on SIGTERM.
+    fn force_handover(&mut self) -> Flow {
+        self.wait_for_hold()?;
+        let holds = self.clients.hold_count();
+
+        // A restart makes the program's own handovers count. It is always the same node, so a quorum remains.
+        let can_restart =
+            self.has(FaultKind::Kill) && self.plan.nodes >= 3 && self.plan.scope != Scope::Majority;
+        if can_restart && self.clients.reports_releases() {
+            let restart = Trial::Kind(FaultKind::Kill).draw(self.plan, 0, SHORT_FAULT / 2);
+            self.player.play(&restart.unwrap_or_default(), Duration::MAX, &|| false);
+            self.player.executor.sleep(SHORT_FAULT / 2);
+        }
+
+        if self.clients.hold_count() == holds {
+            stop_holder(&mut self.player.executor, self.plan.ttl);
+        }
+        self.player.executor.sleep(short_length(self.plan) / 10);
+        Ok(())
+    }
+
+    /// Plays another random schedule, until the run has its length and its evidence.
+    fn add_random_faults(&mut self) -> Flow {
+        self.player.wait_for_nodes();
+        self.check_running()?;
+
+        self.turn += 1;
+        let plan = Plan {
+            seed: self.plan.seed.wrapping_add(self.turn),
+            length: self.plan.length.max(self.plan.ttl * FULL_RUN_TTLS),
+            ..self.plan.clone()
+        };
+        let remaining = self.player.executor.remaining();
+        let mut injections = schedule(&plan);
+        injections.retain(|injection| injection.ends() <= remaining);
+
+        let earliest_end = Instant::now() + self.plan.length.saturating_sub(self.player.executor.elapsed());
+        self.player.play(&injections, Duration::MAX, &|| {
+            Instant::now() >= earliest_end && !self.monitor.needs_evidence()
+        });
+
+        if !has_random_faults(self.plan) {
+            stop_holder(&mut self.player.executor, self.plan.ttl);
+        }
+        self.player.executor.sleep(short_length(self.plan) / 2);
+        Ok(())
+    }
+
+    /// Waits until the lock is in use again.
+    fn wait_for_hold(&self) -> Flow {
+        let holds = self.clients.hold_count();
+        if holds == 0 {
+            // Without reports, only the time shows that the lock of a killed client has expired.
+            self.player.executor.sleep(self.plan.ttl / 2);
+            return self.check_running();
+        }
+
+        let is_used = self.player.executor.wait_until(self.monitor.idle_timeout(), || {
+            self.clients.hold_count() > holds || !self.clients.working_holders().is_empty()
+        });
+        self.check_running()?;
+
+        if is_used { Ok(()) } else { Err(OmissionReason::NoProgress) }
+    }
+
+    fn check_running(&self) -> Flow {
+        if self.player.executor.remaining().is_zero() {
+            return Err(OmissionReason::NoTime);
+        }
+        if self.player.executor.is_stopped() {
+            return Err(OmissionReason::EndedEarly);
+        }
+        Ok(())
+    }
+
+    fn fits(&self, trial: Trial) -> bool {
+        let needed = match trial {
+            Trial::Kind(FaultKind::ClientStop | FaultKind::ClientKill) => short_length(self.plan),
+            Trial::Kind(kind) if kind.loses_data() => short_length(self.plan),
+            _ if trial.is_short() => short_length(self.plan),
+            _ => trial.expected_length(self.plan),
+        };
+
+        needed <= self.player.executor.remaining()
+    }
+
+    fn draw(&mut self, trial: Trial, short: Duration) -> Vec<Injection> {
+        self.turn += 1;
+        trial.draw(self.plan, self.turn, short).unwrap_or_default()
+    }
+
+    fn has(&self, kind: FaultKind) -> bool {
+        self.trials.contains(&Trial::Kind(kind))
+    }
+
+    fn is_missing(&self, trial: Trial) -> bool {
+        !Coverage::of(self.plan, &self.monitor.events()).has_tested(trial)
+    }
+}

@@ -1,0 +1,57 @@
+//! Stops a holder as a deployment does: SIGTERM for its main process, and SIGKILL after a grace period.
+//!
+//! The hold is not extended. A correct handler may release the lock while the work waits for a delayed reply.
+
+use std::time::{Duration, Instant};
+
+use super::executor::Executor;
+use super::sizing::SHORT_FAULT;
+use super::{FaultKind, Figures, Holder, Injection};
+use crate::history::Target;
+
+/// The default of `docker stop`.
+const GRACE_PERIOD: Duration = Duration::from_secs(10);
+/// A holder of this age has read its replies, and begun its work.
+const WORKING_AGE: Duration = Duration::from_millis(10);
+
+/// Waits for a holder, stops it, and starts it again. A program without reports loses any client.
+pub(super) fn stop_holder(executor: &mut Executor<'_>, timeout: Duration) {
+    let clients = executor.injector.clients;
+    let id = executor.new_id();
+    let (client, note) = if clients.reports_holds() {
+        let Some(holder) = find_holder(executor, timeout) else { return };
+        (holder.client, Some(format!("holds {}", holder.name)))
+    } else {
+        (id as usize % executor.injector.network.clients().max(1), None)
+    };
+
+    let stop = Injection {
+        id,
+        after: Duration::ZERO,
+        lasts: Some(GRACE_PERIOD),
+        kind: FaultKind::ClientStop,
+        target: Target::Client(client),
+        figures: Figures::None,
+    };
+    executor.begin(&stop, note);
+
+    // As in a container, the other processes do not outlive the main one.
+    executor.wait_until(GRACE_PERIOD, || !clients.is_stopping(client));
+    executor.end(stop.ends());
+}
+
+/// Prefers a hold whose work has just begun, because it has the most work left.
+fn find_holder(executor: &Executor<'_>, timeout: Duration) -> Option<Holder> {
+    let clients = executor.injector.clients;
+    let started = Instant::now();
+    executor.wait_for(timeout, || clients.working_holders().pop())?;
+
+    let fresh = WORKING_AGE..3 * WORKING_AGE;
+    let preferred = executor.wait_for(SHORT_FAULT / 4, || {
+        clients.working_holders().into_iter().find(|holder| fresh.contains(&holder.age()))
+    });
+
+    preferred.or_else(|| {
+        executor.wait_for(timeout.saturating_sub(started.elapsed()), || clients.working_holders().pop())
+    })
+}
