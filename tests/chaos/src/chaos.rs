@@ -31,7 +31,10 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 pub fn run(options: &Options, tool: &Path) -> Result<Outcome> {
     let result = record(options, tool)
         .and_then(|(history, verdict, explanations)| conclude(options, &history, &verdict, &explanations));
-    if let (Err(error), true) = (&result, options.json) {
+
+    if options.json
+        && let Err(error) = &result
+    {
         print(&format!("{}\n", json::error(&error.to_string())))?;
     }
     result
@@ -39,8 +42,10 @@ pub fn run(options: &Options, tool: &Path) -> Result<Outcome> {
 
 fn record(options: &Options, tool: &Path) -> Result<(History, Verdict, Explanations)> {
     options.validate()?;
+
     let mut session = Session::start(options, tool)?;
     let history = if options.has_program() { external::run(&mut session) } else { built_in::run(&session) }?;
+
     let verdict = oracle::evaluate(&history);
     let explanations = session.diagnosis.explain(&history, &verdict, &session::direct_urls(&*session.fleet));
     Ok((history, verdict, explanations))
@@ -57,6 +62,7 @@ fn conclude(
         write(path, |file| history.write(file))?;
     }
     write(&report, |file| report::write(history, verdict, explanations, file))?;
+
     let summary =
         Summary { history, verdict, explanations, report: &report, history_file: options.history.as_deref() };
     print(&if options.json { format!("{}\n", json::result(&summary)) } else { summary.to_string() })?;
@@ -72,7 +78,10 @@ fn print(text: &str) -> io::Result<()> {
 }
 
 fn write(path: &Path, content: impl FnOnce(&mut BufWriter<File>) -> io::Result<()>) -> Result<()> {
-    let named = |error: io::Error| format!("cannot write {}: {error}", path.display());
-    let mut file = BufWriter::new(File::create(path).map_err(named)?);
-    content(&mut file).and_then(|()| file.flush()).map_err(|error| named(error).into())
+    let written = File::create(path).map(BufWriter::new).and_then(|mut file| {
+        content(&mut file)?;
+        file.flush()
+    });
+
+    written.map_err(|error| format!("cannot write {}: {error}", path.display()).into())
 }

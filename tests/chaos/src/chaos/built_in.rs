@@ -22,6 +22,7 @@ struct Workers<'a> {
 pub(super) fn run(session: &Session<'_>) -> Result<History> {
     let Session { options, fleet, plan, progress, recorder, .. } = session;
     let resource = Resource::start(session.folder.path())?;
+
     progress.phase("starting the clients");
     let clients = (0..plan.clients).map(|client| worker_options(session, client, &resource));
     let workers =
@@ -41,6 +42,7 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
     for (node, key) in keys_left(&**fleet, options, plan.store.granularity)? {
         recorder.run(RunEvent::LeftKey { node, key });
     }
+
     recorder.run(resource.sets());
     events.extend(recorder.events());
     Ok(session.history(Workload::BuiltIn, events))
@@ -85,7 +87,9 @@ impl Clients for Workers<'_> {
 /// Advances the clocks that have jumped, because a jump can extend a lock by its own length.
 fn outlast_wrong_clocks(fleet: &dyn Fleet, injections: &[Injection]) -> Result<()> {
     for injection in injections {
-        if let (Target::Node(node), Figures::Jump { by, .. }) = (injection.target, &injection.figures) {
+        if let Target::Node(node) = injection.target
+            && let Figures::Jump { by, .. } = &injection.figures
+        {
             fleet.act(node, Action::ClockForward(*by))?;
         }
     }
@@ -94,16 +98,18 @@ fn outlast_wrong_clocks(fleet: &dyn Fleet, injections: &[Injection]) -> Result<(
 
 /// The lock keys that remain after all locks must have expired.
 fn keys_left(fleet: &dyn Fleet, options: &Options, granularity: Duration) -> Result<Vec<(usize, String)>> {
-    // Killed clients release nothing. Their keys last longer on a node with a slow clock, and up to three seconds
-    // longer on a node that counts in seconds.
+    // Killed clients release nothing. Their keys last longer on a node with a slow clock, and up to three
+    // seconds longer on a node that counts in seconds.
     let timeout = 2 * options.longest_ttl() + 3 * granularity + Duration::from_secs(5);
     let started = Instant::now();
+
     loop {
         let mut left = Vec::new();
         for node in 0..fleet.addresses().len() {
             let keys = fleet.lock_keys(node, options.prefix())?;
             left.extend(keys.into_iter().map(|key| (node, key)));
         }
+
         if left.is_empty() || started.elapsed() > timeout {
             return Ok(left);
         }

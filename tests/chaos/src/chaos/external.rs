@@ -45,7 +45,8 @@ struct Program<'a> {
 pub(super) fn run(session: &mut Session<'_>) -> Result<History> {
     session.progress.phase("starting the program");
     let launchers = (0..session.plan.clients).map(|client| {
-        let (command, addresses) = (session.options.program.clone(), session.network.reached_at(client));
+        let command = session.options.program.clone();
+        let addresses = session.network.reached_at(client);
         launcher(session, &format!("client-{client}"), &addresses, command)
     });
     let mut copies =
@@ -68,6 +69,7 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<History> {
                 program.servers()
             ));
         }
+
         session.inject_checklist(program)?;
         if !program.fails_fast()? {
             program.wait_for_recovery()?;
@@ -82,12 +84,14 @@ pub(super) fn run(session: &mut Session<'_>) -> Result<History> {
     let mut events = program.events();
     session.progress.phase("stopping the program");
     copies.terminate()?;
+
     if let Some(command) = &session.options.check {
         match check(session, command)? {
             Some(what) => events.push(Event::Run { at: redlock::Instant::now().as_nanos(), what }),
             None => observed.is_check_interrupted = true,
         }
     }
+
     Ok(session.history(Workload::Program(observed), events))
 }
 
@@ -112,6 +116,7 @@ impl<'a> Program<'a> {
             if now.saturating_since(last) > POLL_INTERVAL + self.session.plan.ttl / 2 {
                 self.copies.record_stall(last.as_nanos(), now.as_nanos());
             }
+
             self.copies.record_starvation(sampler);
             last = now;
             self.copies.restart_exited();
@@ -121,23 +126,28 @@ impl<'a> Program<'a> {
     /// Counts the clients that have ever connected to a node. A directory has no connections to observe.
     fn connected(&self) -> usize {
         let Session { network, plan, .. } = self.session;
-        let has_connected = |client| (0..plan.nodes).any(|node| network.proxy(client, node).was_used());
-        (0..plan.clients).filter(|&client| plan.nodes == 0 || has_connected(client)).count()
+        if plan.nodes == 0 {
+            return plan.clients;
+        }
+
+        (0..plan.clients)
+            .filter(|&client| (0..plan.nodes).any(|node| network.proxy(client, node).was_used()))
+            .count()
     }
 
     fn wait_until_started(&self) -> Result<()> {
         let options = self.session.options;
-        let (started, mut alive_since) = (Instant::now(), None);
+        let started = Instant::now();
+        let mut alive_since = None;
+
         while !self.session.is_interrupted() {
             self.check_health()?;
-            let (has_reported, connected) = (self.copies.hold_count() > 0, self.connected());
-            let never_works = self.copies.exits().iter().all(|exits| match connected {
-                0 => exits.successful + exits.failed >= MAX_FALSE_STARTS,
-                _ => exits.successful == 0 && exits.failed >= MAX_FALSE_STARTS,
-            });
-            if never_works && !has_reported {
+            let has_reported = self.copies.hold_count() > 0;
+            let connected = self.connected();
+            if self.keeps_exiting(connected) && !has_reported {
                 return Err(self.explain("the program keeps exiting before it reports a hold").into());
             }
+
             if has_reported || options.check.is_some() && connected > 0 {
                 let is_warm = alive_since.get_or_insert_with(Instant::now).elapsed() >= WARM_UP;
                 // The line after `enter` may be a validity, which sizes the faults.
@@ -146,21 +156,36 @@ impl<'a> Program<'a> {
                     return Ok(());
                 }
             } else if started.elapsed() >= options.timeout {
-                let expected = match connected {
-                    0 => &format!("connect to {}", self.servers()),
-                    _ => "send `enter NAME` to CHAOS_REPORT and wait for `ok`; otherwise use --check",
-                };
-                let (timeout, starved) = (format_duration(options.timeout), self.copies.starved_time(0));
-                let mut problem = format!("no hold within {timeout}: the program must {expected}");
-                if starved > options.timeout / 5 {
-                    let starved = readable(starved);
-                    problem += &format!("\nThe machine is overloaded: client 0 waited {starved} for a CPU.");
-                }
-                return Err(self.explain(&problem).into());
+                return Err(self.explain(&self.missing_hold(connected)).into());
             }
             thread::sleep(POLL_INTERVAL);
         }
+
         Err(self.explain("interrupted before the first fault").into())
+    }
+
+    fn keeps_exiting(&self, connected: usize) -> bool {
+        self.copies.exits().iter().all(|exits| match connected {
+            0 => exits.successful + exits.failed >= MAX_FALSE_STARTS,
+            _ => exits.successful == 0 && exits.failed >= MAX_FALSE_STARTS,
+        })
+    }
+
+    /// The error for a program that reports nothing in time.
+    fn missing_hold(&self, connected: usize) -> String {
+        let timeout = self.session.options.timeout;
+        let expected = match connected {
+            0 => &format!("connect to {}", self.servers()),
+            _ => "send `enter NAME` to CHAOS_REPORT and wait for `ok`; otherwise use --check",
+        };
+        let problem = format!("no hold within {}: the program must {expected}", format_duration(timeout));
+
+        let starved = self.copies.starved_time(0);
+        if starved <= timeout / 5 {
+            return problem;
+        }
+
+        format!("{problem}\nThe machine is overloaded: client 0 waited {} for a CPU.", readable(starved))
     }
 
     fn servers(&self) -> &'static str {
@@ -182,7 +207,8 @@ impl<'a> Program<'a> {
         }
     }
 
-    /// Adds the last exit code and output of the first client to an error, and advice if no client has connected.
+    /// Adds the last exit code and output of the first client to an error, and advice if no client has
+    /// connected.
     fn explain(&self, problem: &str) -> String {
         let last = self.copies.exits().swap_remove(0).last;
         let may_be_network = last.as_ref().is_none_or(|(code, output)| may_be_network_error(*code, output));
@@ -240,6 +266,7 @@ impl<'a> Program<'a> {
     fn observed(&self) -> ProgramRun {
         let plan = &self.session.plan;
         let exits = self.copies.exits();
+
         ProgramRun {
             connected: self.connected(),
             failed_exits: exits.iter().map(|exits| exits.failed).sum(),
@@ -300,20 +327,24 @@ fn may_be_network_error(code: u8, output: &str) -> bool {
     let output = output.to_lowercase();
     match code {
         0 => true,
-        // Shells and Docker use these codes for a program that they could not start, or that a signal has ended.
+        // Shells and Docker use these codes for a program that they could not start, or that a signal has
+        // ended.
         125..=127 | 129..=159 => false,
         _ => output.is_empty() || NETWORK_WORDS.iter().any(|word| output.contains(word)),
     }
 }
 
-/// Returns `None` if a signal ends the check. After an earlier signal, the check is part of finishing the run.
+/// Returns `None` if a signal ends the check. After an earlier signal, the check is part of finishing the
+/// run.
 fn check(session: &Session<'_>, command: &str) -> Result<Option<RunEvent>> {
     let was_interrupted = session.is_interrupted();
     session.progress.phase("running --check");
     let command = ["sh", "-c", command].map(OsString::from).to_vec();
     let mut process =
         launcher(session, "check", &fleet::direct_addresses(&*session.fleet), command)?.start()?;
-    let (started, timeout) = (Instant::now(), session.options.check_timeout);
+
+    let started = Instant::now();
+    let timeout = session.options.check_timeout;
     loop {
         match process.wait(POLL_INTERVAL)? {
             // The shell could not find or execute the command, which says nothing about the data.
@@ -338,6 +369,7 @@ fn launcher(
     command: Vec<OsString>,
 ) -> Result<Launcher> {
     let Session { options, fleet, tool, .. } = session;
+
     // Scripts find `redlock-chaos hold` even if the tool is not installed.
     let path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
     let path = env::join_paths(env::split_paths(&path).chain(tool.parent().map(Into::into)))?;
@@ -346,6 +378,7 @@ fn launcher(
         ("CHAOS_TTL_MS", options.ttl().as_millis().to_string().into()),
         ("PATH", path),
     ];
+
     let list = OsString::from(addresses.join(","));
     match fleet.sentinels() {
         Some(group) => {
@@ -353,9 +386,13 @@ fn launcher(
         }
         None => variables.push(("CHAOS_NODES", list)),
     }
+
     // Nodes without a network are directories.
-    let directories = fleet.addresses().into_iter().filter(|_| fleet.protocol().is_none());
-    let mut mounts: Vec<_> = directories.map(PathBuf::from).collect();
+    let mut mounts = Vec::new();
+    if fleet.protocol().is_none() {
+        mounts.extend(fleet.addresses().into_iter().map(PathBuf::from));
+    }
+
     match fleet.redis_urls(addresses) {
         Some(urls) => variables.push(("REDLOCK_NODES", urls.join(",").into())),
         None => {
@@ -364,6 +401,7 @@ fn launcher(
             mounts.push(config);
         }
     }
+
     let invocation = match DockerRun::parse(&command)? {
         Some(run) => Invocation::Container { run, listen: options.listen, mounts },
         None => Invocation::Process(command),

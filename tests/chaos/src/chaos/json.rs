@@ -10,17 +10,13 @@ use crate::oracle::Violation;
 use crate::report::remedy;
 
 pub(super) fn result(summary: &Summary<'_>) -> Value {
-    let (run, verdict, figures) = (&summary.history.run, summary.verdict, &summary.verdict.figures);
-    let violation = |(index, violation): (usize, &Violation)| {
-        json!({
-            "rule": violation.rule,
-            "detail": violation.detail,
-            "at_seconds": summary.seconds(violation.span.0),
-            "clients": violation.holds.iter().map(|(client, _)| client).collect::<Vec<_>>(),
-            "explanation": summary.explanations.get(&index),
-        })
-    };
+    let run = &summary.history.run;
+    let verdict = summary.verdict;
+    let figures = &summary.verdict.figures;
+    let violations = verdict.violations.iter().enumerate();
+    let violations: Vec<_> = violations.map(|(index, found)| violation(summary, index, found)).collect();
     let cause = main_causes(summary.explanations).first().map(|&(_, cause)| cause);
+
     json!({
         "outcome": verdict.outcome(),
         "reason": verdict.reason(),
@@ -31,7 +27,7 @@ pub(super) fn result(summary: &Summary<'_>) -> Value {
         "idle_locks": verdict.idle_locks,
         "duration_seconds": summary.seconds(summary.history.span().1),
         "rules": verdict.rules,
-        "violations": verdict.violations.iter().enumerate().map(violation).collect::<Vec<_>>(),
+        "violations": violations,
         "holds": figures.acquired,
         "handovers": figures.handovers,
         "late_overlaps": figures.late_overlaps,
@@ -43,6 +39,16 @@ pub(super) fn result(summary: &Summary<'_>) -> Value {
         "seed": run.seed,
         "command": run.command,
         "report": summary.report.to_string_lossy(),
+    })
+}
+
+fn violation(summary: &Summary<'_>, index: usize, violation: &Violation) -> Value {
+    json!({
+        "rule": violation.rule,
+        "detail": violation.detail,
+        "at_seconds": summary.seconds(violation.span.0),
+        "clients": violation.holds.iter().map(|(client, _)| client).collect::<Vec<_>>(),
+        "explanation": summary.explanations.get(&index),
     })
 }
 

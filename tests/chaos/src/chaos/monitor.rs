@@ -130,7 +130,8 @@ impl Monitor for RunMonitor<'_> {
     }
 
     fn needs_evidence(&self) -> bool {
-        // A lock may return to the same client, or pass on between two faults. So handovers get more time than holds.
+        // A lock may return to the same client, or pass on between two faults. So handovers get more time
+        // than holds.
         self.missing_evidence.get() > 0 && self.last_progress.get().elapsed() < 2 * self.idle_timeout()
     }
 

@@ -64,8 +64,8 @@ all           every fault that the fleet supports";
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// The program to test, with its arguments, or `docker run [OPTIONS] IMAGE`. Without one, built-in clients
-    /// test this library
+    /// The program to test, with its arguments, or `docker run [OPTIONS] IMAGE`. Without one, built-in
+    /// clients test this library
     #[arg(last = true, conflicts_with_all = ["tasks", "names", "no_election", "without"])]
     pub program: Vec<OsString>,
     /// The faults to inject, separated by commas; --help lists them
@@ -119,13 +119,14 @@ pub struct Options {
     pub show_output: bool,
     /// The IPv4 address on which the proxies and the report endpoint listen
     ///
-    /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1. Everyone who reaches
-    /// the address can use the nodes during the run.
+    /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1. Everyone who
+    /// reaches the address can use the nodes during the run.
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST, value_name = "IP", help_heading = "Your program")]
     #[arg(value_parser = Lenient(str::parse::<Ipv4Addr>))]
     pub listen: Ipv4Addr,
 
-    /// process (local Redis), docker, sentinel, memcached, etcd, zookeeper, file, or URLs of running Redis servers
+    /// process (local Redis), docker, sentinel, memcached, etcd, zookeeper, file, or URLs of running Redis
+    /// servers
     ///
     /// sentinel is one master with two replicas and three sentinels.
     /// URLs are separated by commas. With them, only the network and the clients fail.
@@ -167,15 +168,18 @@ pub struct Options {
 
 /// URLs keep their case, because they may contain passwords.
 fn fleet_name(text: &str) -> Result<String, Infallible> {
-    let url = |item: &str| match item.split_once("://") {
+    if !text.contains("://") {
+        return Ok(normalise(text));
+    }
+
+    Ok(items(text).map(normalise_scheme).collect::<Vec<_>>().join(","))
+}
+
+fn normalise_scheme(url: &str) -> String {
+    match url.split_once("://") {
         Some((scheme, rest)) => format!("{}://{rest}", normalise(scheme)),
-        None => item.to_owned(),
-    };
-    Ok(if text.contains("://") {
-        items(text).map(url).collect::<Vec<_>>().join(",")
-    } else {
-        normalise(text)
-    })
+        None => url.to_owned(),
+    }
 }
 
 /// The value of one `--faults`. The alias keeps clap from treating the words as separate values.
@@ -191,6 +195,15 @@ fn fault_list(text: &str) -> Result<FaultList, String> {
 enum Faults {
     All,
     One(FaultKind),
+}
+
+impl Faults {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::All => "all",
+            Self::One(kind) => kind.name(),
+        }
+    }
 }
 
 impl std::str::FromStr for Faults {
@@ -214,11 +227,12 @@ impl Options {
         }
         if self.once_per.is_some_and(|period| period < 2 * self.ttl()) {
             return Err(
-                "--once-per must be at least twice --ttl, because the rule tolerates a start that is one TTL early; \
-                        lower --ttl"
+                "--once-per must be at least twice --ttl, because the rule tolerates a start that is one TTL \
+                 early; lower --ttl"
                     .to_owned(),
             );
         }
+
         for file in self.report.iter().chain(&self.history) {
             if file.is_dir() || !Path::new(".").join(file).parent().is_some_and(Path::is_dir) {
                 return Err(format!(
@@ -227,17 +241,20 @@ impl Options {
                 ));
             }
         }
+
         self.validate_listen()?;
         DockerRun::parse(&self.program)?.map_or(Ok(()), |run| run.validate(self.listen))
     }
 
     fn validate_listen(&self) -> Result<(), String> {
-        let (address, expected) =
-            (self.listen, "expected one address of this machine, such as that of Docker's bridge");
+        let address = self.listen;
+        let expected = "expected one address of this machine, such as that of Docker's bridge";
+
         // These can be bound, but clients cannot connect to them.
         if address.is_unspecified() || address.is_multicast() || address.is_broadcast() {
             return Err(format!("--listen {address}: {expected}"));
         }
+
         TcpListener::bind((address, 0))
             .map(drop)
             .map_err(|error| format!("--listen {address}: {error}; {expected}"))
@@ -263,33 +280,38 @@ impl Options {
     }
 
     pub(super) fn kinds(&self, fleet: &dyn Fleet) -> Result<Vec<FaultKind>, String> {
-        let needs_program = |kind: FaultKind| kind.needs_program() && !self.has_program();
-        let mut possible = fault::possible(fleet);
-        possible.retain(|&kind| !needs_program(kind));
-        // The purpose of sentinels is to replace a master that was killed.
-        let is_basic = |kind: &FaultKind| match kind {
-            FaultKind::Kill => fleet.sentinels().is_none(),
-            FaultKind::Promote => fleet.sentinels().is_some(),
-            kind => BASIC_FAULTS.contains(kind),
-        };
-        let named = self.faults.concat();
-        let is_chosen = |kind: &FaultKind| match &named[..] {
-            [] => possible.contains(kind) && (!self.has_program() || is_basic(kind)),
-            named => {
-                named.contains(&Faults::One(*kind)) || named.contains(&Faults::All) && possible.contains(kind)
-            }
-        };
-        let kinds: Vec<_> = FaultKind::ALL.into_iter().filter(is_chosen).collect();
-        if let Some(kind) = kinds.iter().find(|&&kind| needs_program(kind)) {
+        let kinds: Vec<_> = FaultKind::ALL.into_iter().filter(|&kind| self.is_chosen(kind, fleet)).collect();
+        if !self.has_program()
+            && let Some(kind) = kinds.iter().find(|kind| kind.needs_program())
+        {
             return Err(format!("the fault `{kind}` needs a PROGRAM; name one after `--`"));
         }
+
         fault::check(fleet, &kinds)?;
         Ok(kinds)
+    }
+
+    fn is_chosen(&self, kind: FaultKind, fleet: &dyn Fleet) -> bool {
+        let named = self.faults.concat();
+        if named.contains(&Faults::One(kind)) {
+            return true;
+        }
+
+        let lacks_program = kind.needs_program() && !self.has_program();
+        if lacks_program || !fault::possible(fleet).contains(&kind) {
+            return false;
+        }
+        if !named.is_empty() {
+            return named.contains(&Faults::All);
+        }
+
+        !self.has_program() || is_basic(kind, fleet)
     }
 
     pub(super) fn scope(&self, kinds: &[FaultKind]) -> Result<Scope, String> {
         let moves_clocks = kinds.iter().any(|kind| kind.moves_clock());
         let loses_data = kinds.iter().any(|kind| kind.loses_data());
+
         match self.scope {
             Some(Scope::Majority) if moves_clocks => {
                 Err("clock and slew hit only a minority; name other --faults for --scope majority".to_owned())
@@ -353,10 +375,10 @@ impl Options {
 
     /// The shell command that repeats the schedule of this run.
     pub(super) fn command(&self, plan: &Plan) -> String {
-        let name = |faults: &Faults| if let Faults::One(kind) = faults { kind.name() } else { "all" };
-        let faults: Vec<_> = self.faults.iter().flatten().map(name).collect();
+        let faults: Vec<_> = self.faults.iter().flatten().copied().map(Faults::name).collect();
         // URLs may contain passwords.
         let fleet = if self.uses_existing_servers() { "URLS" } else { &self.fleet };
+
         let options = [
             ("seed", Some(plan.seed.to_string())),
             ("for", self.length.map(option_value)),
@@ -377,11 +399,13 @@ impl Options {
             ("without", self.without.clone()),
             ("check", self.check.as_deref().map(quoted)),
         ];
+
         let flags = [
             ("--no-election", self.no_election),
             ("--fail-fast", self.fail_fast),
             ("--", self.has_program()),
         ];
+
         let mut words = vec!["redlock-chaos".to_owned()];
         words.extend(options.into_iter().filter_map(|(name, value)| Some(format!("--{name} {}", value?))));
         words.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
@@ -399,16 +423,27 @@ impl Options {
     }
 }
 
+fn is_basic(kind: FaultKind, fleet: &dyn Fleet) -> bool {
+    // The purpose of sentinels is to replace a master that was killed.
+    match kind {
+        FaultKind::Kill => fleet.sentinels().is_none(),
+        FaultKind::Promote => fleet.sentinels().is_some(),
+        _ => BASIC_FAULTS.contains(&kind),
+    }
+}
+
 /// Quotes a word for a shell. Reports are passed around, so the login of a URL is hidden.
 fn quoted(word: &str) -> String {
     let mut parts = word.split("://");
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let authority = part.split(['/', ' ']).next().unwrap_or_default();
-        text += &authority
-            .rfind('@')
-            .map_or_else(|| format!("://{part}"), |at| format!("://LOGIN{}", &part[at..]));
+        text += &match authority.rfind('@') {
+            Some(at) => format!("://LOGIN{}", &part[at..]),
+            None => format!("://{part}"),
+        };
     }
+
     // Only a NUL cannot be quoted, and no argument contains one.
     shlex::try_quote(&text).unwrap_or_default().into_owned()
 }

@@ -68,6 +68,7 @@ impl<'a> Session<'a> {
         let folder = tempfile::tempdir()?;
         let interrupted = stop::on_signals(folder.path().to_owned())?;
         let progress = Progress::start(options.show_output);
+
         progress.phase("starting the nodes");
         if !options.listen.is_loopback() {
             progress
@@ -75,6 +76,7 @@ impl<'a> Session<'a> {
         }
         let fleet = fleet::open(&options.fleet, options.nodes())?;
         let network = fleet::start_proxies(&*fleet, options.listen, options.clients())?;
+
         let kinds = options.kinds(&*fleet)?;
         let protocol = fleet.protocol().unwrap_or(Protocol::Bytes);
         let plan = Plan {
@@ -89,11 +91,13 @@ impl<'a> Session<'a> {
             max_ttl: options.longest_ttl(),
             interval: options.fault_interval(options.ttl()),
         };
+
         let recorder = Recorder::default();
         let diagnosis = Diagnosis::new(plan.clients, &direct_urls(&*fleet));
         if protocol == Protocol::Resp {
             diagnosis.observe(&network);
         }
+
         let mut session = Self {
             options,
             tool,
@@ -108,19 +112,24 @@ impl<'a> Session<'a> {
             omissions: OnceLock::new(),
         };
         if !options.uses_existing_servers() {
-            // New nodes have no locks, so they need no quarantine.
-            let addresses = fleet::direct_addresses(&*session.fleet);
-            let path = session.write_config("init", &addresses)?;
-            if protocol == Protocol::Resp {
-                // The default is too short for an overloaded machine.
-                fs::write(&path, fs::read_to_string(&path)? + "connectTimeout = \"30s\"\n")?;
-            }
-            let config = Config::from_file(path)?;
-            let locks = block_on(config.into_builder()?.init())?;
-            let granularities = locks.nodes().iter().map(|node| node.abilities().ttl_granularity);
-            session.plan.store.granularity = granularities.max().unwrap_or_default();
+            session.initialise_nodes()?;
         }
+
         Ok(session)
+    }
+
+    /// New nodes have no locks, so they need no quarantine.
+    fn initialise_nodes(&mut self) -> Result<()> {
+        let path = self.write_config("init", &fleet::direct_addresses(&*self.fleet))?;
+        if self.plan.store.protocol == Protocol::Resp {
+            // The default is too short for an overloaded machine.
+            fs::write(&path, fs::read_to_string(&path)? + "connectTimeout = \"30s\"\n")?;
+        }
+
+        let locks = block_on(Config::from_file(path)?.into_builder()?.init())?;
+        let granularities = locks.nodes().iter().map(|node| node.abilities().ttl_granularity);
+        self.plan.store.granularity = granularities.max().unwrap_or_default();
+        Ok(())
     }
 
     /// Plans the faults as `--ttl` would, so that the command of the run repeats them.
@@ -132,7 +141,8 @@ impl<'a> Session<'a> {
         self.plan.interval = self.options.fault_interval(ttl);
     }
 
-    /// Writes a configuration of this library. Its timeout is long, because servers on a busy machine are slow.
+    /// Writes a configuration of this library. Its timeout is long, because servers on a busy machine are
+    /// slow.
     pub(super) fn write_config(&self, name: &str, addresses: &[String]) -> Result<PathBuf> {
         let ttl = millis(self.options.ttl());
         let max_ttl = millis(self.options.longest_ttl());
@@ -140,6 +150,7 @@ impl<'a> Session<'a> {
             "\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{max_ttl}ms\"\nnodeTimeout = \"{}ms\"\n",
             ttl / 4
         );
+
         let path = self.folder.path().join(format!("{name}.toml"));
         fs::write(&path, self.fleet.config(addresses) + &settings)?;
         Ok(path)
@@ -288,6 +299,7 @@ impl<'a> Session<'a> {
                 .map_or(0, |_| millis(self.complete_length(workload))),
             ended_at: Some(redlock::Instant::now().as_nanos()),
         };
+
         History::new(run, events)
     }
 }

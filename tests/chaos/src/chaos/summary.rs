@@ -38,6 +38,7 @@ impl fmt::Display for Summary<'_> {
             Outcome::Inconclusive => title.yellow(),
         };
         writeln!(f, "{title}: {}", wrap(&self.verdict.headline(), outcome.title().len() + 2))?;
+
         if let Some(left_out) = self.verdict.left_out_text() {
             headline(f, "Left out:", &left_out)?;
         }
@@ -51,11 +52,13 @@ impl fmt::Display for Summary<'_> {
         for warning in &self.verdict.warnings {
             headline(f, "Warning:", warning)?;
         }
+
         writeln!(f)?;
         self.rules(f)?;
         writeln!(f)?;
         self.explanations(f)?;
         self.statistics(f)?;
+
         // These lines are not wrapped, so that they can be copied.
         row(f, "repeat", &self.history.run.command)?;
         if let Some(path) = self.history_file {
@@ -73,9 +76,10 @@ impl Summary<'_> {
 
     /// The requested kinds of faults that did not fit into the run.
     pub(super) fn not_injected(&self) -> Vec<&str> {
-        let is_missing =
-            |kind: &&str| self.verdict.figures.faults.iter().all(|(injected, _)| injected != kind);
-        self.history.run.faults.iter().map(String::as_str).filter(is_missing).collect()
+        let injected = &self.verdict.figures.faults;
+        let requested = self.history.run.faults.iter().map(String::as_str);
+
+        requested.filter(|kind| injected.iter().all(|(name, _)| name != kind)).collect()
     }
 
     fn rules(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -87,6 +91,7 @@ impl Summary<'_> {
                 Status::NotExercised => status.yellow(),
             };
             row(f, result.rule.title(), format!("{status:<14} {}", result.evidence))?;
+
             let violations = self.verdict.violations.iter().filter(|violation| violation.rule == result.rule);
             for violation in violations.take(MAX_EXAMPLES) {
                 let time = format!("    at {:.1} s: ", self.seconds(violation.span.0));
@@ -106,15 +111,18 @@ impl Summary<'_> {
         let mut shown: Vec<_> = main_causes(self.explanations).iter().map(|(index, _)| *index).collect();
         shown.truncate(MAX_EXPLAINED);
         let main = shown.first().copied();
+
         // Each violated rule gets an explanation, even without a cause.
-        let rule = |index: usize| self.verdict.violations[index].rule;
+        let violations = &self.verdict.violations;
         for &index in self.explanations.keys() {
-            if shown.iter().all(|&other| rule(other) != rule(index)) {
+            if shown.iter().all(|&other| violations[other].rule != violations[index].rule) {
                 shown.push(index);
             }
         }
+
         for index in shown {
-            let (title, at) = (rule(index).title(), self.seconds(self.verdict.violations[index].span.0));
+            let title = violations[index].rule.title();
+            let at = self.seconds(violations[index].span.0);
             writeln!(f, "{}", style(format!("Violation of {title} at {at:.3} s")).bold())?;
             explanation::write(f, &self.explanations[&index], main == Some(index))?;
             writeln!(f)?;
@@ -123,10 +131,12 @@ impl Summary<'_> {
     }
 
     fn statistics(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (run, figures) = (&self.history.run, &self.verdict.figures);
+        let run = &self.history.run;
+        let figures = &self.verdict.figures;
         let (start, end) = self.history.span();
         line(f, "duration", readable(Duration::from_nanos(end - start)))?;
         line(f, "nodes", format!("{} ({}, {})", run.nodes.len(), run.fleet, run.server))?;
+
         line(f, "faults", counts(&figures.faults))?;
         if !run.omissions.is_empty() {
             line(f, "not injected", Omission::describe(&run.omissions))?;
@@ -137,6 +147,7 @@ impl Summary<'_> {
         if figures.faults_failed > 0 {
             line(f, "failed injections", figures.faults_failed)?;
         }
+
         if figures.acquired > 0 {
             line(
                 f,
@@ -144,6 +155,7 @@ impl Summary<'_> {
                 format!("{} in all; {}", grouped(figures.acquired), percentiles(&figures.holds)),
             )?;
         }
+
         if figures.late_overlaps > 0 {
             let overlaps = count(figures.late_overlaps, "overlap", "overlaps") + " with the next holder";
             let cause = match figures.unexplained_overlaps {
@@ -156,6 +168,7 @@ impl Summary<'_> {
             };
             line(f, "late work", overlaps + &cause)?;
         }
+
         match run.workload {
             Workload::BuiltIn => self.built_in_statistics(f),
             Workload::Program(ProgramRun { failed_exits, failed_exit_code: Some(code), .. }) => {
@@ -179,9 +192,11 @@ impl Summary<'_> {
         }
         line(f, "with fencing", updates(&figures.fenced))?;
         line(f, "without fencing", updates(&figures.unfenced))?;
-        figures
-            .recovery
-            .map_or(Ok(()), |time| line(f, "recovery", format!("{} after the last fault", readable(time))))
+
+        if let Some(time) = figures.recovery {
+            line(f, "recovery", format!("{} after the last fault", readable(time)))?;
+        }
+        Ok(())
     }
 }
 

@@ -21,63 +21,77 @@ impl Program<'_> {
         self.session.recovery_timeout(self.copies.max_validity())
     }
 
-    /// Whether a correct lock can outlast the wait. Only a key beyond the reported validity shows a fault then.
+    /// Whether a correct lock can outlast the wait. Only a key beyond the reported validity shows a fault
+    /// then.
     fn may_outlast_wait(&self) -> bool {
         self.copies.max_validity() > self.recovery_timeout()
     }
 
-    /// Waits for one more hold, and for each overdue lock. Without a new hold, liveness stays untested after a signal,
-    /// or if a holder keeps its lock.
+    /// Waits for one more hold, and for each overdue lock. Without a new hold, liveness stays untested after
+    /// a signal, or if a holder keeps its lock.
     pub(super) fn wait_for_recovery(&self) -> Result<()> {
         let session = self.session;
         session.progress.phase("faults repaired; waiting for the clients to recover");
         self.refusals.get_or_init(|| Refusals::observe(&session.network));
-        let (repaired, before) = (Instant::now(), self.copies.hold_count());
+
+        let repaired = Instant::now();
         let start = repaired.as_nanos();
-        let (settled, deadline) =
-            (start + nanos(2 * session.plan.ttl), start + nanos(self.recovery_timeout()));
-        let recovery = Recovery { start, settled, deadline };
-        // Replaced names prolong the wait only if they are blocked at `settled`.
-        let mut blocked: Option<BTreeMap<String, IdleState>> = None;
-        let is_tested = loop {
+        let recovery = Recovery {
+            start,
+            settled: start + nanos(2 * session.plan.ttl),
+            deadline: start + nanos(self.recovery_timeout()),
+        };
+        if self.wait_for_locks(recovery)? {
+            session.recorder.run_at(repaired, RunEvent::FaultsRepaired);
+        }
+
+        self.check_health()
+    }
+
+    /// Returns whether the wait has tested liveness.
+    fn wait_for_locks(&self, recovery: Recovery) -> Result<bool> {
+        let session = self.session;
+        let earlier_holds = self.copies.hold_count();
+        let mut blocked = None;
+
+        loop {
             self.check_health()?;
             let now = Instant::now().as_nanos();
-            let is_kept = now >= settled && !self.copies.holders().is_empty();
-            let has_entered = before == 0 || self.copies.hold_count() > before;
-            let overdue = self.copies.overdue(recovery);
-            let is_awaited = |lock: &Overdue| {
-                lock.demand != Demand::Replaced
-                    || blocked.as_ref().is_none_or(|all| all.contains_key(&lock.name))
-            };
-            if session.is_interrupted() || (has_entered || is_kept) && !overdue.iter().any(is_awaited) {
-                break has_entered;
+            let is_settled = now >= recovery.settled;
+            let is_kept = is_settled && !self.copies.holders().is_empty();
+            let has_entered = earlier_holds == 0 || self.copies.hold_count() > earlier_holds;
+            let awaits_lock =
+                self.copies.overdue(recovery).iter().any(|lock| is_awaited(lock, blocked.as_ref()));
+
+            let has_recovered = (has_entered || is_kept) && !awaits_lock;
+            if has_recovered || session.is_interrupted() {
+                return Ok(has_entered);
             }
-            if now >= deadline {
+            if now >= recovery.deadline {
                 self.record_idle_locks(recovery)?;
-                break has_entered || !is_kept && !self.may_outlast_wait();
+                return Ok(has_entered || !is_kept && !self.may_outlast_wait());
             }
-            if now >= settled && blocked.is_none() {
+
+            if is_settled && blocked.is_none() {
                 blocked = Some(self.blocked_locks(recovery)?);
             }
             if session.diagnosis.needs_saving() {
                 session.save_explanations(self)?;
             }
             thread::sleep(POLL_INTERVAL);
-        };
-        if is_tested {
-            session.recorder.run_at(repaired, RunEvent::FaultsRepaired);
         }
-        self.check_health()
     }
 
     fn blocked_locks(&self, recovery: Recovery) -> Result<BTreeMap<String, IdleState>> {
-        let (overdue, urls) = (self.copies.overdue(recovery), direct_urls(&*self.session.fleet));
+        let overdue = self.copies.overdue(recovery);
+        let urls = direct_urls(&*self.session.fleet);
         let names = overdue.iter().map(|lock| lock.name.as_str()).collect();
         Ok(self.session.diagnosis.blocked_locks(&self.history()?, &names, recovery.start, &urls))
     }
 
     fn record_idle_locks(&self, recovery: Recovery) -> Result<()> {
         let blocked = self.blocked_locks(recovery)?;
+
         // A client may have entered while the nodes were asked.
         for Overdue { name, holds, demand } in self.copies.overdue(recovery) {
             let unexplained = (demand == Demand::Frequent).then_some(IdleState::Unexplained);
@@ -91,4 +105,9 @@ impl Program<'_> {
         }
         Ok(())
     }
+}
+
+/// A replaced name prolongs the wait only if it is blocked once the clients have settled.
+fn is_awaited(lock: &Overdue, blocked: Option<&BTreeMap<String, IdleState>>) -> bool {
+    lock.demand != Demand::Replaced || blocked.is_none_or(|all| all.contains_key(&lock.name))
 }

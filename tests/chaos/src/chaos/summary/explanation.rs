@@ -23,14 +23,17 @@ pub(super) fn write(
     is_main_cause: bool,
 ) -> fmt::Result {
     let Explanation { cause, notes, faults, blocking_keys, steps, scripts } = explanation;
-    let unknown = (!steps.is_empty()).then_some("unknown; the Redis commands below do not show it");
-    list(f, "cause", cause.as_ref().map(|cause| cause.text.as_str()).or(unknown).filter(|_| !is_main_cause))?;
+    if !is_main_cause {
+        let unknown = (!steps.is_empty()).then_some("unknown; the Redis commands below do not show it");
+        list(f, "cause", cause.as_ref().map(|cause| cause.text.as_str()).or(unknown))?;
+    }
     list(f, "notes", notes)?;
-    list(
-        f,
-        "faults",
-        faults.iter().map(|fault| fault.describe()).chain(faults.is_empty().then(|| "none".to_owned())),
-    )?;
+
+    if faults.is_empty() {
+        list(f, "faults", ["none"])?;
+    }
+    list(f, "faults", faults.iter().map(|fault| fault.describe()))?;
+
     let keys = blocking_keys.iter().map(|key| {
         let value = key
             .value
@@ -39,10 +42,12 @@ pub(super) fn write(
         format!("node {}: {}{value}, {}", key.node, key.key, key.ttl())
     });
     list(f, "keys", keys)?;
+
     if !steps.is_empty() {
         writeln!(f)?;
         table(f, steps, explanation.nodes())?;
     }
+
     if !scripts.is_empty() {
         writeln!(f)?;
     }
@@ -68,14 +73,15 @@ fn table(f: &mut fmt::Formatter<'_>, steps: &[Step], nodes: usize) -> fmt::Resul
     let header = ["command".to_owned()].into_iter().chain((0..nodes).map(|node| format!("node {node}")));
     let header: Vec<_> = header.collect();
     let rows: Vec<_> = steps.iter().map(|step| cells(step, nodes)).collect();
-    let width =
-        |column: usize| rows.iter().chain([&header]).map(|row| measure_text_width(&row[column])).max();
-    let widths: Vec<_> = (0..=nodes).map(|column| width(column).unwrap_or(0)).collect();
-    let join = |row: &[String]| {
-        let cells = row.iter().zip(&widths).map(|(cell, &width)| pad_str(cell, width, Alignment::Left, None));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
-    };
-    writeln!(f, "{}", style(format!("    {:>8}  client  {}", "seconds", join(&header))).dim())?;
+
+    let mut widths = vec![0; header.len()];
+    for row in rows.iter().chain([&header]) {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = measure_text_width(cell).max(*width);
+        }
+    }
+
+    writeln!(f, "{}", style(format!("    {:>8}  client  {}", "seconds", join(&header, &widths))).dim())?;
     for (step, row) in steps.iter().zip(&rows) {
         let start = format!("{:>8.3}  {:<6}", step.at_seconds, step.client);
         let note = step.note.as_deref().unwrap_or_default();
@@ -83,12 +89,18 @@ fn table(f: &mut fmt::Formatter<'_>, steps: &[Step], nodes: usize) -> fmt::Resul
             writeln!(f, "    {start}  {}", style(note).cyan())?;
             continue;
         }
-        let line = format!("{start}  {}", join(row));
-        if step.is_evidence { writeln!(f, "  > {}", style(line).bold()) } else { writeln!(f, "    {line}") }?;
+
+        let line = format!("{start}  {}", join(row, &widths));
+        if step.is_evidence {
+            writeln!(f, "  > {}", style(line).bold())?;
+        } else {
+            writeln!(f, "    {line}")?;
+        }
         if !note.is_empty() {
             writeln!(f, "{:24}{}", "", style(format!("* {}", wrap(note, 26))).yellow())?;
         }
     }
+
     if steps.iter().any(|step| step.is_evidence) {
         writeln!(f, "  {}", style("(> marks the commands that show the cause)").dim())?;
     }
@@ -97,9 +109,19 @@ fn table(f: &mut fmt::Formatter<'_>, steps: &[Step], nodes: usize) -> fmt::Resul
 
 fn cells(step: &Step, nodes: usize) -> Vec<String> {
     let words: Vec<_> = step.command.iter().map(|word| shorten(&abbreviate(word), MAX_WORD)).collect();
-    let reply = |node| match step.replies.iter().find(|reply| reply.node == node) {
-        Some(reply) => shorten(&abbreviate(reply.text()), MAX_REPLY) + if reply.is_late { "*" } else { "" },
-        None => "-".to_owned(),
-    };
-    [shorten(&words.join(" "), MAX_COMMAND)].into_iter().chain((0..nodes).map(reply)).collect()
+    let command = shorten(&words.join(" "), MAX_COMMAND);
+
+    [command].into_iter().chain((0..nodes).map(|node| reply_cell(step, node))).collect()
+}
+
+fn reply_cell(step: &Step, node: usize) -> String {
+    let Some(reply) = step.replies.iter().find(|reply| reply.node == node) else { return "-".to_owned() };
+    let mark = if reply.is_late { "*" } else { "" };
+
+    shorten(&abbreviate(reply.text()), MAX_REPLY) + mark
+}
+
+fn join(row: &[String], widths: &[usize]) -> String {
+    let cells = row.iter().zip(widths).map(|(cell, &width)| pad_str(cell, width, Alignment::Left, None));
+    cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
 }
