@@ -11,7 +11,7 @@ use redlock_testkit::network::Protocol;
 use super::executor::Executor;
 use super::limits::{Limits, Place};
 use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation, Scope};
-use crate::fleet::Action;
+use crate::fleet::{Action, Fleet};
 use crate::history::Target;
 
 /// A client that holds a contested lock.
@@ -42,8 +42,14 @@ pub(super) struct Aim<'a> {
 
 impl<'a> Aim<'a> {
     pub(super) fn new(injector: &'a Injector<'a>, plan: &'a Plan) -> Self {
-        let [nodes, processes, links] = [plan.nodes, plan.clients, plan.clients].map(Targets::new);
-        Self { injector, plan, nodes, processes, links, last: None }
+        Self {
+            injector,
+            plan,
+            nodes: Targets::new(plan.nodes),
+            processes: Targets::new(plan.clients),
+            links: Targets::new(plan.clients),
+            last: None,
+        }
     }
 
     /// Waits for a long hold in its early part, which will probably need renewals throughout a split.
@@ -75,11 +81,13 @@ impl<'a> Aim<'a> {
             Some((at, holder)) if at == planned.after => holder,
             _ => self.find_holder(planned, executor),
         };
+
         let (target, is_hit, verb) = match planned.target {
             Target::Node(node) => {
                 // The client of a split has already been cut off from the other nodes.
-                let may_move = !matches!(planned.figures, Figures::ReachedBy(_));
-                let (node, is_hit) = self.node(node, planned, holder.as_ref().filter(|_| may_move));
+                let is_fixed = matches!(planned.figures, Figures::ReachedBy(_));
+                let aimed_at = if is_fixed { None } else { holder.as_ref() };
+                let (node, is_hit) = self.node(node, planned, aimed_at);
                 (Target::Node(node), is_hit, "granted")
             }
             Target::Client(client) => {
@@ -91,6 +99,7 @@ impl<'a> Aim<'a> {
                 (Target::Way { client, node: self.node(node, planned, holder.as_ref()).0 }, is_hit, "holds")
             }
         };
+
         let mut injection = Injection { target, ..planned.clone() };
         match &mut injection.figures {
             Figures::While(nodes) | Figures::Reaches(nodes) => {
@@ -99,7 +108,11 @@ impl<'a> Aim<'a> {
             Figures::ReachedBy(client) => *client = self.links.real[*client],
             _ => {}
         }
-        let note = holder.as_ref().filter(|_| is_hit).map(|holder| format!("{verb} {}", holder.name));
+
+        let note = match &holder {
+            Some(holder) if is_hit => Some(format!("{verb} {}", holder.name)),
+            _ => None,
+        };
         self.last = Some((planned.after, holder));
         (injection, note)
     }
@@ -111,23 +124,27 @@ impl<'a> Aim<'a> {
             // A lock that the replicas have copied would keep the next client out, like the lost one.
             executor.sleep(self.plan.ttl);
         }
+
         let is_wipe = is_failover || self.plan.scope == Scope::Majority && planned.kind.loses_data();
         // Waiting postpones the whole schedule, so only faults that are pointless without a holder wait.
         let timeout = match Place::of(planned.kind) {
             _ if is_wipe => self.plan.ttl,
             Place::Client => self.plan.ttl / 8,
-            Place::Ways if matches!(planned.figures, Figures::Reaches(_)) => self.plan.ttl / 8,
-            Place::Node | Place::Ways => Duration::ZERO,
+            Place::Network if matches!(planned.figures, Figures::Reaches(_)) => self.plan.ttl / 8,
+            Place::Node | Place::Network => Duration::ZERO,
         };
+
         let started = Instant::now();
         let request = Prolongation { name: None, at_most: self.plan.ttl };
-        // Other faults may have slowed the acquire, unless the scope is a majority. An extension is unsafe then.
+        // Other faults may have slowed the acquire, unless the scope is a majority. An extension is unsafe
+        // then.
         if is_wipe
             && self.plan.scope == Scope::Majority
             && let Some(holder) = executor.prolong_next_hold(&request, timeout)
         {
             return Some(holder);
         }
+
         executor.wait_for(timeout.saturating_sub(started.elapsed()), || self.newest_holder(planned.after))
     }
 
@@ -137,7 +154,8 @@ impl<'a> Aim<'a> {
         running.max_by_key(|holder| holder.since)
     }
 
-    /// Gives each healthy node a replica that has no current lock. The nodes of the next hold are not known yet.
+    /// Gives each healthy node a replica that has no current lock. The nodes of the next hold are not known
+    /// yet.
     fn let_replicas_lag(&self, now: Duration) {
         let fleet = self.injector.fleet;
         thread::scope(|scope| {
@@ -151,22 +169,28 @@ impl<'a> Aim<'a> {
     fn client(&mut self, placeholder: usize, planned: &Injection, holder: Option<&Holder>) -> (usize, bool) {
         let is_process = Place::of(planned.kind) == Place::Client;
         let targets = if is_process { &mut self.processes } else { &mut self.links };
-        let holds = |client| holder.is_some_and(|holder| holder.client == client);
-        targets.choose(placeholder, planned.after, planned.ends(), holds)
+        let holding = holder.map(|holder| holder.client);
+
+        targets.choose(placeholder, planned.after, planned.ends(), |client| holding == Some(client))
     }
 
     fn node(&mut self, placeholder: usize, planned: &Injection, holder: Option<&Holder>) -> (usize, bool) {
         let fleet = self.injector.fleet;
-        // Listing keys is quick only on Redis servers of our own.
-        let holder = holder.filter(|_| fleet.protocol() == Some(Protocol::Resp) && fleet.can(Action::Kill));
-        let granted = |node| {
-            holder.is_some_and(|holder| {
-                fleet.lock_keys(node, "").is_ok_and(|keys| keys.iter().any(|key| key.contains(&holder.name)))
-            })
-        };
+
         let until = Limits::new(self.plan).away(planned).map_or(planned.ends(), |(_, span)| span.to);
-        self.nodes.choose(placeholder, planned.after, until, granted)
+        self.nodes.choose(placeholder, planned.after, until, |node| {
+            holder.is_some_and(|holder| has_granted(fleet, node, holder))
+        })
     }
+}
+
+fn has_granted(fleet: &dyn Fleet, node: usize, holder: &Holder) -> bool {
+    // Listing keys is quick only on Redis servers of our own.
+    if fleet.protocol() != Some(Protocol::Resp) || !fleet.can(Action::Kill) {
+        return false;
+    }
+
+    fleet.lock_keys(node, "").is_ok_and(|keys| keys.iter().any(|key| key.contains(&holder.name)))
 }
 
 /// Maps placeholders to real nodes or clients. Times are those of the schedule.
@@ -193,10 +217,13 @@ impl Targets {
         until: Duration,
         is_preferred: impl Fn(usize) -> bool,
     ) -> (usize, bool) {
-        let is_idle = |index: usize| self.is_idle(self.real[index], now);
-        let mut candidates = (placeholder..self.real.len()).chain(0..placeholder);
-        let found = candidates
-            .find(|&other| is_idle(placeholder) && is_idle(other) && is_preferred(self.real[other]));
+        let mut found = None;
+        if self.is_idle(self.real[placeholder], now) {
+            let mut candidates = (placeholder..self.real.len()).chain(0..placeholder);
+            found = candidates
+                .find(|&other| self.is_idle(self.real[other], now) && is_preferred(self.real[other]));
+        }
+
         self.real.swap(placeholder, found.unwrap_or(placeholder));
         let target = self.real[placeholder];
         self.busy_until[target] = self.busy_until[target].max(Some(until));

@@ -78,7 +78,8 @@ pub(super) struct Signature {
 
 impl Signature {
     pub(super) fn new(command: &Command, reply: &Reply) -> Self {
-        let (name, script) = (command.name.clone(), command.script);
+        let name = command.name.clone();
+        let script = command.script;
         Self { name, script, is_aggregate: reply.is_aggregate, outcome: outcome(reply) }
     }
 

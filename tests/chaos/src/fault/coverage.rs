@@ -7,7 +7,8 @@ use super::trial::{QUORUM_LOSS_KINDS, Trial};
 use super::{ClientControl, FaultKind, Plan};
 use crate::history::{Event, FaultId, Omission, OmissionReason, RunEvent, Target};
 
-/// The faults without an effect so far. `unattempted` is the reason for one that applies, but has never begun.
+/// The faults without an effect so far. `unattempted` is the reason for one that applies, but has never
+/// begun.
 ///
 /// `program` is `None` for the built-in clients. They have no checklist, and cannot bypass a fault.
 pub(crate) fn omissions(

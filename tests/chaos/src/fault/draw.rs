@@ -17,27 +17,28 @@ use crate::history::Target;
 const QUORUM_LOSS_ODDS: u32 = 8;
 
 /// The range of clock jumps in seconds. Their distribution is logarithmic.
-const JUMPS: (f64, f64) = (0.005, 300.0);
+const MIN_JUMP: f64 = 0.005;
+const MAX_JUMP: f64 = 300.0;
 
 /// The highest slew rate of chrony, in parts per million.
-const FASTEST: i32 = 80_000;
+const MAX_SLEW_PPM: i32 = 80_000;
 
 pub(super) struct Draw<'a> {
     plan: &'a Plan,
-    random: StdRng,
+    rng: StdRng,
 }
 
 impl<'a> Draw<'a> {
     pub(super) fn new(plan: &'a Plan) -> Self {
-        Self { plan, random: StdRng::seed_from_u64(plan.seed) }
+        Self { plan, rng: StdRng::seed_from_u64(plan.seed) }
     }
 
     pub(super) fn shuffle<T>(&mut self, items: &mut [T]) {
-        items.shuffle(&mut self.random);
+        items.shuffle(&mut self.rng);
     }
 
     pub(super) fn may_break_quorum(&mut self) -> bool {
-        self.random.random_ratio(1, QUORUM_LOSS_ODDS) && self.plan.scope != Scope::Minority
+        self.rng.random_ratio(1, QUORUM_LOSS_ODDS) && self.plan.scope != Scope::Minority
     }
 
     /// A fault of this kind at any time. The kind must have a target.
@@ -46,7 +47,9 @@ impl<'a> Draw<'a> {
         let lasts = self.lasts(kind, limits).map(|lasts| lasts.min(room * 4 / 5));
         let after =
             limits.first() + self.between(Duration::ZERO, room.saturating_sub(lasts.unwrap_or_default()));
-        let (target, figures) = (self.target(kind), self.figures(kind));
+
+        let target = self.target(kind);
+        let figures = self.figures(kind);
         Injection { id: 0, after, lasts, kind, target, figures }
     }
 
@@ -63,8 +66,9 @@ impl<'a> Draw<'a> {
     /// Keeps some nodes down for the duration of `first`, and restarts another node halfway through.
     fn outage(&mut self, first: &Injection, limits: &Limits<'_>) -> Vec<Injection> {
         let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
-        nodes.shuffle(&mut self.random);
+        nodes.shuffle(&mut self.rng);
         let down = nodes.split_off(nodes.len() - limits.most_down());
+
         let long = first.lasts.unwrap_or_default();
         let restart = Injection {
             after: first.after + long / 20,
@@ -73,32 +77,40 @@ impl<'a> Draw<'a> {
             figures: Figures::While(down.clone()),
             ..first.clone()
         };
+
         let down = down.into_iter().map(|node| Injection { target: Target::Node(node), ..first.clone() });
         down.chain([restart]).collect()
     }
 
-    /// A partition in which one client reaches the first of the nodes, at most half, and the others reach the rest.
+    /// A partition in which one client reaches the first of the nodes, at most half, and the others reach the
+    /// rest.
     pub(super) fn split(&mut self, order: &[usize], limits: &Limits<'_>) -> Vec<Injection> {
         let Plan { ttl, nodes, clients, .. } = *self.plan;
         // Both sides need time to acquire the lock after the old one has expired.
         let lasts = self.between(ttl * 7 / 4, ttl * 5 / 2);
         let after = self.between(limits.first(), limits.last().saturating_sub(lasts));
-        let client = self.random.random_range(0..clients);
-        let reached = &order[..self.random.random_range((nodes - limits.quorum()).max(1)..=nodes / 2)];
-        let part = |target, figures| Injection {
+        let client = self.rng.random_range(0..clients);
+        let reached = &order[..self.rng.random_range((nodes - limits.quorum()).max(1)..=nodes / 2)];
+
+        // The client comes first, because its real target is chosen when it begins.
+        let of_client = Injection {
             id: 0,
             after,
             lasts: Some(lasts),
             kind: FaultKind::Partition,
-            target,
-            figures,
+            target: Target::Client(client),
+            figures: Figures::Reaches(reached.to_vec()),
         };
-        let of_nodes = reached.iter().map(|&node| part(Target::Node(node), Figures::ReachedBy(client)));
-        // The client comes first, because its real target is chosen when it begins.
-        [part(Target::Client(client), Figures::Reaches(reached.to_vec()))]
-            .into_iter()
-            .chain(of_nodes)
-            .collect()
+        let mut parts = vec![of_client.clone()];
+        for &node in reached {
+            parts.push(Injection {
+                target: Target::Node(node),
+                figures: Figures::ReachedBy(client),
+                ..of_client
+            });
+        }
+
+        parts
     }
 
     /// A backup covers all nodes, one after the other.
@@ -114,17 +126,21 @@ impl<'a> Draw<'a> {
             .collect()
     }
 
-    /// The same fault on so many nodes, nearly at once, that no quorum is left. Other kinds are drawn as usual.
+    /// The same fault on so many nodes, nearly at once, that no quorum is left. Other kinds are drawn as
+    /// usual.
     pub(super) fn burst(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Injection> {
         if matches!(kind, FaultKind::Outage | FaultKind::Backup) {
             return self.injections(kind, limits);
         }
+
         let first = self.injection(kind, limits);
         let Target::Node(_) = first.target else { return vec![first] };
+
         let enough = self.plan.nodes - limits.quorum() + 1;
-        let count = self.random.random_range(enough..=self.plan.nodes);
+        let count = self.rng.random_range(enough..=self.plan.nodes);
         let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
-        nodes.shuffle(&mut self.random);
+        nodes.shuffle(&mut self.rng);
+
         let apart = self.plan.ttl / 10;
         let others = nodes.into_iter().take(count).map(|node| {
             let after = first.after.saturating_sub(self.between(Duration::ZERO, apart)).max(limits.first());
@@ -145,14 +161,15 @@ impl<'a> Draw<'a> {
             // Empty nodes do harm only if they are back before the lock expires.
             first.lasts = Some(self.plan.ttl / 50);
         }
+
         let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
-        nodes.shuffle(&mut self.random);
+        nodes.shuffle(&mut self.rng);
         nodes.truncate(limits.quorum());
         nodes.into_iter().map(|node| Injection { target: Target::Node(node), ..first.clone() }).collect()
     }
 
     fn between(&mut self, from: Duration, to: Duration) -> Duration {
-        self.random.random_range(from..=to.max(from))
+        self.rng.random_range(from..=to.max(from))
     }
 
     fn lasts(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Option<Duration> {
@@ -168,7 +185,7 @@ impl<'a> Draw<'a> {
             FaultKind::Delay => (ttl / 2, ttl * 3),
             // A client probably sends a command in that time.
             FaultKind::ReplyLost => (ttl / 2, ttl),
-            FaultKind::ClientPause if self.random.random_ratio(2, 3) => (ttl * 11 / 10, ttl * 5 / 2),
+            FaultKind::ClientPause if self.rng.random_ratio(2, 3) => (ttl * 11 / 10, ttl * 5 / 2),
             FaultKind::ClientPause => (ttl / 50, ttl * 4 / 5),
             // The time that the schedule reserves. The fault itself ends with the next hold.
             FaultKind::Stall | FaultKind::LateGrant | FaultKind::LateRelease => (ttl * 5 / 4, ttl * 5 / 4),
@@ -181,23 +198,23 @@ impl<'a> Draw<'a> {
             | FaultKind::ClientStop
             | FaultKind::ClientKill => return None,
         };
+
         Some(self.between(from, to))
     }
 
     fn target(&mut self, kind: FaultKind) -> Target {
-        let node = self.random.random_range(0..self.plan.nodes.max(1));
-        let client = self.random.random_range(0..self.plan.clients.max(1));
+        let node = self.rng.random_range(0..self.plan.nodes.max(1));
+        let client = self.rng.random_range(0..self.plan.clients.max(1));
+
         match kind {
             FaultKind::ClientKill | FaultKind::ClientStop | FaultKind::ClientPause => Target::Client(client),
             _ if kind.waits_for_step() => Target::Client(client),
             FaultKind::ReplyLost => Target::Way { client, node },
-            FaultKind::Partition | FaultKind::Delay | FaultKind::Reset => {
-                match self.random.random_range(0..4) {
-                    0 => Target::Node(node),
-                    1 => Target::Client(client),
-                    _ => Target::Way { client, node },
-                }
-            }
+            FaultKind::Partition | FaultKind::Delay | FaultKind::Reset => match self.rng.random_range(0..4) {
+                0 => Target::Node(node),
+                1 => Target::Client(client),
+                _ => Target::Way { client, node },
+            },
             _ => Target::Node(node),
         }
     }
@@ -205,9 +222,9 @@ impl<'a> Draw<'a> {
     fn figures(&mut self, kind: FaultKind) -> Figures {
         match kind {
             FaultKind::Clock => {
-                let (least, most) = JUMPS;
-                let by = least * (most / least).powf(self.random.random());
-                let back = self.random.random();
+                let by = MIN_JUMP * (MAX_JUMP / MIN_JUMP).powf(self.rng.random());
+                let back = self.rng.random();
+
                 // Whole milliseconds are easier to read.
                 Figures::Jump {
                     back,
@@ -215,23 +232,24 @@ impl<'a> Draw<'a> {
                 }
             }
             FaultKind::Slew => {
-                let rate = match self.random.random_bool(0.5) {
-                    true => FASTEST,
-                    false => self.random.random_range(FASTEST / 8..FASTEST),
+                let rate = if self.rng.random_bool(0.5) {
+                    MAX_SLEW_PPM
+                } else {
+                    self.rng.random_range(MAX_SLEW_PPM / 8..MAX_SLEW_PPM)
                 };
-                Figures::Rate(if self.random.random() { rate } else { -rate })
+                Figures::Rate(if self.rng.random() { rate } else { -rate })
             }
             FaultKind::Partition => {
                 let directions = [Direction::Requests, Direction::Replies, Direction::Both];
-                Figures::Cut(directions[self.random.random_range(0..3)])
+                Figures::Cut(directions[self.rng.random_range(0..3)])
             }
             FaultKind::Delay => {
                 let most = self.between(self.plan.ttl / 100, self.plan.ttl / 4);
                 let least = self.between(Duration::ZERO, most / 2);
-                Figures::Late(least..most, self.random.random())
+                Figures::Late(least..most, self.rng.random())
             }
             FaultKind::ReplyLost => {
-                let is_chosen = self.random.random_ratio(3, 4) && self.plan.store.protocol == Protocol::Resp;
+                let is_chosen = self.rng.random_ratio(3, 4) && self.plan.store.protocol == Protocol::Resp;
                 Figures::ReplyTo(is_chosen.then(|| "EVALSHA".to_owned()))
             }
             _ => Figures::None,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use redlock_testkit::network::{Message, Network, Protocol, Stage};
+use redlock_testkit::network::{Message, Network, Protocol, Proxy, Stage};
 
 use super::classify::{Access, Outcome, access, outcome};
 use super::limits::Place;
@@ -95,7 +95,9 @@ impl<'a> Effects<'a> {
             clients: vec![Client { has_worked: is_opaque, ..Client::default() }; plan.clients],
             evaded: Vec::new(),
         }));
-        let (for_lines, for_messages) = (Arc::clone(&observed), Arc::clone(&observed));
+
+        let for_lines = Arc::clone(&observed);
+        let for_messages = Arc::clone(&observed);
         if !injector.clients.watch_lines(Box::new(move |line| locked(&for_lines).on_line(line))) {
             return None;
         }
@@ -103,6 +105,7 @@ impl<'a> Effects<'a> {
             locked(&for_messages).on_message(message);
             None
         });
+
         Some(Self { network: injector.network, plan, observed, unconfirmed: Mutex::default() })
     }
 
@@ -112,28 +115,20 @@ impl<'a> Effects<'a> {
         injection: &Injection,
         inject: impl FnOnce() -> Result<(), String>,
     ) -> Result<(), String> {
-        let has_connections = || {
-            self.proxies(injection).any(|(client, node)| self.network.proxy(client, node).connections() > 0)
-        };
-        let state = match injection.kind {
-            FaultKind::Reset if has_connections() => State::Hit,
-            FaultKind::Reset => State::Missed,
-            kind if Place::of(kind) == Place::Client => State::Hit,
-            kind => {
-                let deadline = if kind.lasts() { u64::MAX } else { self.deadline(kind) };
-                State::Waiting { traffic: self.traffic(injection), deadline }
-            }
-        };
+        let state = self.initial_state(injection);
         let stopped = stopped_client(injection);
-        let killed = stopped.filter(|_| injection.kind == FaultKind::ClientKill).map(|client| Generation {
-            opened_before: now(),
-            last_connection: locked(&self.observed).clients[client].last_connection,
-        });
+        let mut killed = None;
         if let Some(client) = stopped {
+            let client = &mut locked(&self.observed).clients[client];
+            if injection.kind == FaultKind::ClientKill {
+                killed = Some(Generation { opened_before: now(), last_connection: client.last_connection });
+            }
             // The replacement of a stalled client runs before the stall is repaired.
-            locked(&self.observed).clients[client].stop = None;
+            client.stop = None;
         }
+
         inject()?;
+
         if let Some(client) = stopped {
             let stop = Stop { id: injection.id, at: now(), killed, bursts: BTreeMap::new() };
             locked(&self.observed).clients[client].stop = Some(stop);
@@ -142,17 +137,31 @@ impl<'a> Effects<'a> {
         Ok(())
     }
 
+    fn initial_state(&self, injection: &Injection) -> State {
+        match injection.kind {
+            FaultKind::Reset if self.any_proxy(injection, |proxy| proxy.connections() > 0) => State::Hit,
+            FaultKind::Reset => State::Missed,
+            kind if Place::of(kind) == Place::Client => State::Hit,
+            kind => {
+                let deadline = if kind.lasts() { u64::MAX } else { self.deadline(kind) };
+                State::Waiting { traffic: self.traffic(injection), deadline }
+            }
+        }
+    }
+
     /// Must precede the repair of a fault.
     pub(super) fn end(&self, injection: &Injection) {
         if let Some(client) = stopped_client(injection) {
             locked(&self.observed).clients[client].stop.take_if(|stop| stop.id == injection.id);
         }
+
         for fault in locked(&self.unconfirmed).iter_mut().filter(|one| one.injection.id == injection.id) {
             self.update(fault);
             if let State::Waiting { deadline, .. } = &mut fault.state {
-                match injection.kind.may_lose_data() {
-                    true => *deadline = self.deadline(injection.kind),
-                    false => fault.state = State::Missed,
+                if injection.kind.may_lose_data() {
+                    *deadline = self.deadline(injection.kind);
+                } else {
+                    fault.state = State::Missed;
                 }
             }
         }
@@ -164,20 +173,24 @@ impl<'a> Effects<'a> {
         locked(&self.unconfirmed).retain_mut(|fault| {
             self.update(fault);
             let is_confirmed = fault.state == State::Hit && self.is_used(&fault.injection);
-            events.extend(is_confirmed.then_some(RunEvent::TookEffect { id: fault.injection.id }));
+            if is_confirmed {
+                events.push(RunEvent::TookEffect { id: fault.injection.id });
+            }
             !is_confirmed && fault.state != State::Missed
         });
+
         events.append(&mut locked(&self.observed).evaded);
         events.into_iter().for_each(record);
     }
 
     fn update(&self, fault: &mut Unconfirmed) {
         let State::Waiting { traffic, deadline } = fault.state else { return };
-        let has_lost_reply = |(client, node)| !self.network.proxy(client, node).is_losing_a_reply();
+
         let is_hit = match fault.injection.kind {
-            FaultKind::ReplyLost => self.proxies(&fault.injection).any(has_lost_reply),
+            FaultKind::ReplyLost => self.any_proxy(&fault.injection, |proxy| !proxy.is_losing_a_reply()),
             _ => self.traffic(&fault.injection) > traffic,
         };
+
         if is_hit {
             fault.state = State::Hit;
         } else if now() > deadline {
@@ -206,6 +219,10 @@ impl<'a> Effects<'a> {
         self.proxies(injection).map(|(client, node)| self.network.proxy(client, node).traffic()).sum()
     }
 
+    fn any_proxy(&self, injection: &Injection, test: fn(&Proxy) -> bool) -> bool {
+        self.proxies(injection).any(|(client, node)| test(self.network.proxy(client, node)))
+    }
+
     fn proxies(&self, injection: &Injection) -> impl Iterator<Item = (usize, usize)> {
         injection.links(self.network.clients(), self.network.nodes()).into_iter()
     }
@@ -215,20 +232,17 @@ impl Observed {
     fn on_line(&mut self, line: &ReportLine) {
         let client = &mut self.clients[line.client];
         client.has_worked = true;
-        let is_evaded = |stop: &mut Stop| match stop.killed {
-            Some(generation) => line.connected_at < generation.opened_before && line.at > stop.at,
-            // The sender has read a reply during its pause.
-            None => line.last_ok > stop.at,
-        };
-        self.evaded.extend(
-            client.stop.take_if(is_evaded).map(|stop| RunEvent::Evaded { id: stop.id, client: line.client }),
-        );
+
+        if let Some(stop) = client.stop.take_if(|stop| stop.is_evaded_by(line)) {
+            self.evaded.push(RunEvent::Evaded { id: stop.id, client: line.client });
+        }
     }
 
     fn on_message(&mut self, message: &Message) {
         if message.stage != Stage::Received || access(&message.command) == Access::None {
             return;
         }
+
         let client = &mut self.clients[message.client];
         if let Some(reply) = &message.reply {
             let is_executed = outcome(reply) != Outcome::Error;
@@ -236,22 +250,37 @@ impl Observed {
             client.has_worked |= is_executed;
             return;
         }
-        let (at, connection) = (message.at.as_nanos(), Some(message.connection));
-        client.last_connection = client.last_connection.max(connection);
-        let is_evaded = |stop: &mut Stop| {
-            let is_stopped = stop.killed.is_none_or(|generation| connection <= generation.last_connection);
-            let bursts = stop.bursts.entry(message.node).or_default();
-            if is_stopped && at > bursts.latest + nanos(BURST_INTERVAL) {
-                *bursts = Bursts { count: bursts.count + 1, latest: at };
-            }
-            bursts.count >= BURSTS_OF_RUNNING_CLIENT
-        };
-        self.evaded.extend(
-            client
-                .stop
-                .take_if(is_evaded)
-                .map(|stop| RunEvent::Evaded { id: stop.id, client: message.client }),
-        );
+
+        client.last_connection = client.last_connection.max(Some(message.connection));
+        let Some(stop) = &mut client.stop else { return };
+        let bursts = stop.record_command(message);
+        if bursts >= BURSTS_OF_RUNNING_CLIENT {
+            self.evaded.push(RunEvent::Evaded { id: stop.id, client: message.client });
+            client.stop = None;
+        }
+    }
+}
+
+impl Stop {
+    fn is_evaded_by(&self, line: &ReportLine) -> bool {
+        match self.killed {
+            Some(generation) => line.connected_at < generation.opened_before && line.at > self.at,
+            // The sender has read a reply during its pause.
+            None => line.last_ok > self.at,
+        }
+    }
+
+    /// Returns the number of bursts that the command's node has got from the stopped processes.
+    fn record_command(&mut self, message: &Message) -> usize {
+        let at = message.at.as_nanos();
+        let is_stopped =
+            self.killed.is_none_or(|generation| Some(message.connection) <= generation.last_connection);
+
+        let bursts = self.bursts.entry(message.node).or_default();
+        if is_stopped && at > bursts.latest + nanos(BURST_INTERVAL) {
+            *bursts = Bursts { count: bursts.count + 1, latest: at };
+        }
+        bursts.count
     }
 }
 

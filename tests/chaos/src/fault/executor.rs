@@ -177,7 +177,8 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Repairs the faults that are due. Nodes restart in parallel, so that they are back before a lock expires.
+    /// Repairs the faults that are due. Nodes restart in parallel, so that they are back before a lock
+    /// expires.
     pub(super) fn end(&mut self, by: Duration) {
         let due: Vec<_> = self.lasting.extract_if(.., |injection| injection.ends() <= by).collect();
         if let Some(effects) = &self.effects {
@@ -260,9 +261,9 @@ impl Drop for Executor<'_> {
 }
 
 fn mend(network: &Network) {
-    for way in network.proxies() {
-        way.mend();
-        way.delay(None, 0);
-        way.lose_no_reply();
+    for proxy in network.proxies() {
+        proxy.mend();
+        proxy.delay(None, 0);
+        proxy.lose_no_reply();
     }
 }

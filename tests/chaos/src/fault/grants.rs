@@ -1,6 +1,7 @@
 //! Bounds the age of a lock from the Redis traffic, for a program that reports no validity.
 //!
-//! The replies of scripts have no fixed meaning, so the last call with each kind of reply may have been the acquire.
+//! The replies of scripts have no fixed meaning, so the last call with each kind of reply may have been the
+//! acquire.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,7 +29,8 @@ struct Writes {
 struct Write {
     command: Arc<Command>,
     at: u64,
-    /// `None` once the lock's holder has left. The call was then refused if it is repeated, whatever its reply.
+    /// `None` once the lock's holder has left. The call was then refused if it is repeated, whatever its
+    /// reply.
     outcome: Option<Outcome>,
 }
 
@@ -46,31 +48,40 @@ impl Write {
 
 impl Grants {
     pub(crate) fn record(&mut self, message: &Message) {
-        let (Some(reply), Stage::Received) = (&message.reply, message.stage) else { return };
+        let Some(reply) = &message.reply else { return };
         let command = &message.command;
-        if access(command) != Access::Write || outcome(reply) == Outcome::Error {
+        if message.stage != Stage::Received
+            || access(command) != Access::Write
+            || outcome(reply) == Outcome::Error
+        {
             return;
         }
+
         let writes = self.0.entry((message.client, message.node)).or_default();
         let is_release = std::mem::take(&mut writes.expects_release);
-        if created_key(command, reply) || !is_release && !is_conditional_write(command) {
-            let new = Write {
-                command: Arc::clone(command),
-                at: message.at.as_nanos(),
-                outcome: Some(outcome(reply)),
-            };
-            writes.latest.retain(|old| {
-                old.kind() != new.kind() || old.outcome.is_some() && old.outcome != new.outcome
-            });
-            writes.latest.truncate(MAX_WRITES - 1);
-            writes.latest.insert(0, new);
+        let may_be_grant = created_key(command, reply) || !is_release && !is_conditional_write(command);
+        if !may_be_grant {
+            return;
         }
+
+        let new =
+            Write { command: Arc::clone(command), at: message.at.as_nanos(), outcome: Some(outcome(reply)) };
+        writes
+            .latest
+            .retain(|old| old.kind() != new.kind() || old.outcome.is_some() && old.outcome != new.outcome);
+        writes.latest.truncate(MAX_WRITES - 1);
+        writes.latest.insert(0, new);
     }
 
     /// Forgets the writes of a hold that has ended.
     pub(crate) fn forget(&mut self, client: usize, name: &str, has_left: bool) {
-        let all = self.0.values_mut().flat_map(|writes| &mut writes.latest);
-        all.filter(|write| has_left && write.names(name)).for_each(|write| write.outcome = None);
+        if has_left {
+            let all = self.0.values_mut().flat_map(|writes| &mut writes.latest);
+            for write in all.filter(|write| write.names(name)) {
+                write.outcome = None;
+            }
+        }
+
         for (_, writes) in self.0.range_mut((client, 0)..(client + 1, 0)) {
             *writes = Writes { latest: Vec::new(), expects_release: has_left };
         }
@@ -84,6 +95,7 @@ impl Grants {
     pub(crate) fn earliest(&self, client: usize, name: &str, now: u64, ttl: Duration) -> Option<u64> {
         let all = self.0.range((client, 0)..(client + 1, 0)).flat_map(|(_, writes)| &writes.latest);
         let recent = all.filter(|write| now.saturating_sub(write.at) < nanos(ttl));
+
         // Keys without the lock's name count only if none has it.
         recent.min_by_key(|write| (!write.names(name), write.at)).map(|write| write.at)
     }

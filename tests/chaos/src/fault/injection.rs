@@ -61,17 +61,18 @@ impl Injection {
 
     /// The proxies that a network fault affects, as client and node.
     pub fn links(&self, clients: usize, nodes: usize) -> Vec<(usize, usize)> {
-        let mut ways = match self.target {
+        let mut links = match self.target {
             Target::Node(node) => (0..clients).map(|client| (client, node)).collect(),
             Target::Client(client) => (0..nodes).map(|node| (client, node)).collect(),
             Target::Way { client, node } => vec![(client, node)],
         };
-        ways.retain(|(client, node)| match &self.figures {
+
+        links.retain(|(client, node)| match &self.figures {
             Figures::Reaches(nodes) => !nodes.contains(node),
             Figures::ReachedBy(only) => client != only,
             _ => true,
         });
-        ways
+        links
     }
 
     /// Describes the parameters, such as `3s forward`. May be empty.
@@ -244,6 +245,7 @@ impl Injector<'_> {
                 self.act(injection, Action::ClockBack(*by))
             }
             (FaultKind::Slew, Figures::Rate(rate)) => self.act(injection, Action::ClockRate(*rate)),
+
             (FaultKind::Partition, Figures::Cut(direction)) => {
                 self.on_proxies(injection, |proxy| proxy.cut(*direction))
             }
@@ -260,6 +262,7 @@ impl Injector<'_> {
                 self.on_proxies(injection, |proxy| proxy.lose_reply_to(word))
             }
             (FaultKind::Reset, _) => self.on_proxies(injection, Proxy::reset),
+
             (FaultKind::ClientKill, _) => {
                 self.client(injection, |client| self.clients.kill_and_replace(client))
             }
@@ -269,6 +272,7 @@ impl Injector<'_> {
             (FaultKind::ClientStop, _) => self.client(injection, |client| self.clients.request_stop(client)),
             // The proxies already hold the messages of the step.
             (FaultKind::LateGrant | FaultKind::LateRelease, Figures::Step(_)) => Ok(()),
+
             (kind, figures) => Err(format!("the fault `{kind}` cannot be injected with {figures:?}")),
         }
     }
@@ -283,13 +287,16 @@ impl Injector<'_> {
             FaultKind::Full => self.act(injection, Action::Free),
             FaultKind::Clock => self.act(injection, Action::ClockRight),
             FaultKind::Slew => self.act(injection, Action::ClockRate(0)),
+
             FaultKind::Partition => self.on_proxies(injection, Proxy::mend),
             FaultKind::Delay => self.on_proxies(injection, |proxy| proxy.delay(None, 0)),
             FaultKind::ReplyLost => self.on_proxies(injection, Proxy::lose_no_reply),
+
             FaultKind::ClientPause | FaultKind::Stall => {
                 self.client(injection, |client| self.clients.resume(client))
             }
             FaultKind::ClientStop => self.client(injection, |client| self.clients.kill_and_replace(client)),
+
             FaultKind::Power
             | FaultKind::Flush
             | FaultKind::Promote

@@ -72,7 +72,8 @@ impl<'a> Limits<'a> {
         }
     }
 
-    /// The most nodes that may be down while another one restarts. With wrong clocks, the rest must know all tokens.
+    /// The most nodes that may be down while another one restarts. With wrong clocks, the rest must know all
+    /// tokens.
     pub(super) fn most_down(&self) -> usize {
         let most = self.plan.nodes - self.quorum().min(self.plan.nodes);
         if self.moves_clocks { most.min(self.quorum().saturating_sub(2)) } else { most }
@@ -125,45 +126,47 @@ impl<'a> Limits<'a> {
             }
             _ => Duration::ZERO,
         };
+
         Some((node, Span::new(injection.after, injection.ends() + after)))
     }
 
     /// Whether the new faults fit. Only with `may_break_quorum` may they make a majority unavailable.
     pub(super) fn admit(&self, new: &[Injection], placed: &[Injection], may_break_quorum: bool) -> bool {
-        let is_in_time =
-            |injection: &Injection| self.first() <= injection.after && injection.ends() <= self.last();
-        let all = || placed.iter().chain(new);
-        new.iter().all(is_in_time)
-            && new.iter().enumerate().all(|(index, injection)| {
-                let others = placed.iter().chain(&new[..index]);
-                others.into_iter().all(|other| !self.collide(injection, other))
-            })
-            && self.clocks_are_in_bounds(new, all())
-            && self.clients_are_left(new, all())
+        for (index, injection) in new.iter().enumerate() {
+            let is_in_time = self.first() <= injection.after && injection.ends() <= self.last();
+            let mut others = placed.iter().chain(&new[..index]);
+            if !is_in_time || others.any(|other| self.collide(injection, other)) {
+                return false;
+            }
+        }
+
+        self.clocks_are_in_bounds(new, placed)
+            && self.clients_are_left(new, placed)
             && self.nodes_are_left(new, placed, may_break_quorum)
     }
 
     /// Whether two faults conflict.
     pub(super) fn collide(&self, one: &Injection, other: &Injection) -> bool {
-        let span = |injection: &Injection| Span::new(injection.after, injection.ends() + MIN_GAP);
         if self.removes_holder(one, other) || self.removes_holder(other, one) {
             return true;
         }
-        if !span(one).meets(span(other)) {
+        if !with_gap(one).meets(with_gap(other)) {
             return false;
         }
+
         // A fault at a step extends a hold, which is safe only if no other fault has slowed the acquire.
         if one.kind.waits_for_step() || other.kind.waits_for_step() {
             return true;
         }
+
         match (Place::of(one.kind), Place::of(other.kind)) {
-            (Place::Ways, Place::Ways) => {
-                let links = |injection: &Injection| injection.links(self.plan.clients, self.plan.nodes);
-                let taken = links(other);
-                links(one).iter().any(|link| taken.contains(link))
+            (Place::Network, Place::Network) => {
+                let Plan { clients, nodes, .. } = *self.plan;
+                let taken = other.links(clients, nodes);
+                one.links(clients, nodes).iter().any(|link| taken.contains(link))
             }
-            (Place::Ways, Place::Node) => leads_nowhere(one, other),
-            (Place::Node, Place::Ways) => leads_nowhere(other, one),
+            (Place::Network, Place::Node) => leads_nowhere(one, other),
+            (Place::Node, Place::Network) => leads_nowhere(other, one),
             (place, another) => place == another && one.target == other.target,
         }
     }
@@ -175,43 +178,40 @@ impl<'a> Limits<'a> {
             && fault.after.abs_diff(split.after) <= self.plan.ttl
     }
 
-    /// Whether fewer than a quorum of clocks move in any window. A fault counts until one window after its end.
-    fn clocks_are_in_bounds<'s>(&self, new: &[Injection], all: impl Iterator<Item = &'s Injection>) -> bool {
-        let moved = all.filter(|injection| injection.kind.moves_clock()).filter_map(|injection| {
-            match injection.target {
-                Target::Node(node) => {
-                    Some((node, Span::new(injection.after, injection.ends() + self.clock_window())))
-                }
-                _ => None,
-            }
-        });
-        !new.iter().any(|injection| injection.kind.moves_clock())
-            || most_at_once(&moved.collect::<Vec<_>>()) < self.quorum()
-    }
-
-    fn clients_are_left<'s>(&self, new: &[Injection], all: impl Iterator<Item = &'s Injection>) -> bool {
-        let is_away = |injection: &&Injection| {
-            matches!(injection.target, Target::Client(_))
-                && matches!(injection.kind, FaultKind::ClientPause | FaultKind::Partition | FaultKind::Delay)
-        };
-        if self.plan.clients < 2 || !new.iter().any(|injection| is_away(&injection)) {
+    /// Whether fewer than a quorum of clocks move in any window. A fault counts until one window after its
+    /// end.
+    fn clocks_are_in_bounds(&self, new: &[Injection], placed: &[Injection]) -> bool {
+        if !new.iter().any(|injection| injection.kind.moves_clock()) {
             return true;
         }
-        let away = all.filter(is_away).filter_map(|injection| match injection.target {
-            Target::Client(client) => Some((client, Span::new(injection.after, injection.ends()))),
-            _ => None,
-        });
-        most_at_once(&away.collect::<Vec<_>>()) < self.plan.clients
+
+        let mut moved = Vec::new();
+        for injection in placed.iter().chain(new) {
+            if injection.kind.moves_clock()
+                && let Target::Node(node) = injection.target
+            {
+                moved.push((node, Span::new(injection.after, injection.ends() + self.clock_window())));
+            }
+        }
+
+        most_at_once(&moved) < self.quorum()
+    }
+
+    fn clients_are_left(&self, new: &[Injection], placed: &[Injection]) -> bool {
+        if self.plan.clients < 2 || new.iter().all(|injection| hindered_client(injection).is_none()) {
+            return true;
+        }
+
+        let hindered: Vec<_> = placed.iter().chain(new).filter_map(hindered_client).collect();
+        most_at_once(&hindered) < self.plan.clients
     }
 
     fn nodes_are_left(&self, new: &[Injection], placed: &[Injection], may_break_quorum: bool) -> bool {
         let spans: Vec<_> =
             new.iter().filter_map(|injection| self.away(injection)).map(|(_, span)| span).collect();
-        let (Some(from), Some(to)) =
-            (spans.iter().map(|span| span.from).min(), spans.iter().map(|span| span.to).max())
-        else {
-            return true;
-        };
+        let Some(from) = spans.iter().map(|span| span.from).min() else { return true };
+        let to = spans.iter().map(|span| span.to).fold(from, Duration::max);
+
         // More distant faults cannot interact with the new ones.
         let horizon = 3 * self.longest_quorum_loss();
         let near = Span::new(from.saturating_sub(horizon), to + horizon);
@@ -223,17 +223,21 @@ impl<'a> Limits<'a> {
             })
             .filter(|(_, span, _)| span.meets(near))
             .collect();
+
         let losses = self.quorum_losses(&away);
         let is_outage = new.iter().any(|injection| injection.kind == FaultKind::Outage);
         let may_lose_quorum = self.plan.scope != Scope::Minority
             && (may_break_quorum || is_outage || self.plan.nodes == self.quorum());
-        let lacks_quorum = |span: &Span| losses.iter().any(|loss| loss.meets(*span));
-        (may_lose_quorum || !spans.iter().any(lacks_quorum))
-            && losses.iter().all(|span| span.length() <= self.longest_quorum_loss())
-            && losses
-                .windows(2)
-                .all(|pair| pair[1].from - pair[0].to >= self.recovery_between(pair[0], pair[1]))
-            && (!self.moves_clocks || self.tokens_are_known(&away))
+        let loses_quorum = spans.iter().any(|span| losses.iter().any(|loss| loss.meets(*span)));
+        if loses_quorum && !may_lose_quorum {
+            return false;
+        }
+
+        let are_short = losses.iter().all(|span| span.length() <= self.longest_quorum_loss());
+        let are_apart = losses
+            .windows(2)
+            .all(|pair| pair[1].from - pair[0].to >= self.recovery_between(pair[0], pair[1]));
+        are_short && are_apart && (!self.moves_clocks || self.tokens_are_known(&away))
     }
 
     /// The spans without a quorum.
@@ -261,14 +265,16 @@ impl<'a> Limits<'a> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Place {
     Node,
-    Ways,
+    Network,
     Client,
 }
 
 impl Place {
     pub(super) const fn of(kind: FaultKind) -> Self {
         match kind {
-            FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset => Self::Ways,
+            FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset => {
+                Self::Network
+            }
             FaultKind::ClientKill | FaultKind::ClientPause | FaultKind::ClientStop => Self::Client,
             _ if kind.waits_for_step() => Self::Client,
             _ => Self::Node,
@@ -277,12 +283,24 @@ impl Place {
 }
 
 /// Whether a network fault has no effect, because its node is down or paused.
-fn leads_nowhere(ways: &Injection, node: &Injection) -> bool {
+fn leads_nowhere(network: &Injection, node: &Injection) -> bool {
     let is_down =
         matches!(node.kind, FaultKind::Kill | FaultKind::Amnesia | FaultKind::Pause | FaultKind::Outage);
-    let is_there = match ways.target {
+    let is_there = match network.target {
         Target::Node(at) | Target::Way { node: at, .. } => Target::Node(at) == node.target,
         Target::Client(_) => false,
     };
-    is_down && is_there && ways.kind != FaultKind::Partition
+    is_down && is_there && network.kind != FaultKind::Partition
+}
+
+fn with_gap(injection: &Injection) -> Span {
+    Span::new(injection.after, injection.ends() + MIN_GAP)
+}
+
+/// The client that a fault pauses, cuts off or slows down, and when.
+fn hindered_client(injection: &Injection) -> Option<(usize, Span)> {
+    let Target::Client(client) = injection.target else { return None };
+    let hinders = matches!(injection.kind, FaultKind::ClientPause | FaultKind::Partition | FaultKind::Delay);
+
+    hinders.then(|| (client, Span::new(injection.after, injection.ends())))
 }

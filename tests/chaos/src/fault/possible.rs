@@ -7,33 +7,41 @@ use crate::fleet::{Action, Fleet};
 
 /// The kinds of faults that this fleet supports.
 pub fn possible(fleet: &dyn Fleet) -> Vec<FaultKind> {
-    let has_proxies = fleet.protocol().is_some();
-    let has_steps = fleet.protocol() == Some(Protocol::Resp);
-    let can = |kind: &FaultKind| {
-        needs(*kind).iter().all(|action| fleet.can(*action))
-            && (has_proxies || !is_network_fault(*kind))
-            && (has_steps || !kind.waits_for_step())
-    };
-    FaultKind::ALL.into_iter().filter(can).collect()
+    FaultKind::ALL.into_iter().filter(|&kind| supports(fleet, kind)).collect()
+}
+
+fn supports(fleet: &dyn Fleet, kind: FaultKind) -> bool {
+    if is_network_fault(kind) {
+        return fleet.protocol().is_some();
+    }
+    if kind.waits_for_step() {
+        return fleet.protocol() == Some(Protocol::Resp);
+    }
+
+    needs(kind).iter().all(|action| fleet.can(*action))
 }
 
 /// Returns an error unless the fleet supports all of these kinds.
 pub fn check(fleet: &dyn Fleet, kinds: &[FaultKind]) -> Result<(), String> {
     let possible = possible(fleet);
-    let list = |kinds: &[FaultKind]| kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", ");
+
     let impossible: Vec<_> = kinds.iter().filter(|kind| !possible.contains(kind)).copied().collect();
-    match impossible.is_empty() {
-        true => Ok(()),
-        false => Err(format!(
-            "the fleet `{}` cannot have these faults: {}; it can have: {}",
-            fleet.kind(),
-            list(&impossible),
-            list(&possible)
-        )),
+    if impossible.is_empty() {
+        return Ok(());
     }
+
+    Err(format!(
+        "the fleet `{}` cannot have these faults: {}; it can have: {}",
+        fleet.kind(),
+        list(&impossible),
+        list(&possible)
+    ))
 }
 
-/// Whether this is a network fault.
+fn list(kinds: &[FaultKind]) -> String {
+    kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", ")
+}
+
 const fn is_network_fault(kind: FaultKind) -> bool {
     matches!(kind, FaultKind::Partition | FaultKind::ReplyLost | FaultKind::Delay | FaultKind::Reset)
 }

@@ -22,11 +22,16 @@ enum Node {
 
 impl Refusals {
     pub(crate) fn observe(network: &Network) -> Self {
-        let (nodes, started) = (Arc::new(Mutex::new(vec![Node::Unused; network.nodes()])), Instant::now());
+        let nodes = Arc::new(Mutex::new(vec![Node::Unused; network.nodes()]));
+        let started = Instant::now();
         let observed = Arc::clone(&nodes);
+
         network.observe(move |message| {
-            let is_attempt = message.stage == Stage::Received && is_conditional_write(&message.command);
-            let reply = message.reply.as_ref().filter(|_| is_attempt)?;
+            if message.stage != Stage::Received || !is_conditional_write(&message.command) {
+                return None;
+            }
+
+            let reply = message.reply.as_ref()?;
             let node = &mut locked(&observed)[message.node];
             *node = match (*node, outcome(reply)) {
                 (Node::Granted, _) | (_, Outcome::Positive) => Node::Granted,
@@ -35,6 +40,7 @@ impl Refusals {
             };
             None
         });
+
         Self(nodes)
     }
 

@@ -11,7 +11,7 @@ use super::limits::{Limits, Place};
 use crate::fleet::Servers;
 
 /// The most faults of a run.
-const MOST: usize = 2_000;
+const MAX_FAULTS: usize = 2_000;
 
 /// The attempts to place a fault that is not the first of its kind.
 const TRIES: usize = 8;
@@ -23,7 +23,7 @@ const PLACES: u32 = 400;
 const STEP_PERIOD: u32 = 15;
 
 /// The most repetitions of each fault at a step, and the most splits.
-const MOST_AIMED: u32 = 200;
+const MAX_AIMED_FAULTS: u32 = 200;
 
 /// The constraints of a schedule.
 #[derive(Debug, Clone)]
@@ -74,10 +74,12 @@ impl Store {
 ///
 /// - Each kind is injected at least once if it fits. [`left_out`] lists the others.
 /// - No target has two conflicting faults: no dead node is killed, and no proxy is cut twice.
-/// - A quorum is available, apart from short spans with longer gaps between them. A node is unavailable while it is
-///   down, paused, cut off or in quarantine, until its clock is trusted, and until its ensemble has a leader.
+/// - A quorum is available, apart from short spans with longer gaps between them. A node is unavailable while
+///   it is down, paused, cut off or in quarantine, until its clock is trusted, and until its ensemble has a
+///   leader.
 /// - Within the longest TTL and a margin, fewer than a quorum of clocks jump or slew.
-/// - Any number of nodes may lose their data at once. If clocks are wrong too, the others must know all tokens.
+/// - Any number of nodes may lose their data at once. If clocks are wrong too, the others must know all
+///   tokens.
 /// - During an outage, the largest possible minority is down while another node restarts.
 /// - A fault at a step overlaps no other fault.
 /// - One client at least is neither stopped nor cut off, if there are several.
@@ -85,20 +87,24 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
     if plan.length.is_zero() {
         return Vec::new();
     }
+
     let limits = Limits::new(plan);
     let mut draw = Draw::new(plan);
     let mut injections = Vec::new();
+
     let mut kinds = plan.kinds.clone();
     kinds.sort_unstable();
     kinds.dedup();
     kinds.retain(|&kind| is_scheduled(kind) && limits.allow(kind));
     kinds.sort_by_key(|&kind| limits.needs_room(kind));
+
     let at_steps: Vec<_> = kinds.extract_if(.., |kind| kind.waits_for_step()).collect();
     let is_mixed = !kinds.is_empty();
     if plan.scope == Scope::Majority {
         let of_nodes: Vec<_> = kinds.extract_if(.., |kind| can_hit_majority(*kind)).collect();
         injections = majorities(&of_nodes, plan, &limits, &mut draw);
     }
+
     for &kind in &kinds {
         place_first(kind, &limits, &mut draw, &mut injections);
     }
@@ -106,6 +112,7 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
     if kinds.contains(&FaultKind::Partition) && plan.nodes > 1 && plan.clients > 1 {
         place_splits(wanted(plan) / kinds.len() * 2 / 3, plan, &limits, &mut draw, &mut injections);
     }
+
     // Paused holders cause the late writes that test fencing, so they keep their share among many kinds.
     let extra_pauses = if kinds.contains(&FaultKind::ClientPause) { kinds.len() / 6 } else { 0 };
     let wanted = wanted(plan);
@@ -120,11 +127,13 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
         }
         drawn += kinds.len();
     }
+
     injections.sort_by_key(|injection| injection.after);
     injections.into_iter().zip(0..).map(|(injection, id)| Injection { id, ..injection }).collect()
 }
 
-/// The kinds of a plan that its schedule has no room for: there are too few nodes or clients, or it is too short.
+/// The kinds of a plan that its schedule has no room for: there are too few nodes or clients, or it is too
+/// short.
 pub fn left_out(plan: &Plan, injections: &[Injection]) -> Vec<FaultKind> {
     let scheduled = plan.kinds.iter().copied().filter(|&kind| is_scheduled(kind));
     scheduled.filter(|&kind| injections.iter().all(|injection| injection.kind != kind)).collect()
@@ -142,16 +151,18 @@ pub(super) fn can_hit_majority(kind: FaultKind) -> bool {
 /// The number of faults to draw. Some of them will not fit.
 fn wanted(plan: &Plan) -> usize {
     let wanted = plan.length.as_millis() / plan.interval.as_millis().max(1);
-    usize::try_from(wanted).unwrap_or(MOST).min(MOST)
+    usize::try_from(wanted).unwrap_or(MAX_FAULTS).min(MAX_FAULTS)
 }
 
 /// Faults of a majority, of each kind in turn, as close together as the limits allow.
 fn majorities(kinds: &[FaultKind], plan: &Plan, limits: &Limits<'_>, draw: &mut Draw<'_>) -> Vec<Injection> {
-    let (mut injections, mut after) = (Vec::new(), limits.first());
+    let mut injections = Vec::new();
+    let mut after = limits.first();
     let mut kinds = kinds.iter().cycle().peekable();
+
     while let Some(&&kind) = kinds.peek()
         && after < limits.last()
-        && injections.len() < MOST
+        && injections.len() < MAX_FAULTS
     {
         let drawn = draw.majority(kind, after, limits);
         if limits.admit(&drawn, &injections, true) {
@@ -176,7 +187,8 @@ fn place_at_steps(
     injections: &mut Vec<Injection>,
 ) {
     let period = plan.ttl * if is_mixed { STEP_PERIOD } else { 2 * kinds.len() as u32 };
-    let period = period.max(plan.length / MOST_AIMED).max(Duration::from_millis(200));
+    let period = period.max(plan.length / MAX_AIMED_FAULTS).max(Duration::from_millis(200));
+
     let mut start = limits.first();
     while start < limits.last() {
         for &kind in kinds {
@@ -198,15 +210,17 @@ fn place_splits(
     injections: &mut Vec<Injection>,
 ) {
     // Splits are long, and must leave room for other partitions.
-    let room = (plan.length.as_millis() / (6 * plan.ttl).as_millis().max(1)).min(MOST_AIMED.into());
+    let room = (plan.length.as_millis() / (6 * plan.ttl).as_millis().max(1)).min(MAX_AIMED_FAULTS.into());
     let mut order: Vec<_> = (0..plan.nodes).collect();
     draw.shuffle(&mut order);
+
     for _ in 0..count.min(room as usize).max(1) {
         // Half of an even number of nodes leaves no majority.
         let may_break_quorum = plan.nodes.is_multiple_of(2) && plan.scope != Scope::Minority;
         let mut candidates = (0..8 * TRIES).map(|_| draw.split(&order, limits));
         let found = candidates.find(|split| limits.admit(split, injections, may_break_quorum));
         injections.extend(found.into_iter().flatten());
+
         // The nodes take turns, so that the majority lacks each of them at some time.
         order.rotate_left(plan.nodes / 2);
     }
@@ -217,9 +231,11 @@ fn place_first(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, inject
     for _ in 0..TRIES {
         let drawn = draw.injections(kind, limits);
         if limits.admit(&drawn, injections, false) {
-            return injections.extend(drawn);
+            injections.extend(drawn);
+            return;
         }
     }
+
     for place in 0..PLACES {
         let mut drawn = draw.injections(kind, limits);
         let begins = drawn.iter().map(|injection| injection.after).min().unwrap_or_default();
@@ -228,8 +244,10 @@ fn place_first(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, inject
         for injection in &mut drawn {
             injection.after = limits.first() + room * place / PLACES + (injection.after - begins);
         }
+
         if limits.admit(&drawn, injections, true) {
-            return injections.extend(drawn);
+            injections.extend(drawn);
+            return;
         }
     }
 }
@@ -240,13 +258,12 @@ fn place(kind: FaultKind, limits: &Limits<'_>, draw: &mut Draw<'_>, injections: 
     if kind == FaultKind::Outage && !may_break_quorum {
         return;
     }
+
     for _ in 0..TRIES {
-        let drawn = match may_break_quorum {
-            true => draw.burst(kind, limits),
-            false => draw.injections(kind, limits),
-        };
+        let drawn = if may_break_quorum { draw.burst(kind, limits) } else { draw.injections(kind, limits) };
         if limits.admit(&drawn, injections, may_break_quorum) {
-            return injections.extend(drawn);
+            injections.extend(drawn);
+            return;
         }
     }
 }

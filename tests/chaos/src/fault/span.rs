@@ -25,27 +25,36 @@ impl Span {
 
 /// The most nodes or clients that are in a span at the same time.
 pub(super) fn most_at_once(spans: &[(usize, Span)]) -> usize {
-    let spans: Vec<_> = spans.iter().map(|&(one, span)| (one, span, false)).collect();
+    let spans: Vec<_> = spans.iter().map(|&(target, span)| (target, span, false)).collect();
     sweep(&spans).into_iter().map(|(_, count, _)| count).max().unwrap_or(0)
 }
 
 /// Returns the time of each change, the number of targets in a span, and the number of marked ones.
 pub(super) fn sweep(spans: &[(usize, Span, bool)]) -> Vec<(Duration, usize, usize)> {
-    let size = spans.iter().map(|(one, ..)| one + 1).max().unwrap_or(0);
+    let size = spans.iter().map(|(target, ..)| target + 1).max().unwrap_or(0);
+
     // Spans that touch count as overlapping, so a start sorts before an end.
-    let begins = spans.iter().map(|&(one, span, marked)| (span.from, false, one, marked));
-    let ends = spans.iter().map(|&(one, span, marked)| (span.to, true, one, marked));
+    let begins = spans.iter().map(|&(target, span, marked)| (span.from, false, target, marked));
+    let ends = spans.iter().map(|&(target, span, marked)| (span.to, true, target, marked));
     let mut changes: Vec<_> = begins.chain(ends).collect();
     changes.sort_unstable();
-    let (mut open, mut marks) = (vec![0_usize; size], vec![0_usize; size]);
+
+    let mut open = vec![0_usize; size];
+    let mut marks = vec![0_usize; size];
     let mut counts = Vec::with_capacity(changes.len());
-    for (moment, is_end, one, marked) in changes {
-        match is_end {
-            true => (open[one], marks[one]) = (open[one] - 1, marks[one] - usize::from(marked)),
-            false => (open[one], marks[one]) = (open[one] + 1, marks[one] + usize::from(marked)),
+    for (moment, is_end, target, marked) in changes {
+        if is_end {
+            open[target] -= 1;
+            marks[target] -= usize::from(marked);
+        } else {
+            open[target] += 1;
+            marks[target] += usize::from(marked);
         }
-        let some = |of: &[usize]| of.iter().filter(|&&count| count > 0).count();
-        counts.push((moment, some(&open), some(&marks)));
+        counts.push((moment, count_nonzero(&open), count_nonzero(&marks)));
     }
     counts
+}
+
+fn count_nonzero(counts: &[usize]) -> usize {
+    counts.iter().filter(|&&count| count > 0).count()
 }

@@ -1,7 +1,7 @@
 //! Faults that begin at a step of a client's locking, and end when the next holder has the lock.
 //!
-//! Each takes the first client that reaches the step. The next hold is extended, so that it is still open when
-//! the late message or the stalled client arrives.
+//! Each takes the first client that reaches the step. The next hold is extended, so that it is still open
+//! when the late message or the stalled client arrives.
 
 mod tracker;
 

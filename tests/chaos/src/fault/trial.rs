@@ -97,7 +97,8 @@ impl Trial {
         }
     }
 
-    /// The parts of the fault, from time zero. Each `turn` has other targets. Returns `None` if the plan forbids it.
+    /// The parts of the fault, from time zero. Each `turn` has other targets. Returns `None` if the plan
+    /// forbids it.
     pub(super) fn draw(self, plan: &Plan, turn: u64, short: Duration) -> Option<Vec<Injection>> {
         // The length of the run must not shorten the fault.
         let length = Limits::new(plan).clock_window() * FULL_RUN_TTLS;

@@ -72,8 +72,11 @@ pub(super) struct Tracker(Arc<Mutex<State>>);
 impl Tracker {
     pub(super) fn new(clients: usize, nodes: usize, ttl: Duration) -> Self {
         let client = Client { nodes: vec![Node::default(); nodes], holds: Vec::new(), left: None };
-        let (clients, trap) = (vec![client; clients], TrapState::Idle);
-        let (entries, before_enter) = (BTreeMap::new(), vec![VecDeque::new(); nodes]);
+        let clients = vec![client; clients];
+        let trap = TrapState::Idle;
+        let entries = BTreeMap::new();
+        let before_enter = vec![VecDeque::new(); nodes];
+
         Self(Arc::new(Mutex::new(State {
             ttl,
             clients,
@@ -87,7 +90,8 @@ impl Tracker {
     }
 
     pub(super) fn connect(&self, injector: &Injector<'_>) {
-        let (for_messages, for_holds) = (Arc::clone(&self.0), Arc::clone(&self.0));
+        let for_messages = Arc::clone(&self.0);
+        let for_holds = Arc::clone(&self.0);
         injector.network.observe(move |message| locked(&for_messages).on_message(message));
         injector
             .clients
@@ -100,6 +104,7 @@ impl Tracker {
             client.left = None;
             client.nodes.iter_mut().for_each(|node| node.is_at_step = false);
         }
+
         state.trap = TrapState::Armed(step);
         Trap(Arc::clone(&self.0))
     }
@@ -165,7 +170,8 @@ struct State {
     clients: Vec<Client>,
     /// The number of holds of each lock name.
     entries: BTreeMap<String, usize>,
-    /// The last write before each recent `enter`, for each node. The most frequent one is the grant of a script.
+    /// The last write before each recent `enter`, for each node. The most frequent one is the grant of a
+    /// script.
     /// A script can differ between nodes, and change when its node restarts.
     before_enter: Vec<VecDeque<Signature>>,
     /// Whether a command has contained the name of a lock. Commands without a name are ignored from then on.
@@ -184,6 +190,14 @@ struct Client {
     holds: Vec<String>,
     /// The lock that the client has left since the trap was armed.
     left: Option<String>,
+}
+
+impl Client {
+    fn is_at_step_on_majority(&self) -> bool {
+        let at_step = self.nodes.iter().filter(|node| node.is_at_step).count();
+        let used = self.nodes.iter().filter(|node| node.is_used).count();
+        2 * at_step > used
+    }
 }
 
 /// One client's use of a node.
@@ -207,8 +221,10 @@ impl State {
             client.left = (change == HoldChange::Left).then(|| holder.name.clone());
             return;
         }
+
         client.holds.push(holder.name.clone());
         self.last_holder = Some(holder.client);
+
         // Before the first report of a name, commands for other keys cannot be told apart.
         let is_known = self.entries.contains_key(&holder.name);
         for (node, recent) in client.nodes.iter_mut().zip(&mut self.before_enter) {
@@ -220,6 +236,7 @@ impl State {
                 recent.push_front(signature);
             }
         }
+
         if is_known || self.entries.len() < MAX_NAMES {
             *self.entries.entry(holder.name.clone()).or_default() += 1;
         }
@@ -230,32 +247,50 @@ impl State {
         if message.stage != Stage::Received || access == Access::None {
             return None;
         }
+
         let lock = self.lock_of(&message.command);
         if lock.is_none() && self.keys_have_names {
             return None;
         }
+
         let is_holder =
             self.clients[message.client].holds.iter().any(|name| lock.is_none_or(|lock| lock == name));
         self.keys_have_names = lock.is_some();
+
         let node = &mut self.clients[message.client].nodes[message.node];
         if message.reply.is_none() {
             node.is_asked_by_holder = is_holder;
         }
-        if let (Some(reply), Access::Write) = (&message.reply, access) {
-            (node.is_used, node.last_write) = (true, Some(Signature::new(&message.command, reply)));
+        if access == Access::Write
+            && let Some(reply) = &message.reply
+        {
+            node.is_used = true;
+            node.last_write = Some(Signature::new(&message.command, reply));
         }
         self.renewals += usize::from(self.matches(Step::Renewal, message).is_some());
+
+        self.apply_trap(message)
+    }
+
+    /// Catches the first client at the trap's step, and holds one of its messages for each node.
+    fn apply_trap(&mut self, message: &Message) -> Option<Hold> {
         if let TrapState::Armed(step) = self.trap {
             let caught = self.catch(step, message)?;
             self.trap =
                 TrapState::Holding { step, caught, barrier: Barrier::default(), nodes: BTreeSet::new() };
         }
+
         let TrapState::Holding { step, caught, .. } = &self.trap else { return None };
         // A later grant belongs to another attempt, and would be held for less than a TTL.
         let is_in_time = *step == Step::Release || caught.at.elapsed() < self.ttl / 16;
         let is_held = caught.client == message.client && is_in_time && self.matches(*step, message).is_some();
+        if !is_held {
+            return None;
+        }
+
         let TrapState::Holding { barrier, nodes, .. } = &mut self.trap else { return None };
-        (is_held && nodes.insert(message.node)).then(|| barrier.hold())
+        let is_first = nodes.insert(message.node);
+        is_first.then(|| barrier.hold())
     }
 
     fn catch(&mut self, step: Step, message: &Message) -> Option<Caught> {
@@ -268,21 +303,24 @@ impl State {
         } else {
             message.reply.as_ref()?;
             client.nodes[message.node].is_at_step = role.is_some();
-            let count = |test: fn(&Node) -> bool| client.nodes.iter().filter(|node| test(node)).count();
-            if 2 * count(|node| node.is_at_step) <= count(|node| node.is_used) {
+            if !client.is_at_step_on_majority() {
                 return None;
             }
             self.lock_of(&message.command).cloned()
         };
+
+        let role = role?;
         // The name of a command is the client's own text.
-        let description = format!("{} by {}", role?.description(), message.command.name.escape_debug());
+        let description = format!("{} by {}", role.description(), message.command.name.escape_debug());
         let entries = self.entries_of(lock.as_ref());
-        Some(Caught { client: message.client, at: Instant::now(), lock, role: role?, description, entries })
+        Some(Caught { client: message.client, at: Instant::now(), lock, role, description, entries })
     }
 
     /// Returns the role of a message that belongs to the step.
     fn matches(&self, step: Step, message: &Message) -> Option<Role> {
-        let (command, is_holder) = (&*message.command, !self.clients[message.client].holds.is_empty());
+        let command = &*message.command;
+        let is_holder = !self.clients[message.client].holds.is_empty();
+
         match (step, access(command), message.reply.as_deref()) {
             (Step::Release, Access::Write, None) => Some(Role::Release),
             (Step::Acquire, Access::Write, None) if !is_holder => {
@@ -314,7 +352,8 @@ impl State {
 
     /// A holder may renew with the command or script that it has acquired with.
     fn is_grant(&self, message: &Message, reply: &Reply) -> bool {
-        let (node, command) = (message.node, &*message.command);
+        let node = message.node;
+        let command = &*message.command;
         created_key(command, reply)
             || !self.clients[message.client].nodes[node].is_asked_by_holder
                 && self.learned_grant(node) == Some(&Signature::new(command, reply))
@@ -333,8 +372,8 @@ impl State {
 
     /// The longest reported name that is a part of an argument other than a script.
     fn lock_of(&self, command: &Command) -> Option<&String> {
-        let arguments = || command.arguments.iter().skip(command.script.is_some().into());
-        let names = self.entries.keys().filter(|name| arguments().any(|word| word.contains(*name)));
+        let arguments = command.arguments.iter().skip(command.script.is_some().into());
+        let names = self.entries.keys().filter(|name| arguments.clone().any(|word| word.contains(*name)));
         names.max_by_key(|name| name.len())
     }
 }
