@@ -1,4 +1,5 @@
-//! Runs a copy of the program in a container. The engine is its parent, so faults go through the `docker` command.
+//! Runs a copy of the program in a container. The engine is its parent, so faults go through the `docker`
+//! command.
 
 mod arguments;
 
@@ -36,7 +37,9 @@ impl Container {
     /// Returns a cell that gets the parent of its processes once it runs. Dropping the cell ends the search.
     pub(super) fn search_parent(&self) -> io::Result<Arc<OnceLock<Pid>>> {
         let parent = Arc::new(OnceLock::new());
-        let (container, cell) = (self.clone(), Arc::downgrade(&parent));
+        let container = self.clone();
+        let cell = Arc::downgrade(&parent);
+
         thread::Builder::new().name("container".to_owned()).spawn(move || {
             loop {
                 thread::sleep(SEARCH_INTERVAL);
@@ -47,6 +50,7 @@ impl Container {
                 }
             }
         })?;
+
         Ok(parent)
     }
 
@@ -90,10 +94,12 @@ impl Container {
         let mut command = Command::new(program);
         // Ctrl-C on the terminal is for the tool alone.
         command.args(options).args(arguments).arg(&self.name).stdin(Stdio::null()).process_group(0);
+
         let output = command.output()?;
         if output.status.success() {
             return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
         }
+
         let message = String::from_utf8_lossy(&output.stderr);
         Err(io::Error::other(format!("`docker {}` failed: {}", arguments.join(" "), message.trim())))
     }

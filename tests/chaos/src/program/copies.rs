@@ -60,12 +60,16 @@ impl Copies {
     pub(crate) fn start(launchers: Vec<Launcher>, ttl: Duration, listen: Ipv4Addr) -> io::Result<Self> {
         tree::check_support()?;
         let server = Server::start(ttl)?;
+
         let mut members = Vec::new();
         for (client, mut launcher) in launchers.into_iter().enumerate() {
             launcher.variables.push((REPORT_VARIABLE, server.listen(listen, client)?.to_string().into()));
             launcher.variables.push(("CHAOS_CLIENT", client.to_string().into()));
+
             let (process, event) = launch(client, &launcher)?;
-            let (started, exits, events) = (Instant::now(), Exits::default(), vec![event]);
+            let started = Instant::now();
+            let exits = Exits::default();
+            let events = vec![event];
             members.push(Mutex::new(Member {
                 client,
                 launcher,
@@ -76,6 +80,7 @@ impl Copies {
                 events,
             }));
         }
+
         Ok(Self { members, server, starvation: Mutex::default(), ttl })
     }
 
@@ -120,9 +125,12 @@ impl Copies {
         if !sampler.is_due() {
             return;
         }
-        // A copy that is locked is being paused or killed. Waiting for it would look like a stall of the machine.
+
+        // A copy that is locked is being paused or killed. Waiting for it would look like a stall of the
+        // machine.
         let roots = self.members.iter().map(|member| Some(member.try_lock().ok()?.process.measured_root()));
         let Some(roots) = roots.collect::<Option<Vec<_>>>() else { return };
+
         for (client, starved) in sampler.sample(&roots).into_iter().enumerate() {
             let event =
                 starved.map(|(from, at)| Event::Client { at, client, what: ClientEvent::Starved { from } });
@@ -178,12 +186,14 @@ impl Copies {
         let reported = locked(&self.server.reports).holds.clone();
         self.members.iter().for_each(|member| events.extend_from_slice(&locked(member).events));
         events.extend_from_slice(&locked(&self.starvation));
+
         holds::add_events(&reported, self.ttl, events);
     }
 
     /// Sends SIGTERM to all processes, and kills those that outlast the grace period.
     pub(crate) fn terminate(self) -> io::Result<()> {
         self.members.iter().for_each(|member| locked(member).process.terminate());
+
         let started = Instant::now();
         for member in &self.members {
             locked(member).process.wait(GRACE_PERIOD.saturating_sub(started.elapsed()))?;
@@ -288,17 +298,22 @@ impl Member {
         if self.state != State::Running || code != 0 && self.started.elapsed() < RESTART_INTERVAL {
             return Ok(());
         }
-        match code {
-            0 => self.exits.successful += 1,
-            _ => (self.exits.failed, self.exits.last_failure) = (self.exits.failed + 1, Some(code)),
+
+        if code == 0 {
+            self.exits.successful += 1;
+        } else {
+            self.exits.failed += 1;
+            self.exits.last_failure = Some(code);
         }
         self.exits.last = Some((code, self.process.output()));
+
         self.restart()
     }
 
     fn restart(&mut self) -> io::Result<()> {
         let (process, event) = launch(self.client, &self.launcher)?;
-        (self.process, self.started) = (process, Instant::now());
+        self.process = process;
+        self.started = Instant::now();
         self.events.push(event);
         Ok(())
     }

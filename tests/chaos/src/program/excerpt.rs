@@ -1,4 +1,5 @@
-//! Keeps the start and the end of an output. Some languages print the cause before a backtrace, others after it.
+//! Keeps the start and the end of an output. Some languages print the cause before a backtrace, others after
+//! it.
 
 use crate::text::is_control;
 
@@ -36,6 +37,7 @@ impl Excerpt {
             let tail = all.split_off(HEAD_LINES);
             (all, tail)
         };
+
         head.truncate(HEAD_LINES);
         format!("{}\n...\n{}", head.join("\n"), tail[tail.len().saturating_sub(TAIL_LINES)..].join("\n"))
     }

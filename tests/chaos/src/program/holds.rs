@@ -21,7 +21,8 @@ pub struct ReportedHold {
     loss_reported: Option<u64>,
     has_left: bool,
     validity: Validity,
-    /// The start and end of a delay by the tool. The delay may have pushed the rest of the work beyond the validity.
+    /// The start and end of a delay by the tool. The delay may have pushed the rest of the work beyond the
+    /// validity.
     delay: Option<(u64, u64)>,
     foreign_renewal: Option<u64>,
 }
@@ -67,7 +68,10 @@ impl ReportedHold {
     /// Records `valid`. The program has read `remaining` between the reply at `last_ok` and `at`.
     pub fn valid(&mut self, at: u64, last_ok: u64, remaining: Duration) {
         self.alive(at);
-        self.loss_reported = self.loss_reported.or(remaining.is_zero().then_some(at));
+        if remaining.is_zero() {
+            self.loss_reported.get_or_insert(at);
+        }
+
         self.validity = match self.validity {
             Validity::Ended(_) | Validity::Never => return,
             _ if !remaining.is_zero() => {
@@ -82,8 +86,10 @@ impl ReportedHold {
 
     /// Records that the program still waits for a reply, which the tool delays until `until`.
     pub fn delayed(&mut self, at: u64, until: u64) {
-        let is_same_delay = |&(_, end): &(u64, u64)| end == until;
-        self.delay = self.delay.filter(is_same_delay).or(Some((self.last_line, until)));
+        let is_same_delay = self.delay.is_some_and(|(_, end)| end == until);
+        if !is_same_delay {
+            self.delay = Some((self.last_line, until));
+        }
         self.last_line = at;
     }
 
@@ -102,7 +108,8 @@ impl ReportedHold {
     }
 
     pub const fn leave(&mut self, at: u64) {
-        (self.last_line, self.has_left) = (at, true);
+        self.last_line = at;
+        self.has_left = true;
     }
 
     /// The time up to which a busy machine is no excuse, because the work then had its whole time to stop.
@@ -149,9 +156,10 @@ impl ReportedHold {
     /// The intervals in which a hold may have lost its lock and not have noticed yet.
     fn excuses(&self, pauses: &[Pause], ttl: Duration) -> impl Iterator<Item = (u64, u64)> {
         // A pause shortly before `enter` may have begun after the acquire.
-        let affects = move |pause: &&Pause| pause.to.saturating_add(nanos(ttl)) >= self.entered;
-        let paused = pauses.iter().filter(affects).map(|pause| (pause.from, pause.to));
+        let recent = pauses.iter().filter(move |pause| pause.to.saturating_add(nanos(ttl)) >= self.entered);
+        let paused = recent.map(|pause| (pause.from, pause.to));
         let delayed = self.delay.map(|(_, until)| (until, until));
+
         paused.chain(delayed).map(move |(from, to)| (from, to.saturating_add(nanos(time_to_stop(ttl)))))
     }
 
@@ -160,12 +168,14 @@ impl ReportedHold {
         let own = pauses.iter().map(|pause| (pause.from, pause.to));
         let mut later: Vec<_> = own.chain(self.delay).filter(|&(_, to)| to > loss_reported).collect();
         later.sort_unstable();
-        later.into_iter().fold(
-            loss_reported.saturating_add(nanos(time_to_stop(ttl))),
-            |deadline, (from, to)| {
-                if from <= deadline { deadline.saturating_add(to.saturating_sub(from)) } else { deadline }
-            },
-        )
+
+        let mut deadline = loss_reported.saturating_add(nanos(time_to_stop(ttl)));
+        for (from, to) in later {
+            if from <= deadline {
+                deadline = deadline.saturating_add(to.saturating_sub(from));
+            }
+        }
+        deadline
     }
 
     /// The intervals of late work that lie outside all excuses.
@@ -176,26 +186,34 @@ impl ReportedHold {
             Validity::Promised { until, .. } | Validity::Ended(until) => Some(until),
             Validity::Never => Some(self.entered),
         };
+
         let after_expiry = expired.map(|at| (at, at.saturating_add(nanos(time_to_stop(ttl)))));
         let after_loss = self.loss_reported.map(|at| (at, self.stop_deadline(at, pauses, ttl)));
         let known_until = self.loss_reported.unwrap_or(self.last_line);
         let after_pauses = self.excuses(pauses, ttl).filter(|&(from, _)| from < known_until);
         let mut excuses: Vec<_> = after_pauses.chain(after_expiry).chain(after_loss).collect();
         excuses.sort_unstable();
+
         let next_starts = excuses.iter().skip(1).map(|&(from, _)| from).chain([self.last_line]);
         // The time within the validity is covered, and needs no excuse.
         let mut excused_until = expired.unwrap_or(0);
-        let gaps = excuses.iter().zip(next_starts).map(|(&(_, to), next)| {
-            excused_until = to.max(excused_until);
-            (excused_until, next)
-        });
-        gaps.filter(|(from, to)| from < to).collect()
+        let mut gaps = Vec::new();
+        for (&(_, to), next) in excuses.iter().zip(next_starts) {
+            excused_until = excused_until.max(to);
+            if excused_until < next {
+                gaps.push((excused_until, next));
+            }
+        }
+
+        gaps
     }
 
     /// A renewal tells a correct client of its loss. So nothing excuses the work after that of another's key.
     fn unexcused(&self, pauses: &[Pause], ttl: Duration, covered_until: Option<u64>) -> Vec<(u64, u64)> {
         let mut intervals = self.after_excuses(pauses, ttl);
-        if let (Some(renewed), Validity::Unreported) = (self.foreign_renewal, self.validity) {
+        if self.validity == Validity::Unreported
+            && let Some(renewed) = self.foreign_renewal
+        {
             let start = renewed.max(covered_until.unwrap_or(0));
             intervals.iter_mut().for_each(|(_, to)| *to = start.min(*to));
             intervals.push((start, self.last_line));
@@ -210,9 +228,8 @@ impl ReportedHold {
         ttl: Duration,
         covered_until: Option<u64>,
         unexcused: &[(u64, u64)],
-        events: &mut Vec<Event>,
+        mut add: impl FnMut(u64, ClientEvent),
     ) {
-        let mut add = |at, what| events.push(Event::Client { at, client: self.client, what });
         add(self.entered, ClientEvent::Wants { hold, name: self.name.clone(), shared: self.is_shared });
         if let Some((from, until)) = self.delay {
             add(until.min(self.last_line), ClientEvent::Delayed { hold, from });
@@ -223,22 +240,27 @@ impl ReportedHold {
         if let Some(at) = self.kept_reporting_until(ttl) {
             add(at, ClientEvent::KeptReporting { hold });
         }
+
         for &(from, to) in unexcused {
             add(
                 to,
                 ClientEvent::StillHolds { hold, from, is_expired: self.validity != Validity::Unreported },
             );
         }
+
         let Some(valid_until) = covered_until else {
             add(self.last_line, ClientEvent::LateWork { hold, from: self.entered });
             let why = "the lock may have expired before `enter`".to_owned();
-            return add(self.last_line, ClientEvent::GaveUp { hold, why });
+            add(self.last_line, ClientEvent::GaveUp { hold, why });
+            return;
         };
+
         add(self.entered, ClientEvent::Acquired { hold, token: self.token, valid_until });
         add(valid_until.min(self.last_line), ClientEvent::Holds { hold, valid_until });
         if valid_until < self.last_line {
             add(self.last_line, ClientEvent::LateWork { hold, from: valid_until });
         }
+
         let outcome = if self.has_left { "`leave`" } else { "its last line, without `leave`" }.to_owned();
         add(self.last_line, ClientEvent::Releases { hold });
         add(self.last_line, ClientEvent::Released { hold, outcome });
@@ -250,9 +272,13 @@ pub fn add_events(holds: &[ReportedHold], ttl: Duration, events: &mut Vec<Event>
     let pauses = pauses(events, ttl);
     let with_validity = holds.iter().filter(|hold| hold.validity != Validity::Unreported);
     let with_validity: BTreeSet<_> = with_validity.map(|hold| &hold.name).collect();
+
     for (id, hold) in (0..).zip(holds) {
         let pauses = hold.own_pauses(&pauses, ttl);
         let covered_until = hold.covered_until(&pauses, ttl, with_validity.contains(&hold.name));
-        hold.add_events(id, ttl, covered_until, &hold.unexcused(&pauses, ttl, covered_until), events);
+        let unexcused = hold.unexcused(&pauses, ttl, covered_until);
+        hold.add_events(id, ttl, covered_until, &unexcused, |at, what| {
+            events.push(Event::Client { at, client: hold.client, what });
+        });
     }
 }

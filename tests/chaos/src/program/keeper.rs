@@ -1,6 +1,7 @@
 //! The parent of one copy of a program. The keeper adopts orphans, so the whole tree stays below it.
 //!
-//! The keeper's stdin is a pipe from the tool. It kills the tree when that closes, even if the tool was killed.
+//! The keeper's stdin is a pipe from the tool. It kills the tree when that closes, even if the tool was
+//! killed.
 //! The keeper of a container removes that instead.
 
 use std::ffi::OsString;
@@ -28,6 +29,7 @@ pub(crate) fn run(command: &[OsString]) -> io::Result<u8> {
     #[cfg(target_os = "linux")]
     rustix::process::set_child_subreaper(Some(getpid()))?;
     let Some(first) = spawn(command).as_ref().map(Pid::from_child) else { return Ok(NOT_STARTED) };
+
     thread::Builder::new().spawn(|| {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         loop {
@@ -35,6 +37,7 @@ pub(crate) fn run(command: &[OsString]) -> io::Result<u8> {
             thread::sleep(POLL_INTERVAL);
         }
     })?;
+
     let mut code = NOT_STARTED;
     loop {
         match wait(WaitOptions::empty()) {
@@ -52,19 +55,23 @@ pub(crate) fn run(command: &[OsString]) -> io::Result<u8> {
 pub(crate) fn run_container(command: &[OsString], name: String) -> io::Result<u8> {
     let run = DockerRun::parse(command).map_err(io::Error::other)?.ok_or(io::ErrorKind::InvalidInput)?;
     let container = Container::new(&run, name);
+
     let (open, stdin) = mpsc::channel::<()>();
     thread::Builder::new().spawn(move || {
         let _ = io::copy(&mut io::stdin(), &mut io::sink());
         drop(open);
     })?;
+
     let Some(mut docker) = spawn(command) else { return Ok(NOT_STARTED) };
     let mut closed_at = None;
     let status = loop {
         if let Some(status) = docker.try_wait()? {
             break status;
         }
+
         if stdin.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
-            // The container may not exist yet. Killing `docker run` would not stop the engine from creating it.
+            // The container may not exist yet. Killing `docker run` would not stop the engine from creating
+            // it.
             let _ = container.remove();
             if closed_at.get_or_insert_with(Instant::now).elapsed() > CREATE_TIMEOUT {
                 docker.kill()?;
@@ -72,6 +79,7 @@ pub(crate) fn run_container(command: &[OsString], name: String) -> io::Result<u8
             thread::sleep(POLL_INTERVAL);
         }
     };
+
     if let Err(error) = container.remove() {
         // The tool, which reads stderr, may be gone.
         let _ = writeln!(io::stderr(), "{error}");

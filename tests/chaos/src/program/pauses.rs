@@ -6,7 +6,8 @@ use std::time::Duration;
 use crate::fault::FaultKind;
 use crate::history::{ClientEvent, Event, RunEvent, Target, nanos};
 
-/// The time that a client gets after a pause or an expiry to notice the loss of its lock and to stop its work.
+/// The time that a client gets after a pause or an expiry to notice the loss of its lock and to stop its
+/// work.
 ///
 /// The minimum covers the scheduling delays of a busy machine, which do not shrink with the TTL.
 pub(crate) fn time_to_stop(ttl: Duration) -> Duration {
@@ -23,7 +24,10 @@ pub(super) struct Pause {
 
 /// Starvation counts from half a TTL on. The injected pauses of a client that has evaded one do not count.
 pub(super) fn pauses(events: &[Event], ttl: Duration) -> Vec<Pause> {
-    let (mut injected, mut starved, mut evading) = (BTreeMap::new(), Vec::new(), Vec::new());
+    let mut injected = BTreeMap::new();
+    let mut starved = Vec::new();
+    let mut evading = Vec::new();
+
     for event in events {
         match event {
             Event::Run { at, what: RunEvent::Fault { id, kind, target: Target::Client(client), .. } }
@@ -43,5 +47,6 @@ pub(super) fn pauses(events: &[Event], ttl: Duration) -> Vec<Pause> {
             _ => {}
         }
     }
+
     injected.into_values().filter(|pause| !evading.contains(&pause.client)).chain(starved).collect()
 }

@@ -58,11 +58,13 @@ impl Launcher {
         let reader = thread::Builder::new()
             .name("output".to_owned())
             .spawn(move || io::copy(&mut reader, &mut sink))?;
+
         let mut command = Command::new(&self.tool);
         for name in HIDDEN_VARIABLES {
             command.env_remove(name);
         }
         command.arg("keeper").envs(self.variables.iter().cloned());
+
         let container = match &self.invocation {
             Invocation::Process(words) => {
                 command.arg("--").args(words);
@@ -77,6 +79,7 @@ impl Launcher {
                 Some(container)
             }
         };
+
         // Ctrl-C on the terminal is for the tool alone. A new session would do that too, but Linux would give
         // each copy as much CPU time as all nodes and proxies together.
         command.process_group(0);
@@ -184,16 +187,28 @@ impl Process {
 
     /// Returns the exit code, or `None` if a process still runs after the timeout.
     pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<Option<u8>> {
-        let read =
-            || Ok(self.keeper.try_wait()?.filter(|_| self.reader.is_finished()).map(keeper::exit_code));
-        poll(timeout, read, |code| !matches!(code, Ok(None)))
+        poll(timeout, || self.exit_code(), |code| !matches!(code, Ok(None)))
+    }
+
+    /// The exit code, once all output has been read.
+    fn exit_code(&mut self) -> io::Result<Option<u8>> {
+        let status = self.keeper.try_wait()?;
+        if !self.reader.is_finished() {
+            return Ok(None);
+        }
+
+        Ok(status.map(keeper::exit_code))
     }
 
     pub(super) fn kill(&mut self) -> io::Result<()> {
         drop(self.keeper.stdin.take());
-        let survives = || io::Error::other("a process survived SIGKILL; does it belong to another user?");
+
         let timeout = if self.container.is_some() { ENGINE_TIMEOUT } else { KILL_TIMEOUT };
-        self.wait(timeout)?.map(drop).ok_or_else(survives)
+        if self.wait(timeout)?.is_none() {
+            return Err(io::Error::other("a process survived SIGKILL; does it belong to another user?"));
+        }
+
+        Ok(())
     }
 
     /// The first and last lines of stdout and stderr.

@@ -45,6 +45,7 @@ pub(super) fn parse(line: &[u8]) -> Result<Line, ProtocolError> {
     if words.iter().any(|word| word.contains(is_control)) {
         return Err(ProtocolError::Encoding);
     }
+
     match words[..] {
         [verb @ ("enter" | "enter-shared"), name, ref token @ ..] if token.len() <= 1 => {
             let token =

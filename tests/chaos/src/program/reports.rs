@@ -63,21 +63,12 @@ impl Reports {
             watcher(&ReportLine { client, at, connected_at, last_ok });
         }
         self.has_second_line |= task.hold.is_some();
+
         match (line, task.hold) {
             (Line::Enter { .. }, Some(_)) => return Err(ProtocolError::AlreadyInside),
             (Line::Valid(_) | Line::Alive | Line::Leave, None) => return Err(ProtocolError::NotInside),
             (Line::Enter { name, token, is_shared }, None) => {
-                self.has_tokens |= token.is_some();
-                self.usage.enter(&name, task.client, at);
-                let index = *task.hold.insert(self.holds.len());
-                self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
-                self.notify(index, HoldChange::Entered);
-                self.holds.push(ReportedHold::enter(at, task.client, name, token).shared(is_shared));
-                if index == MAX_HOLDS {
-                    self.fail(format!(
-                        "more than {MAX_HOLDS} holds were reported; shorten --for, or hold for longer"
-                    ));
-                }
+                let index = self.begin_hold(task, at, name, token, is_shared);
                 return Ok(self.delay(index, None));
             }
             (Line::Valid(remaining), Some(index)) => {
@@ -93,7 +84,34 @@ impl Reports {
                 self.end_hold(task, HoldChange::Left);
             }
         }
+
         Ok(Duration::ZERO)
+    }
+
+    /// Returns the index of the new hold.
+    fn begin_hold(
+        &mut self,
+        task: &mut Task,
+        at: u64,
+        name: String,
+        token: Option<u64>,
+        is_shared: bool,
+    ) -> usize {
+        self.has_tokens |= token.is_some();
+        self.usage.enter(&name, task.client, at);
+
+        let index = self.holds.len();
+        task.hold = Some(index);
+        self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
+        self.notify(index, HoldChange::Entered);
+        self.holds.push(ReportedHold::enter(at, task.client, name, token).shared(is_shared));
+
+        if index == MAX_HOLDS {
+            self.fail(format!(
+                "more than {MAX_HOLDS} holds were reported; shorten --for, or hold for longer"
+            ));
+        }
+        index
     }
 
     pub(super) fn close(&mut self, task: &mut Task) {
@@ -118,10 +136,15 @@ impl Reports {
     /// Whether an exclusive hold and another hold of its lock are open.
     pub(super) fn has_overlap(&self) -> bool {
         let mut names = BTreeMap::new();
-        self.holders.iter().any(|(&index, holder)| {
+        for (&index, holder) in &self.holders {
             let is_shared = self.holds[index].is_shared;
-            names.insert(&holder.name, is_shared).is_some_and(|was_shared| !(was_shared && is_shared))
-        })
+            let earlier = names.insert(&holder.name, is_shared);
+            if earlier.is_some_and(|was_shared| !(was_shared && is_shared)) {
+                return true;
+            }
+        }
+
+        false
     }
 
     pub(super) fn fail(&mut self, error: String) {
@@ -137,6 +160,7 @@ impl Reports {
             // The commands of other stores are not parsed. Their grant follows the previous exclusive hold.
             self.holds[..index].iter().rfind(|hold| hold.name == *name && !hold.is_shared)?.last_line
         };
+
         ttl.checked_sub(Duration::from_nanos(since.saturating_sub(granted)))
     }
 
@@ -145,11 +169,15 @@ impl Reports {
         if request.name.as_ref().is_some_and(|name| *name != self.holders[&index].name) {
             return Duration::ZERO;
         }
-        let remaining =
-            remaining.or_else(|| self.least_remaining(index, ttl).filter(|_| !self.has_validities));
+
+        let remaining = match remaining {
+            None if !self.has_validities => self.least_remaining(index, ttl),
+            reported => reported,
+        };
         let Some(remaining) = remaining.filter(|&remaining| remaining >= ttl * 2 / 3) else {
             return Duration::ZERO;
         };
+
         // A program without `valid` also needs time for its work, because it cannot notice the delay.
         let limit = if self.has_validities { ttl * 7 / 8 } else { ttl * 2 / 3 };
         let delay = (remaining.min(ttl) * 7 / 8).min(limit).min(request.at_most);
@@ -174,7 +202,8 @@ mod tests {
         let mut reports = Reports { prolong, ..Reports::default() };
         for &(at, command, reply) in writes {
             let mut arguments: Vec<_> = command.split(' ').map(str::to_owned).collect();
-            let (name, script) = (arguments.remove(0), arguments[0].parse().ok());
+            let name = arguments.remove(0);
+            let script = arguments[0].parse().ok();
             reports.grants.record(&Message {
                 client: 0,
                 node: 0,

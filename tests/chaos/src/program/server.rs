@@ -43,6 +43,7 @@ impl Server {
     pub(super) fn listen(&self, host: Ipv4Addr, client: usize) -> io::Result<SocketAddr> {
         let listener = self.runtime.block_on(TcpListener::bind((host, 0)))?;
         let address = listener.local_addr()?;
+
         let reports = Arc::clone(&self.reports);
         self.runtime.spawn(async move {
             let error = loop {
@@ -54,6 +55,7 @@ impl Server {
             };
             locked(&reports).fail(format!("cannot accept a report of client {client}: {error}"));
         });
+
         Ok(address)
     }
 }
@@ -69,30 +71,10 @@ enum Failure {
 
 async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>) {
     let mut stream = BufReader::new(stream);
-    let (mut task, mut line) = (Task { client, hold: None, connected_at: now(), last_ok: 0 }, Vec::new());
-    let result: Result<(), Failure> = async {
-        while read_line(&mut stream, &mut line, &reports).await? {
-            let parsed = protocol::parse(&line)?;
-            let at = now();
-            if !is_waiting(&stream)? {
-                break;
-            }
-            let delay = locked(&reports).record(&mut task, at, parsed)?;
-            let until = at + nanos(delay);
-            while let Some(index) = task.hold.filter(|_| now() < until) {
-                sleep(DELAY_STEP).await;
-                let at = now();
-                if !is_waiting(&stream)? {
-                    return Ok(());
-                }
-                locked(&reports).holds[index].delayed(at, until);
-            }
-            task.last_ok = now();
-            stream.write_all(b"ok\n").await?;
-        }
-        Ok(())
-    }
-    .await;
+    let mut task = Task { client, hold: None, connected_at: now(), last_ok: 0 };
+    let mut line = Vec::new();
+
+    let result = reply_to_lines(&mut stream, &mut task, &mut line, &reports).await;
     locked(&reports).close(&mut task);
 
     // A signal handler may report while the interrupted work awaits its reply, or holds nothing.
@@ -108,6 +90,40 @@ async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>) {
     }
 }
 
+/// Serves a connection until its end. After an error, `line` is the one that has caused it.
+async fn reply_to_lines(
+    stream: &mut BufReader<TcpStream>,
+    task: &mut Task,
+    line: &mut Vec<u8>,
+    reports: &Mutex<Reports>,
+) -> Result<(), Failure> {
+    while read_line(stream, line, reports).await? {
+        let parsed = protocol::parse(line)?;
+        let at = now();
+        if !is_waiting(stream)? {
+            break;
+        }
+
+        let delay = locked(reports).record(task, at, parsed)?;
+        let until = at + nanos(delay);
+        while let Some(index) = task.hold
+            && now() < until
+        {
+            sleep(DELAY_STEP).await;
+            let at = now();
+            if !is_waiting(stream)? {
+                return Ok(());
+            }
+            locked(reports).holds[index].delayed(at, until);
+        }
+
+        task.last_ok = now();
+        stream.write_all(b"ok\n").await?;
+    }
+
+    Ok(())
+}
+
 /// Returns `false` at the end of the connection.
 async fn read_line(
     stream: &mut BufReader<TcpStream>,
@@ -116,13 +132,16 @@ async fn read_line(
 ) -> Result<bool, Failure> {
     line.clear();
     stream.fill_buf().await?;
+
     let limit = locked(reports).line_timeout;
     let mut bounded = stream.take(MAX_LINE as u64);
     timeout(limit, bounded.read_until(b'\n', line)).await.map_err(|_| ProtocolError::Unfinished)??;
-    match line.ends_with(b"\n") {
-        false if line.len() == MAX_LINE => Err(ProtocolError::TooLong.into()),
-        is_complete => Ok(is_complete),
+
+    let is_complete = line.ends_with(b"\n");
+    if !is_complete && line.len() == MAX_LINE {
+        return Err(ProtocolError::TooLong.into());
     }
+    Ok(is_complete)
 }
 
 /// Checks that the sender still waits for its reply. Otherwise it may have died and lost its lock before the
@@ -131,6 +150,7 @@ fn is_waiting(stream: &BufReader<TcpStream>) -> Result<bool, ProtocolError> {
     if !stream.buffer().is_empty() {
         return Err(ProtocolError::Pipelined);
     }
+
     // Asks the kernel directly, because the readiness that tokio has cached may be out of date.
     match rustix::io::read(stream.get_ref(), &mut [0_u8; 1]) {
         Err(rustix::io::Errno::AGAIN) => Ok(true),

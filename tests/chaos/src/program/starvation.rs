@@ -37,31 +37,38 @@ impl Sampler {
     /// Returns an interval for each process tree that was starved since the last sample. The length of an
     /// interval is measured; its position within the sample is unknown.
     pub(super) fn sample(&mut self, roots: &[Option<Pid>]) -> Vec<Option<(u64, u64)>> {
-        let (at, mut waits) = (now(), Waits::new());
+        let at = now();
+        let mut waits = Waits::new();
         let tool = self.longest_wait(serving_threads(), &mut waits);
-        let starved = roots.iter().map(|root| {
+
+        let mut starved = Vec::new();
+        for root in roots {
             let processes = root.iter().flat_map(|&root| tree::descendants(root));
             let folders = processes.map(|pid| format!("/proc/{}", pid.as_raw_nonzero()));
             let each: Vec<_> =
                 folders.map(|folder| self.longest_wait(threads(&folder), &mut waits)).chain([tool]).collect();
+
             // Processes can wait at the same time. The kernel reports a wait only at its end.
             let limit = each.iter().copied().fold(at - self.sampled_at, u64::max);
             let wait = each.iter().sum::<u64>().min(limit);
-            (wait >= nanos(MIN_WAIT)).then_some((at.saturating_sub(wait), at))
-        });
-        let starved = starved.collect();
+            starved.push((wait >= nanos(MIN_WAIT)).then_some((at.saturating_sub(wait), at)));
+        }
+
         *self = Self { sampled_at: at, waits };
         starved
     }
 
     /// The longest wait of one of the threads since the last sample. Adds their totals to `waits`.
     fn longest_wait(&self, threads: impl Iterator<Item = PathBuf>, waits: &mut Waits) -> u64 {
-        let since_sample = threads.filter_map(|thread| {
-            let (total, before) = (total_wait(&thread)?, self.waits.get(&thread).copied().unwrap_or(0));
+        let mut longest = 0;
+        for thread in threads {
+            let Some(total) = total_wait(&thread) else { continue };
+            let before = self.waits.get(&thread).copied().unwrap_or(0);
+            longest = longest.max(total.saturating_sub(before));
             waits.insert(thread, total);
-            Some(total.saturating_sub(before))
-        });
-        since_sample.max().unwrap_or(0)
+        }
+
+        longest
     }
 }
 

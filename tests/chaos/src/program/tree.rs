@@ -29,6 +29,7 @@ pub(super) fn pause(root: Pid) {
         if signalled.is_empty() {
             return;
         }
+
         let started = Instant::now();
         while signalled.iter().any(|&pid| is_running(pid)) && started.elapsed() < STOP_TIMEOUT {
             thread::sleep(Duration::from_micros(200));

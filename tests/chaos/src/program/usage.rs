@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const MIN_HOLDS: usize = 3;
 /// A lock is overdue after this many of its mean gaps. A periodic job is back after one.
 const OVERDUE_GAPS: u64 = 3;
-/// A lock is frequent if clients came back this often, and if chance hardly explains this many mean gaps without a hold.
+/// A lock is frequent if clients came back this often, and if chance hardly explains this many mean gaps
+/// without a hold.
 const FREQUENT_RETURNS: usize = 3;
 const FREQUENT_GAPS: u64 = 10;
 
@@ -61,6 +62,7 @@ impl Usage {
         } else if lock.open_holds == 0 {
             lock.gaps += at.saturating_sub(lock.last_end);
         }
+
         lock.holds += 1;
         lock.open_holds += 1;
         lock.clients.insert(client);
@@ -75,33 +77,38 @@ impl Usage {
     }
 
     pub(super) fn overdue(&self, recovery: Recovery, now: u64) -> Vec<Overdue> {
-        let overdue = |(name, lock): (&String, &Lock)| {
-            let held_until = if lock.open_holds > 0 { now } else { lock.last_end };
-            let has_recovered = lock.last_entry >= recovery.start || held_until >= recovery.settled;
-            let returns = lock.holds - lock.clients.len();
-            if has_recovered || lock.holds < MIN_HOLDS {
-                return None;
-            }
-            let mean_gap = lock.gaps / (lock.holds as u64 - 1);
-            let missed = recovery.deadline.saturating_sub(held_until) / mean_gap.max(1);
-            let demand = if self.newest[&pattern(name)] > lock.last_entry {
-                Demand::Replaced
-            } else if returns >= FREQUENT_RETURNS && missed >= FREQUENT_GAPS {
-                Demand::Frequent
-            } else {
-                Demand::Occasional
-            };
-            (missed >= OVERDUE_GAPS).then(|| Overdue { name: name.clone(), holds: lock.holds, demand })
+        self.locks.iter().filter_map(|(name, lock)| self.overdue_lock(name, lock, recovery, now)).collect()
+    }
+
+    fn overdue_lock(&self, name: &str, lock: &Lock, recovery: Recovery, now: u64) -> Option<Overdue> {
+        let held_until = if lock.open_holds > 0 { now } else { lock.last_end };
+        let has_recovered = lock.last_entry >= recovery.start || held_until >= recovery.settled;
+        let returns = lock.holds - lock.clients.len();
+        if has_recovered || lock.holds < MIN_HOLDS {
+            return None;
+        }
+
+        let mean_gap = lock.gaps / (lock.holds as u64 - 1);
+        let missed = recovery.deadline.saturating_sub(held_until) / mean_gap.max(1);
+        let demand = if self.newest[&pattern(name)] > lock.last_entry {
+            Demand::Replaced
+        } else if returns >= FREQUENT_RETURNS && missed >= FREQUENT_GAPS {
+            Demand::Frequent
+        } else {
+            Demand::Occasional
         };
-        self.locks.iter().filter_map(overdue).collect()
+
+        (missed >= OVERDUE_GAPS).then(|| Overdue { name: name.to_owned(), holds: lock.holds, demand })
     }
 }
 
 /// A name without its identifiers, which are the words with a digit or of hexadecimal letters.
 fn pattern(name: &str) -> String {
-    let is_id =
-        |word: &str| word.contains(char::is_numeric) || word.chars().all(|one| one.is_ascii_hexdigit());
     name.split(|one: char| !one.is_alphanumeric()).filter(|word| !is_id(word)).collect()
+}
+
+fn is_id(word: &str) -> bool {
+    word.contains(char::is_numeric) || word.chars().all(|one| one.is_ascii_hexdigit())
 }
 
 #[cfg(test)]

@@ -45,13 +45,11 @@ pub(crate) struct DockerRun {
 impl DockerRun {
     /// Returns `None` for a program other than `docker`.
     pub(crate) fn parse(words: &[OsString]) -> Result<Option<Self>, String> {
-        if words
-            .first()
-            .and_then(|program| Path::new(program).file_name())
-            .is_none_or(|name| name != "docker")
-        {
+        let program = words.first().and_then(|program| Path::new(program).file_name());
+        if program.is_none_or(|name| name != "docker") {
             return Ok(None);
         }
+
         let texts: Vec<_> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
         let (subcommand, _) = parse_options(&texts, 1);
         let run = subcommand + usize::from(texts.get(subcommand).is_some_and(|word| word == "container"));
@@ -60,10 +58,12 @@ impl DockerRun {
                         start other containers, such as a database, before the run"
                 .to_owned());
         }
+
         let (image, options) = parse_options(&texts, run + 1);
         if image >= words.len() {
             return Err("`docker run` names no image".to_owned());
         }
+
         Ok(Some(Self { words: words.to_vec(), subcommand, image, options }))
     }
 
@@ -78,6 +78,7 @@ impl DockerRun {
             };
             return Err(format!("remove {name} from `docker run`: {reason}"));
         }
+
         match self.network() {
             Some(network) if network != "host" && listen.is_loopback() => Err(format!(
                 "a container in the network {network:?} cannot reach the proxies on {listen}; remove --network \
@@ -123,6 +124,7 @@ impl DockerRun {
         }
         added.extend(variables.map(|variable| format!("--env={variable}").into()));
         added.extend(mounts.iter().map(|path| format!("--volume={0}:{0}", path.display()).into()));
+
         [&self.words[..self.image], &added, &self.words[self.image..]].concat()
     }
 
@@ -134,7 +136,9 @@ impl DockerRun {
 
 /// Returns the index of the first word from `start` on that belongs to no option, and the options before it.
 fn parse_options(words: &[String], start: usize) -> (usize, Vec<(String, String)>) {
-    let (mut next, mut options) = (start, Vec::new());
+    let mut next = start;
+    let mut options = Vec::new();
+
     while let Some(word) = words.get(next).filter(|word| word.starts_with('-')) {
         next += 1;
         let (name, value) = match word.strip_prefix("--") {
@@ -147,17 +151,21 @@ fn parse_options(words: &[String], start: usize) -> (usize, Vec<(String, String)
                 let rest = word[1..].trim_start_matches(SHORT_FLAGS);
                 let flags = word[1..word.len() - rest.len()].chars();
                 options.extend(flags.map(|flag| (format!("-{flag}"), String::new())));
+
                 let mut rest = rest.chars();
                 let Some(letter) = rest.next() else { continue };
                 (format!("-{letter}"), Some(rest.as_str()).filter(|value| !value.is_empty()))
             }
         };
-        let following = || {
+
+        if let Some(value) = value {
+            options.push((name, value.to_owned()));
+        } else {
+            options.push((name, words.get(next).cloned().unwrap_or_default()));
             next += 1;
-            words.get(next - 1).map_or("", String::as_str)
-        };
-        options.push((name, value.unwrap_or_else(following).to_owned()));
+        }
     }
+
     (next, options)
 }
 
