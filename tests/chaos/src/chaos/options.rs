@@ -449,12 +449,12 @@ fn quoted(word: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use clap::FromArgMatches as _;
 
     use super::*;
 
-    fn parse(arguments: &[&str]) -> Options {
+    pub(in crate::chaos) fn parse(arguments: &[&str]) -> Options {
         let command = Options::augment_args(clap::Command::new("test").no_binary_name(true));
         Options::from_arg_matches(&command.try_get_matches_from(arguments).unwrap()).unwrap()
     }

@@ -47,3 +47,25 @@ fn longest_duration(text: &str) -> Option<Duration> {
     let words = text.split([' ', ',', '(', ')']).filter(|word| word.ends_with('s'));
     words.filter_map(|word| parse_duration(word).ok()).max()
 }
+
+#[cfg(test)]
+mod tests {
+    use redlock::{AcquireError, BuildError};
+
+    use super::*;
+    use crate::chaos::options::tests::parse;
+
+    #[test]
+    fn each_form_of_the_error_names_the_flag() {
+        let ttl = Duration::from_secs(10);
+        let max = Duration::from_secs(2);
+        let build = BuildError::TtlAboveMax { ttl, max };
+        let acquire = AcquireError::TtlAboveMax { ttl, max };
+
+        for output in [build.to_string(), format!("{build:?}"), acquire.to_string(), format!("{acquire:?}")] {
+            assert!(for_output(&output, &parse(&[])).unwrap().contains("add --ttl 10s"));
+            assert!(for_output(&output, &parse(&["--ttl=2"])).unwrap().contains("add --max-ttl 10s"));
+            assert_eq!(for_output(&output, &parse(&["--ttl=10"])), None);
+        }
+    }
+}
