@@ -87,3 +87,5 @@ pub(crate) mod period;
 pub(crate) mod query;
 pub(crate) mod revoke;
 pub(crate) mod settings;
+#[cfg(all(test, feature = "testing"))]
+mod tests;

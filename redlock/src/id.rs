@@ -13,6 +13,8 @@ mod roster;
 #[cfg(feature = "serde")]
 mod serialization;
 pub(crate) mod slot;
+#[cfg(test)]
+mod tests;
 mod time;
 
 pub(crate) use error_debug::debug_as_message;

@@ -322,4 +322,38 @@ mod tests {
             prop_assert_eq!(Roster::parse(all.to_string().as_bytes()), Some(all));
         }
     }
+
+    #[test]
+    fn lists_are_compared_by_size_and_by_every_address() {
+        let members = Members::of(["a", "b"]);
+        assert!(!members.covers(&Members::of(["a"])));
+        assert!(!members.covers(&Members::of(["a", "c"])));
+
+        assert!(members.is_within(&[&Members::of(["a"]), &Members::of(["b"])]));
+        assert!(!members.is_within(&[&Members::of(["a"])]));
+        assert!(!Members::of(["a b"]).has("a%20b"));
+    }
+
+    #[test]
+    fn roster_with_a_trace_of_a_change_is_more_than_its_list() {
+        let list = Members::of(["a"]);
+        let mut roster = Roster::empty(1);
+        roster.add(0, &list);
+        assert!(roster.is_only(0, &list));
+        assert!(!roster.is_only(0, &Members::of(["b"])));
+
+        let planned = Roster { plan: Some((1, list.clone())), ..roster.clone() };
+        let outside = Roster { outside: Some(0), ..roster.clone() };
+        for stored in [planned, outside] {
+            assert!(!stored.is_only(0, &list));
+            assert_eq!(roster.added_to(Some(&stored)), stored);
+            assert_eq!(roster.added_to(Some(&Roster { fleet: 2, ..stored })), roster);
+        }
+    }
+
+    #[test]
+    fn plan_outlasts_a_merge_without_any_set() {
+        let planned = Roster { plan: Some((1, Members::of(["a"]))), ..Roster::empty(1) };
+        assert_eq!(Roster::empty(1).added_to(Some(&planned)), planned);
+    }
 }

@@ -210,4 +210,29 @@ mod tests {
             "what was stated under the other clock is not forgotten"
         );
     }
+
+    #[test]
+    fn latest_reading_has_the_bounds_of_the_last_reply() {
+        let mut clock = NodeClock::default();
+        clock.sample(5_000, at(0), at(400));
+        clock.sample(1_000, at(200), at(400));
+        clock.sample(9_000, at(0), at(100));
+
+        let latest = clock.latest().unwrap();
+        assert_eq!(latest, ClockReading { least: 600, most: 800, taken: at(400) });
+        assert_eq!(latest.at(at(1_000)), 1_700);
+
+        clock.begin_anew();
+        assert_eq!(clock.latest(), None);
+    }
+
+    #[test]
+    fn deadline_after_a_step_forward_settles_later() {
+        let mut clock = NodeClock::default();
+        for time in [1_000_000, 2_000_000] {
+            clock.sample(time, at(0), at(0));
+            assert_eq!(clock.deadline(at(0)), Some(time));
+            assert_eq!(clock.settled_after(at(0)), Some(time));
+        }
+    }
 }

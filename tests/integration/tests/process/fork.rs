@@ -224,3 +224,26 @@ fn a_child_locks_with_locks_of_its_own() {
         block_on(guard.release()).unwrap();
     });
 }
+
+#[test]
+fn child_neither_cancels_a_round_of_its_parent_nor_uses_its_nodes() {
+    isolated(|| {
+        let fleet = RedisFleet::start(1).unwrap();
+        let locks = connect(&fleet);
+        let mut acquiring = Box::pin(futures::future::maybe_done(locks.lock("a").acquire()));
+        acquiring.as_mut().now_or_never();
+
+        // This reply follows the grant, which the caller has not read yet.
+        let name = block_on(locks.look("a")).unwrap().name;
+
+        let said = in_child(|| {
+            acquiring.set(futures::future::MaybeDone::Gone);
+            block_on(Arc::clone(&locks.nodes()[0]).inspect(name)).unwrap_err().to_string()
+        });
+        assert!(said.contains("build Locks after the fork"), "{said}");
+
+        block_on(acquiring.as_mut());
+        let guard = acquiring.as_mut().take_output().unwrap().unwrap();
+        block_on(guard.extend()).unwrap();
+    });
+}

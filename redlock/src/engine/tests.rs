@@ -1,0 +1,15 @@
+//! The rules by which the engine collects evidence and orders its steps, one test each.
+//!
+//! Many are a second line of defence, so no scenario fails without them.
+
+mod clocks;
+mod fixture;
+mod fleets;
+mod leases;
+mod markers;
+mod node_sets;
+mod periods;
+mod queries;
+mod server;
+mod settings;
+mod vetting;

@@ -1,0 +1,173 @@
+use super::fixture::*;
+use crate::id::Members;
+use crate::{NodeChange, NodeSetChange, NodeSetError, Progress};
+
+fn removal_of_first(fleet: &Fleet) -> NodeSetChange {
+    let nodes = fleet.locks.nodes().len();
+    fleet.run(fleet.builder(0..nodes).change_nodes(NodeChange::Remove("node0".to_owned()))).unwrap()
+}
+
+fn addition(fleet: &Fleet) -> NodeSetChange {
+    let added = fleet.locks.nodes().len();
+    let builder = fleet.builder(0..added + 1).node_set(1);
+    fleet.run(builder.change_nodes(NodeChange::Add(format!("node{added}")))).unwrap()
+}
+
+#[test]
+fn new_set_settles_after_the_old_locks_and_above_their_tokens() {
+    let fleet = Fleet::new(4);
+    let change = removal_of_first(&fleet);
+    fleet.run(change.open()).unwrap();
+    assert_eq!(fleet.marker(1).charter.stage, Stage::Open { nodes: 4, quorum: 3 });
+    assert_eq!(fleet.marker(1).charter.quorum, 2);
+
+    let mut finish = Box::pin(change.finish());
+    fleet.assert_pending(&mut finish, MAX_TTL);
+    for node in 0..4 {
+        assert_eq!(fleet.marker(node).charter.stage, Stage::Closed);
+    }
+
+    fleet.raise_floor(0, HIGH_TOKEN);
+    fleet.run(finish).unwrap();
+    assert_eq!(fleet.marker(1).charter.stage, Stage::Settled);
+    assert!(fleet.marker(1).floor >= Some(HIGH_TOKEN));
+}
+
+#[test]
+fn plan_on_a_minority_opens_nothing() {
+    let fleet = Fleet::new(3);
+    fleet.fail(0..2, Call::SwapRoster);
+
+    assert!(fleet.run(removal_of_first(&fleet).open()).is_err());
+    assert_eq!(fleet.roster(2).unwrap().latest(), Some(0));
+    assert_eq!(fleet.count(2, Call::Mark), 0);
+}
+
+#[test]
+fn plan_that_stays_on_a_node_is_not_abandoned() {
+    let fleet = Fleet::new(3);
+    let change = removal_of_first(&fleet);
+    fleet.fail(0..2, Call::SwapRoster);
+    assert!(fleet.run(change.open()).is_err());
+
+    fleet.fail(2..3, Call::SwapRoster);
+    assert!(fleet.run(change.abandon()).is_err());
+}
+
+#[test]
+fn node_without_the_list_gets_no_marker() {
+    let fleet = Fleet::new(4);
+    fleet.fail(1..2, Call::SwapRoster);
+    fleet.run(removal_of_first(&fleet).open()).unwrap();
+
+    assert_eq!(fleet.count(1, Call::Mark), 0);
+}
+
+#[test]
+fn node_of_another_fleet_gets_no_list() {
+    let fleet = Fleet::new(4);
+    fleet.run(fleet.builder(4..8).init()).unwrap();
+    fleet.server(1).store = 4;
+    fleet.run(removal_of_first(&fleet).open()).unwrap();
+    assert_eq!(fleet.count(1, Call::SwapRoster), 0);
+}
+
+#[test]
+fn node_of_another_fleet_is_not_added() {
+    let fleet = Fleet::new(3);
+    fleet.run(fleet.builder(3..4).init()).unwrap();
+    let theirs = fleet.marker(3);
+
+    assert!(fleet.run(addition(&fleet).open()).is_err());
+    assert_eq!(fleet.marker(3), theirs);
+}
+
+#[test]
+fn silent_node_that_stays_stops_the_change_before_it_closes() {
+    let fleet = Fleet::new(4);
+    let change = removal_of_first(&fleet);
+    fleet.run(change.open()).unwrap();
+    fleet.server(1).is_down = true;
+
+    assert!(fleet.run(change.finish()).is_err());
+    assert_eq!(fleet.run(change.progress()).unwrap(), Progress::Open);
+}
+
+#[test]
+fn marker_counts_only_if_its_probe_confirms_it() {
+    let fleet = Fleet::new(2);
+    let change = removal_of_first(&fleet);
+    fleet.delay(1..2, Call::Probe, MOMENT);
+    fleet.forget_requests();
+    fleet.interrupt(change.progress(), || fleet.raise_floor(1, HIGH_TOKEN)).unwrap();
+    assert_eq!(fleet.count(1, Call::Probe), 2);
+
+    fleet.server(1).hides_counter_bound = true;
+    assert!(fleet.run(change.progress()).is_err());
+}
+
+#[test]
+fn second_address_of_a_member_is_not_added() {
+    let fleet = Fleet::new(3);
+    fleet.server(0).instance = Some("same".to_owned());
+    fleet.server(3).instance = Some("same".to_owned());
+
+    assert!(fleet.run(addition(&fleet).open()).is_err());
+}
+
+#[test]
+fn needed_node_passes_its_quarantine_before_the_opening() {
+    let fleet = Fleet::new(1);
+    let change = addition(&fleet);
+    fleet.delay(0..1, Call::Probe, MOMENT);
+
+    let mut open = Box::pin(change.open());
+    fleet.assert_pending(&mut open, MAX_TTL);
+    assert!(matches!(fleet.server(1).marks[..], [Mark::Quarantine { .. }]));
+    assert!(fleet.roster(0).unwrap().plan.is_some());
+    assert_eq!(fleet.roster(1).unwrap().outside, Some(0));
+    assert_eq!(fleet.marker(0).charter.epoch, 0);
+
+    fleet.raise_floor(0, HIGH_TOKEN);
+    fleet.run(open).unwrap();
+    assert!(fleet.marker(1).floor >= Some(HIGH_TOKEN));
+    assert_eq!(fleet.marker(0).charter.quorum, 2);
+    assert_eq!(fleet.marker(0).charter.stage, Stage::Open { nodes: 1, quorum: 1 });
+}
+
+#[test]
+fn change_is_validated_again_after_the_quarantine_of_the_added_node() {
+    let fleet = Fleet::new(1);
+    let change = addition(&fleet);
+
+    let result = fleet.interrupt(change.open(), || {
+        fleet.server(0).instance = Some("same".to_owned());
+        fleet.server(1).instance = Some("same".to_owned());
+    });
+    assert!(result.is_err());
+    assert_eq!(fleet.marker(0).charter.epoch, 0);
+}
+
+#[test]
+fn other_plan_on_one_node_stops_a_change_before_its_first_write() {
+    let fleet = Fleet::new(3);
+    let mut planned = fleet.roster(2).unwrap();
+    planned.plan = Some((1, Members::of(["other"])));
+    fleet.set_roster(2, &planned.to_string());
+
+    assert!(fleet.run(removal_of_first(&fleet).open()).is_err());
+    assert_eq!(fleet.count(0, Call::SwapRoster), 0);
+}
+
+#[test]
+fn change_needs_majorities_and_a_new_number() {
+    let fleet = Fleet::new(3);
+    let removal = fleet.builder(0..3).quorum(3).change_nodes(NodeChange::Remove("node0".to_owned()));
+    assert!(matches!(fleet.run(removal), Err(NodeSetError::NotMajority)));
+
+    let addition = fleet.builder(0..3).change_nodes(NodeChange::Add("node0".to_owned()));
+    assert!(matches!(fleet.run(addition), Err(NodeSetError::AlreadyIn { .. })));
+
+    let repeated = fleet.builder(0..3).node(fleet.locks.nodes()[1].clone());
+    assert!(fleet.run(repeated.change_nodes(NodeChange::Remove("node0".to_owned()))).is_err());
+}
