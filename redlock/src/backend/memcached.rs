@@ -19,6 +19,8 @@ mod operations;
 mod pending;
 mod period;
 mod shard;
+#[cfg(test)]
+mod tests;
 mod url;
 mod version;
 mod vote;

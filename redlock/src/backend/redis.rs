@@ -45,6 +45,8 @@ mod config;
 mod node;
 mod sentinel;
 mod session;
+#[cfg(test)]
+mod tests;
 mod transport;
 
 use std::fmt;

@@ -192,3 +192,52 @@ fn disagreements(wording: &Wording, addresses: &[Endpoint], agreement: &Agreemen
 fn error(what: String, advice: &str) -> FindingKind {
     FindingKind::Other { severity: Severity::Error, what, advice: Some(advice.to_owned()) }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+    use crate::backend::common::fixture::{ManualEnv, local};
+
+    struct Store(usize);
+
+    impl StoreIdentity for Store {
+        fn is_same_store(&self, other: &Self) -> bool {
+            self.0 == other.0
+        }
+    }
+
+    /// Compares three addresses. The function names the store for a port and the number of a connection.
+    async fn severities(store_of: fn(usize, usize) -> Option<usize>) -> Vec<Severity> {
+        let dialer = Dialer::new(&Default::default(), Default::default(), &(ManualEnv::new() as _)).unwrap();
+        let wording = Wording { stores: "stores", remedy: "" };
+        let connections = AtomicUsize::new(0);
+
+        let addresses = [1, 2, 3].map(local);
+        let findings = compare_all(&dialer, &wording, &addresses, &|address, _| {
+            let store = store_of(address.port.into(), connections.fetch_add(1, Ordering::Relaxed));
+            Box::pin(std::future::ready(store.map(Store)))
+        })
+        .await;
+        findings.iter().map(FindingKind::severity).collect()
+    }
+
+    #[tokio::test]
+    async fn stray_is_a_warning_and_a_tie_is_an_error() {
+        assert_eq!(severities(|port, _| Some(port % 2)).await, [Severity::Warning]);
+        assert_eq!(severities(|port, _| (port < 3).then_some(port)).await, [Severity::Error]);
+    }
+
+    #[tokio::test]
+    async fn address_of_several_stores_is_one_error() {
+        let found = severities(|port, connection| Some(if port == 1 { connection } else { 0 })).await;
+        assert_eq!(found, [Severity::Error]);
+    }
+
+    #[tokio::test]
+    async fn restart_or_silent_address_is_no_finding() {
+        assert_eq!(severities(|_, connection| Some(connection.min(1))).await, []);
+        assert_eq!(severities(|port, _| (port == 1).then_some(0)).await, []);
+    }
+}

@@ -183,4 +183,39 @@ mod tests {
         assert_eq!(certain.marker.incarnation, quarantined().marker.incarnation);
         assert!(after(&certain, Mark::Admit { floor: 10 }).is_none(), "it is certain");
     }
+
+    #[test]
+    fn only_a_node_in_quarantine_joins_and_a_raise_admits_none() {
+        let (admitted, _) = after(&quarantined(), Mark::Admit { floor: 7 }).unwrap();
+        assert!(after(&admitted, Mark::Join).is_none());
+
+        for mark in [Mark::Join, Mark::Raise { floor: 7 }] {
+            assert_eq!(after(&quarantined(), mark).unwrap().0.marker, quarantined().marker);
+        }
+    }
+
+    #[test]
+    fn every_change_keeps_the_incarnation_and_the_greater_floor() {
+        let (stored, _) =
+            after(&quarantined(), Mark::AdmitProvisionally { floor: 7, after: MAX_TTL }).unwrap();
+        let incarnation = Incarnation::new(1);
+
+        for floor in [6, 8] {
+            for mark in [Mark::Admit { floor }, Mark::Raise { floor }, Mark::Init { incarnation, floor }] {
+                let request = MarkRequest::new(config(), mark);
+                let new = changed(&request, Some(&stored), Duration::ZERO).unwrap();
+                assert_eq!(new.floor, Some(floor.max(7)), "{mark:?}");
+                assert_eq!(new.incarnation, stored.marker.incarnation, "{mark:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn second_founder_changes_nothing() {
+        let (founded, _) = after(&quarantined(), Mark::Admit { floor: 7 }).unwrap();
+        let init = Mark::Init { incarnation: Incarnation::new(1), floor: 0 };
+        let request = MarkRequest::new(NodeSetConfig { fleet: 1, ..config() }, init);
+
+        assert!(changed(&request, Some(&founded), Duration::ZERO).is_none());
+    }
 }

@@ -156,3 +156,48 @@ macro_rules! impl_origin {
 
 impl_origin!(AlarmResponse, GetResponse, MemberListResponse, StatusResponse, TxnResponse);
 impl_origin!(LeaseGrantResponse, LeaseRevokeResponse, LeaseTimeToLiveResponse);
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    fn member(member_id: u64, member_ids: &[u64]) -> Membership {
+        let client_urls = vec!["http://etcd:2379".to_owned()];
+        Membership { cluster_id: 1, member_id, member_ids: member_ids.to_vec(), client_urls }
+    }
+
+    #[test]
+    fn only_two_members_that_list_each_other_confirm_one_cluster() {
+        let first = member(1, &[1, 2]);
+        assert!(first.confirms(&member(2, &[1, 2])));
+
+        for other in [member(1, &[1, 2]), member(2, &[2, 3]), member(2, &[])] {
+            assert!(!first.confirms(&other) && !other.confirms(&first), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn single_member_contradicts_every_other() {
+        let single = member(1, &[1]);
+        let other = member(2, &[1, 2]);
+
+        assert!(single.contradicts(&other) && other.contradicts(&single));
+        assert!(!single.contradicts(&single));
+    }
+
+    #[test]
+    fn other_cluster_id_or_member_is_a_change() {
+        let known = member(1, &[1, 2]);
+
+        assert!(known.has_same_members(&member(2, &[1, 2])));
+        assert!(!known.has_same_members(&member(1, &[1])));
+        assert!(!known.has_same_members(&Membership { cluster_id: 2, ..known.clone() }));
+    }
+
+    #[test]
+    fn address_is_listed_only_with_its_whole_port() {
+        assert!(member(1, &[1]).lists("etcd:2379"));
+        assert!(!member(1, &[1]).lists("etcd:237"));
+    }
+}

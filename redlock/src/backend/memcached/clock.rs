@@ -244,4 +244,26 @@ mod tests {
             prop_assert!((now + difference) / 1_000 <= clock.max_seconds(at(now)));
         }
     }
+
+    #[test]
+    fn reading_spans_a_second_and_its_round_trip() {
+        let mut clock = ServerClock::default();
+        clock.begin(PROCESS, 100, at(900), at(1_000));
+        clock.read(99, at(800), at(900));
+
+        assert_eq!(
+            clock.reading(),
+            Some(ClockReading { least: 99_000_000, most: 100_100_000, taken: at(1_000) })
+        );
+        assert_eq!(clock.min_seconds(), 100);
+    }
+
+    #[test]
+    fn new_process_inherits_no_time() {
+        let mut clock = ServerClock::default();
+        clock.begin(PROCESS, 100, at(0), at(0));
+        clock.begin(Process { pid: 2, ..PROCESS }, 50, at(0), at(0));
+
+        assert_eq!(clock.min_seconds(), 50);
+    }
 }

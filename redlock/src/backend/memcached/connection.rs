@@ -390,4 +390,23 @@ mod tests {
         );
         run.unwrap();
     }
+
+    #[test]
+    fn only_an_old_servers_miss_or_a_refused_deletion_may_lack_its_id() {
+        let (_, inbox) = pair();
+        let get = Command { name: "mg", id: Some(1), is_echo: false };
+        let delete = Command { name: "md", ..get };
+        let refused = Response::Refused(String::new());
+        assert!(inbox.match_reply(&Response::Missing, None, &get));
+        assert!(inbox.match_reply(&refused, None, &delete));
+
+        assert!(!inbox.match_reply(&Response::Stored, None, &get));
+        assert!(!inbox.match_reply(&Response::Missing, None, &delete));
+        assert!(!inbox.match_reply(&refused, None, &get));
+        assert!(!inbox.match_reply(&refused, Some(2), &delete));
+        assert!(!inbox.match_reply(&refused, None, &Command { is_echo: true, ..delete }));
+
+        assert!(inbox.match_reply(&Response::Missing, Some(1), &get));
+        assert!(!inbox.match_reply(&Response::Missing, None, &get), "this server returns ids");
+    }
 }

@@ -127,4 +127,20 @@ mod tests {
         pending.record(owner(MAX_OWNERS), Sent { end: 110, ..FIRST }, 100);
         assert_eq!(pending.by_owner.len(), 1);
     }
+
+    #[test]
+    fn full_table_keeps_the_latest_end_of_each_entry() {
+        let late = Sent { end: 200, ..FIRST };
+        let mut pending = Pending::default();
+        pending.record(owner(0), FIRST, 90);
+        for number in 0..MAX_OWNERS {
+            pending.record(owner(number), late, 90);
+        }
+
+        for end in [110, 130, 120] {
+            pending.record(owner(MAX_OWNERS), Sent { end, ..FIRST }, 100);
+        }
+        assert!(pending.of(&owner(0)).contains(&late));
+        assert_eq!(pending.of(&owner(MAX_OWNERS))[0].end, 130);
+    }
 }

@@ -9,6 +9,8 @@ mod members;
 mod refresh;
 mod seeds;
 mod state;
+#[cfg(test)]
+mod tests;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};

@@ -53,3 +53,32 @@ impl Dialer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::backend::common::access::Access;
+    use crate::backend::common::fixture::*;
+    use crate::env::lock;
+
+    #[tokio::test]
+    async fn watch_outlasts_failed_lookups_and_other_addresses_of_the_same_server() {
+        let [old, alias, moved] = [1, 2, 3].map(|port| socket_address(&local(port)));
+        let access = Access { resolve_interval: Duration::ZERO, ..Access::default() };
+        let server = Endpoint { host: "server.test".to_owned(), port: 1 };
+
+        for of_moved in [Ok(false), Err(Failure::new(NodeErrorKind::Timeout, "no reply"))] {
+            let env = ManualEnv::new();
+            *lock(&env.lookups) = vec![vec![old], vec![], vec![alias], vec![moved], vec![]];
+            let dialer = Dialer::new(&access, Default::default(), &(env.clone() as _)).unwrap();
+
+            in_time(dialer.until_moved(&server, vec![old], |addresses| {
+                std::future::ready(if addresses == [alias] { Ok(true) } else { of_moved.clone() })
+            }))
+            .await;
+            assert_eq!(lock(&env.lookups).len(), 1);
+        }
+    }
+}

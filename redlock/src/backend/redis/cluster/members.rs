@@ -94,4 +94,25 @@ mod tests {
     fn empty_ids_prove_nothing() {
         assert!(!members(&[("", "a")]).is_same_store(&members(&[("", "b")])));
     }
+
+    #[test]
+    fn one_common_address_does_not_show_one_cluster() {
+        let cluster = members(&[("1", "a"), ("2", "b")]);
+        assert!(!cluster.is_same_store(&members(&[("3", "a"), ("4", "c")])));
+    }
+
+    #[test]
+    fn seed_is_listed_only_by_its_name_or_its_address() {
+        let seed = Endpoint { host: "seed".to_owned(), port: 1 };
+        let resolved = ["127.0.0.1:1".parse().unwrap()];
+        assert!(!Members::default().includes(&seed, &resolved));
+
+        for (host, port, is_listed) in
+            [("seed", 1, true), ("127.0.0.1", 1, true), ("127.0.0.1", 2, false), ("other", 1, false)]
+        {
+            let mut members = Members::default();
+            members.add_address(Endpoint { host: host.to_owned(), port });
+            assert_eq!(members.includes(&seed, &resolved), is_listed, "{host}:{port}");
+        }
+    }
 }

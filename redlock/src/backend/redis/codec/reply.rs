@@ -573,4 +573,29 @@ mod tests {
             let _ = time(&frame);
         }
     }
+
+    fn integers(values: &[i64]) -> Resp3Frame {
+        let data = values.iter().map(|&data| Resp3Frame::Number { data, attributes: None }).collect();
+        Resp3Frame::Array { data, attributes: None }
+    }
+
+    #[test]
+    fn summary_needs_a_plausible_clock_and_the_size_of_its_batch() {
+        assert!(split_batch(&integers(&[code::ALL_DONE, MIN_CLOCK, 2]), 2).is_ok());
+
+        for [clock, size] in [[-1, 2], [MIN_CLOCK - 1, 2], [MIN_CLOCK, 1]] {
+            assert!(split_batch(&integers(&[code::ALL_DONE, clock, size]), 2).is_err(), "{clock} {size}");
+        }
+    }
+
+    #[test]
+    fn inspection_is_no_grant() {
+        assert!(Returned::read(&integers(&[code::DONE, MIN_CLOCK, 1, 1])).unwrap().fenced_vote().is_err());
+    }
+
+    #[test]
+    fn reader_learns_that_its_counter_is_a_writers() {
+        let reply = Returned::read(&integers(&[code::AFTER_WRITER, MIN_CLOCK, 1])).unwrap().fenced_vote();
+        assert!(matches!(reply, Ok(Reply::Granted(Grant { is_writers_counter: true, .. }))));
+    }
 }

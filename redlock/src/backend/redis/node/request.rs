@@ -375,3 +375,27 @@ fn encode_release(request: &ReleaseRequest) -> Operation {
         None => Operation::Release { owner, returns_clock: false },
     }
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::backend::redis::tests::server::*;
+    use crate::node::Fence;
+
+    #[tokio::test]
+    async fn acquire_reserves_its_span_and_keeps_the_counter_beyond_the_retention() {
+        let server = FakeRedis::start().await;
+        let node = connect(server.config()).await;
+        let mut request = AcquireRequest::new(name(), OWNER, TTL, START);
+
+        for (span, last) in [(0, 100), (10, 109)] {
+            request.fence = Some(Fence::new(100, span, 60 * SECOND));
+            let (_, operation) = node.encode_acquire(&request).unwrap();
+
+            let terms = Terms { owner: OWNER, ttl: 10_000, deadline: START_MICROS };
+            let fence = Some(TokenSpan { keep: 72_000, last, span: span.max(1), description: None });
+            assert_eq!(operation, Operation::Acquire { terms, fence, queue: None });
+        }
+    }
+}

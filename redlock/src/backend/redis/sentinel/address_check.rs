@@ -74,3 +74,29 @@ async fn identify(
     }
     Some(Sample(claim))
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::backend::common::fixture::local;
+    use crate::protocol::safety::failover::claims::Role;
+
+    #[test]
+    fn two_processes_at_one_address_are_two_stores() {
+        let [one, other] = ["a1", "a2"].map(|run_id| {
+            let role = Role::Master { history: String::new(), predecessor: None };
+            Sample(Claim {
+                master: local(1),
+                replicas: Vec::new(),
+                epoch: None,
+                is_reached: None,
+                run_id: Some(run_id.to_owned()),
+                role,
+            })
+        });
+
+        assert!(one.is_same_store(&one));
+        assert!(!one.is_same_store(&other));
+    }
+}

@@ -196,3 +196,96 @@ impl Comparison {
         self.claims.iter().flatten().filter(is_outdated).map(|claim| claim.master.clone()).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::backend::redis::tests::server::*;
+
+    /// Two independent masters, and one sentinel for each index into them.
+    struct Fixture {
+        masters: [FakeRedis; 2],
+        sentinels: Vec<FakeRedis>,
+        addresses: Vec<Endpoint>,
+        state: std::sync::Arc<NodeState>,
+    }
+
+    impl Fixture {
+        async fn start(named: &[usize]) -> Self {
+            let masters = [FakeRedis::start().await, FakeRedis::start().await];
+            masters[1].set(&[("run_id", "a2"), ("master_replid", "b2")]);
+
+            let mut sentinels = Vec::new();
+            for &master in named {
+                sentinels.push(FakeRedis::sentinel_of(&masters[master].address).await);
+            }
+
+            let addresses = sentinels.iter().map(|sentinel| sentinel.address.clone()).collect();
+            Self { state: idle_state(behind(&sentinels)), masters, sentinels, addresses }
+        }
+
+        async fn choose(&self) -> Result<Endpoint, Failure> {
+            choose(&self.state, "main", &self.addresses).await
+        }
+
+        async fn compare(&self) {
+            let mut replies = query_all(&self.state, "main", &self.addresses, true, Wait::ForAll).await;
+            leave_out_strays(&self.state, &self.addresses, &mut replies);
+            Comparison::run(&self.state, "main", &self.addresses, &replies).await;
+        }
+
+        fn fail(&self, sentinel: usize) {
+            self.sentinels[sentinel].reply("SENTINEL get-master-addr-by-name", "-ERR failed\r\n");
+        }
+    }
+
+    #[tokio::test]
+    async fn stray_does_not_win_while_the_others_fail() {
+        let fixture = Fixture::start(&[0, 0, 1]).await;
+        fixture.compare().await;
+        fixture.compare().await;
+        assert_eq!(fixture.choose().await.as_ref(), Ok(&fixture.masters[0].address));
+
+        fixture.fail(0);
+        fixture.fail(1);
+        assert!(fixture.choose().await.is_err());
+    }
+
+    #[tokio::test]
+    async fn late_sentinels_end_a_connection_by_a_tie_or_a_majority() {
+        for named in [&[0, 1][..], &[0, 1, 1], &[0, 0, 1, 1]] {
+            let fixture = Fixture::start(named).await;
+            for sentinel in 1..named.len() {
+                fixture.fail(sentinel);
+            }
+            let current = fixture.choose().await.unwrap();
+
+            for (sentinel, &master) in fixture.sentinels.iter().zip(named) {
+                sentinel.name_master(&fixture.masters[master].address);
+            }
+            in_time(until_contradicted(&fixture.state, "main", &fixture.addresses, &current)).await;
+            assert_ne!(fixture.choose().await, Ok(current));
+        }
+    }
+
+    #[test]
+    fn only_a_lower_epoch_spares_a_master_the_inquiry() {
+        use crate::protocol::safety::failover::claims::Role;
+
+        let claims = [(1, Some(5)), (2, Some(4)), (3, Some(5)), (4, None)].map(|(port, epoch)| {
+            Some(Claim {
+                master: local(port),
+                replicas: Vec::new(),
+                epoch,
+                is_reached: None,
+                run_id: None,
+                role: Role::Unknown,
+            })
+        });
+        let comparison =
+            Comparison { choice: Choice::of(&claims, Default::default()), claims: claims.to_vec() };
+
+        assert_eq!(comparison.outdated_by(claims[0].as_ref().unwrap()), [local(2)]);
+    }
+}

@@ -92,3 +92,61 @@ async fn query_master(state: &NodeState, master: &Endpoint) -> Result<String, Fa
 
     dialer.step("INFO", read_info(&opened.connection, Vec::new())).await
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::backend::redis::tests::server::*;
+
+    /// The sentinel names one master, and describes the one at this port. An earlier query has named the sentinel itself.
+    async fn claim_of(master: &Endpoint, described_port: u16, run_id: &str, flags: &str) -> Claim<Endpoint> {
+        let sentinel = FakeRedis::sentinel_of(master).await;
+        let port = described_port.to_string();
+        let fields =
+            ["ip", &master.host, "port", &port, "config-epoch", "3", "runid", run_id, "flags", flags];
+        sentinel.reply("SENTINEL master", &array(&fields));
+
+        let address = &sentinel.address;
+        collect(
+            &idle_state(behind([&sentinel])),
+            "main",
+            address,
+            vec![socket_address(address)],
+            address,
+            &[],
+        )
+        .await
+    }
+
+    #[tokio::test]
+    async fn running_master_describes_itself() {
+        let master = FakeRedis::start().await;
+        let claim = claim_of(&master.address, master.address.port, "outdated", "s_down").await;
+
+        assert_eq!(claim.master, master.address, "the address is read after the epoch");
+        assert_eq!(claim.epoch, Some(3));
+        assert_eq!(claim.run_id.as_deref(), Some("a1"));
+        assert!(claim.is_running());
+    }
+
+    #[tokio::test]
+    async fn refusing_master_is_gone_only_if_its_sentinel_misses_it_too() {
+        let (master, _socket) = refusing();
+        for (flags, is_gone) in [("master", false), ("master,s_down", true), ("master,disconnected", true)] {
+            let claim = claim_of(&master, master.port, "", flags).await;
+            assert_eq!(claim.is_gone(), is_gone, "{flags}");
+            assert_eq!(claim.run_id, None, "two empty ids would be equal");
+        }
+    }
+
+    #[tokio::test]
+    async fn description_of_the_old_master_says_nothing_about_the_new_one() {
+        let master = FakeRedis::start().await;
+        master.reply("INFO", "-ERR failed\r\n");
+        let claim = claim_of(&master.address, 1, "old", "s_down").await;
+
+        assert_eq!(claim.run_id, None);
+        assert!(!claim.is_gone());
+    }
+}

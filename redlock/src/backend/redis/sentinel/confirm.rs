@@ -326,3 +326,68 @@ fn refusal(objection: &Objection<Endpoint>) -> Failure {
 fn ended() -> Failure {
     Failure::new(NodeErrorKind::Disconnected, "the connection ended before the grant was confirmed")
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::backend::redis::tests::server::*;
+
+    fn held_grant(session: &Session) -> HeldGrant {
+        let connection = Arc::clone(&session.connection);
+        HeldGrant { connection, ttl: MAX_TTL, is_renewal: false, timeout: SECOND, callback: Box::new(drop) }
+    }
+
+    #[tokio::test]
+    async fn grant_is_decided_by_a_check_that_starts_after_it() {
+        let server = FakeRedis::start().await;
+        let session = connect(server.config()).await.session().unwrap();
+        let checks = Checks::default();
+        checks.request(SECOND);
+        checks.start().unwrap();
+
+        checks.push(held_grant(&session), None);
+        assert!(checks.finish().is_empty());
+
+        checks.start().unwrap();
+        assert_eq!(checks.finish().len(), 1);
+    }
+
+    #[tokio::test]
+    async fn listing_counts_only_for_its_own_connection() {
+        let server = FakeRedis::start().await;
+        let earlier = connect(server.config()).await.session().unwrap();
+        let node = connect(server.config()).await;
+        let (connection, position) = check(&node.state, TEST_TIMEOUT).await.unwrap();
+
+        let checked = CheckedGrant { grant: held_grant(&earlier), position };
+        assert_eq!(conclude(&node.state, &connection, &checked), Some(Err(ended())));
+    }
+
+    #[tokio::test]
+    async fn listing_that_is_read_after_its_connection_has_ended_is_dropped() {
+        let server = FakeRedis::start().await;
+        let node = connect(server.config()).await;
+        let session = node.session().unwrap();
+        let mut unread = Box::pin(check(&node.state, TEST_TIMEOUT));
+        assert!(unread.as_mut().now_or_never().is_none());
+        eventually(|| !session.connection.has_pending()).await;
+
+        session.connection.close(ended());
+        assert!(unread.await.is_err());
+    }
+
+    #[tokio::test]
+    async fn listing_overtakes_no_renewal_that_waits_for_its_batch() {
+        let server = FakeRedis::start().await;
+        let node = connect(server.config()).await;
+        let (_, _, listing) =
+            futures::future::join3(extend(&node), extend(&node), check(&node.state, TEST_TIMEOUT)).await;
+        listing.unwrap();
+
+        let commands = &server.state().commands;
+        let last_renewal = commands.iter().rposition(|words| words.contains(&"job".to_owned()));
+        assert!(last_renewal < commands.iter().rposition(|words| words[0] == "INFO"));
+    }
+}

@@ -62,3 +62,46 @@ impl FailoverState {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::backend::common::fixture::{MAX_TTL, START, local};
+    use crate::protocol::safety::failover::{Decision, Listing, PendingGrant};
+
+    #[test]
+    fn replica_that_sentinels_may_choose_or_have_chosen_holds_back_grants() {
+        let eligible = MonitoredReplica {
+            address: local(2),
+            is_promoted: false,
+            is_eligible: true,
+            silence: Duration::ZERO,
+        };
+        let promoted =
+            MonitoredReplica { address: local(2), is_promoted: true, is_eligible: false, silence: MAX_TTL };
+
+        for replica in [eligible, promoted] {
+            let state = FailoverState::default();
+            state.follow(&local(1), vec![replica]);
+
+            // A new connection to the same master forgets nothing.
+            state.follow(&local(1), Vec::new());
+
+            let replicas = &mut state.master().replicas;
+            replicas.update(Listing { requested_at: START, replicas: Vec::new() }, START);
+            let grant = PendingGrant { ttl: MAX_TTL, node_timeout: MAX_TTL, position: None };
+            assert_eq!(replicas.decide(&grant, &Default::default(), START), Decision::Wait);
+        }
+    }
+
+    #[test]
+    fn new_connection_tries_wait_again() {
+        let state = FailoverState::default();
+        state.follow(&local(1), Vec::new());
+        state.master().refuses_wait = true;
+        state.follow(&local(1), Vec::new());
+
+        assert!(!state.master().refuses_wait);
+    }
+}

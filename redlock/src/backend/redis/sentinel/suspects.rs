@@ -198,6 +198,10 @@ async fn within_running_time<T>(state: &NodeState, work: impl Future<Output = T>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::redis::sentinel::listing::MonitoredReplica;
+    use crate::backend::redis::tests::server::*;
+    use crate::node::NodeErrorKind;
+    use crate::protocol::safety::failover::{Decision, Listing, PendingGrant};
 
     #[test]
     fn denied_list_does_not_exclude_a_failover() {
@@ -220,5 +224,76 @@ mod tests {
         ] {
             assert_eq!(is_successor(info, "old"), expected, "{info}");
         }
+    }
+
+    #[test]
+    fn sentinel_excludes_a_failover_only_with_our_master_and_no_promotion() {
+        // Our master has the port 1, and the suspect the port 2.
+        for (named, promoted, expected) in [
+            (1, 1, SentinelReport::NoFailover),
+            (1, 2, SentinelReport::Failover),
+            (1, 3, SentinelReport::Failover),
+            (2, 1, SentinelReport::Failover),
+            (3, 1, SentinelReport::Unknown),
+        ] {
+            let replicas = [1, 2, 3].map(|port| MonitoredReplica {
+                address: local(port),
+                is_promoted: port == promoted,
+                is_eligible: true,
+                silence: Duration::ZERO,
+            });
+            let reply = SentinelReply { master: Some(local(named)), replicas: Some(replicas.into()) };
+            assert_eq!(report(&reply, &local(1), &local(2)), expected, "{named} {promoted}");
+        }
+    }
+
+    #[test]
+    fn timeout_shows_no_stopped_sentinel() {
+        let timeout = Err(Failure::new(NodeErrorKind::Timeout, "no reply"));
+        assert_eq!(report_of_query(Some(&timeout), &local(1), &local(2)), SentinelReport::Unknown);
+    }
+
+    #[tokio::test]
+    async fn only_a_replica_or_our_predecessor_clears_itself() {
+        for (fact, expected) in [
+            (("role", "slave"), Inquiry::NotPromoted),
+            (("master_replid", "earlier"), Inquiry::NotPromoted),
+            (("master_replid", "other"), Inquiry::Restarted),
+            (("master_replid2", "ours"), Inquiry::Promoted),
+        ] {
+            let replica = FakeRedis::start().await;
+            replica.set(&[("total_net_repl_input_bytes", "1"), fact]);
+            let state = idle_state(replica.config());
+            state.failover.master().replication_id = "ours".to_owned();
+            state.failover.master().predecessor_id = "earlier".to_owned();
+
+            assert_eq!(inquire(&state, &replica.address).await, expected, "{fact:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn pause_of_this_process_is_no_wait_for_a_sentinel() {
+        let (master, _socket) = refusing();
+        let sentinel = FakeRedis::sentinel_of(&master).await;
+        sentinel.state().is_stalled = true;
+        let env = ManualEnv::new();
+        let state = start_node(behind([&sentinel]), env.clone()).state.clone();
+
+        let suspects = [local(2)];
+        state.failover.master().replicas.announce(local(2), Duration::ZERO);
+        state.failover.master().replicas.update(Listing { requested_at: START, replicas: Vec::new() }, START);
+        state.failover.master().replicas.record_inquiry(&local(2), Inquiry::Stopped);
+
+        let mut query = Box::pin(query_sentinels(&state, &master, &suspects));
+        assert!(futures::poll!(&mut query).is_pending());
+        env.advance(MAX_TTL);
+        sleep(&*env, 2 * TICK).await;
+        assert!(futures::poll!(&mut query).is_pending());
+
+        let grant = PendingGrant { ttl: MAX_TTL, node_timeout: SECOND, position: None };
+        assert_eq!(
+            state.failover.master().replicas.decide(&grant, &state.protections, START),
+            Decision::Wait
+        );
     }
 }

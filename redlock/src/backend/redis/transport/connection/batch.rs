@@ -204,3 +204,39 @@ impl Batch {
         self.size = 0;
     }
 }
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+    use crate::backend::common::fixture::{OWNER, name};
+    use crate::backend::redis::codec::operation::{Terms, TokenSpan};
+
+    fn row(ttl: u64, deadline: u64, last: u64) -> Rows {
+        let fence = Some(TokenSpan { keep: 1, last, span: 10, description: None });
+        Rows::of(&Operation::Acquire { terms: Terms { owner: OWNER, ttl, deadline }, fence, queue: None })
+            .unwrap()
+    }
+
+    #[test]
+    fn summary_has_the_earliest_deadline_and_covers_all_tokens() {
+        let early = row(1, 5, 100);
+        let late = row(1, 6, 200);
+
+        for rows in [early.join(late).unwrap(), late.join(early).unwrap()] {
+            assert_eq!([rows.earliest_deadline, rows.first_token, rows.last_token], [5, 91, 200]);
+        }
+        assert!(early.join(row(2, 5, 100)).is_none(), "one TTL applies to all rows");
+    }
+
+    #[test]
+    fn batch_takes_no_request_for_another_process_or_marker() {
+        let [ours, theirs] =
+            ["a", "b"].map(|hash| Hashes::new(Script::ALL.map(|_| hash.into()), Default::default(), true));
+        let mut batch = Batch::default();
+        batch.add(Request { hashes: &ours, prefix: "", name: &name(), operation: &Operation::Inspect });
+
+        assert!(batch.accepts(&ours));
+        assert!(!batch.accepts(&theirs));
+    }
+}

@@ -127,7 +127,7 @@ mod tests {
         let all: Vec<_> = all.iter().flat_map(|operation| forms.map(|form| (operation, form))).collect();
         let pairs = all.iter().flat_map(|previous| all.iter().map(move |next| (previous, next)));
         for (&(previous, previous_form), &(next, form)) in pairs {
-            for (prefix, name) in [("p", "a"), ("p", "b"), ("q", "a")] {
+            for (prefix, name) in [("p", "a"), ("p", "b"), ("q", "a"), ("", "a")] {
                 with_request("p", "a", previous, |request| Encoded::with(request, previous_form, |_| ()));
                 with_request(prefix, name, next, |request| {
                     let mut fresh = Encoded::default();

@@ -262,4 +262,34 @@ mod tests {
             }
         }
     }
+
+    /// The arrival of the last reply, or `None` for a mismatch.
+    fn last_arrival(exchanges: Vec<(Proof, Awaited, Resp3Frame)>) -> Option<Arrival> {
+        let mut matcher = Matcher::default();
+        let mut replies = Vec::new();
+        for (proof, awaited, reply) in exchanges {
+            matcher.push(Sent { at: Instant::default(), proof, awaited });
+            replies.push(reply);
+        }
+
+        let mut arrival = None;
+        for reply in replies {
+            arrival = Some(matcher.receive(reply).ok()?);
+        }
+        arrival
+    }
+
+    #[test]
+    fn reply_without_an_id_proves_no_result() {
+        let numbered = Proof::Id { id: CallId::nth(1), base: 0 };
+        let error = Resp3Frame::SimpleError { data: "ERR".into(), attributes: None };
+        assert_eq!(last_arrival(vec![(numbered, Awaited::Alone, Resp3Frame::Null)]), None);
+        assert_eq!(last_arrival(vec![(Proof::NotNeeded, Awaited::Alone, Resp3Frame::Null)]), None);
+
+        for (proof, awaited) in [(Proof::NotNeeded, Awaited::Alone), (numbered, Awaited::ErrorEcho)] {
+            let held_result = (Proof::Echo, Awaited::Alone, Resp3Frame::Null);
+            let held_error = (Proof::Echo, Awaited::Alone, error.clone());
+            assert_eq!(last_arrival(vec![held_result, held_error, (proof, awaited, error.clone())]), None);
+        }
+    }
 }

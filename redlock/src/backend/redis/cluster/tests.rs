@@ -1,0 +1,176 @@
+use super::seeds::{Seeds, Verdict};
+use super::*;
+use crate::backend::redis::tests::server::*;
+use crate::node::FindingKind;
+
+/// Makes the member report a Cluster of these masters, with equal shares of the slots.
+fn report(member: &FakeRedis, masters: &[&FakeRedis]) {
+    let share = 16_384 / masters.len();
+    let mut reply = format!("*{}\r\n", masters.len());
+    for (index, master) in masters.iter().enumerate() {
+        let Endpoint { host, port } = &master.address;
+        reply += &format!("*3\r\n:{}\r\n:{}\r\n", index * share, (index + 1) * share - 1);
+        reply += &format!("*3\r\n{}:{port}\r\n{}", bulk(host), bulk(&format!("id{port}")));
+    }
+    member.reply("CLUSTER SLOTS", &reply);
+}
+
+fn fail(member: &FakeRedis) {
+    member.reply("CLUSTER SLOTS", "-LOADING Redis is loading the dataset in memory\r\n");
+}
+
+/// A Cluster of one master.
+async fn single() -> FakeRedis {
+    let member = FakeRedis::start().await;
+    report(&member, &[&member]);
+    member
+}
+
+async fn pair() -> [FakeRedis; 2] {
+    let members = [single().await, single().await];
+    for member in &members {
+        report(member, &members.each_ref());
+    }
+    members
+}
+
+fn start(seeds: &[&FakeRedis], env: Arc<ManualEnv>) -> Arc<RedisClusterNode> {
+    let config = RedisConfig::cluster(seeds.iter().map(|seed| seed.address.to_string())).unwrap();
+    RedisClusterNode::start(config.connect_timeout(TEST_TIMEOUT), env, Protections::default()).unwrap()
+}
+
+/// The verdict after the replies of all seeds.
+async fn final_verdict(seeds: &mut Seeds<'_>) -> Verdict {
+    let mut verdict = seeds.compare().await;
+    while let Some(later) = seeds.next_verdict().await {
+        verdict = later;
+    }
+    verdict
+}
+
+#[tokio::test]
+async fn slow_seed_of_another_cluster_is_awaited() {
+    let fast = single().await;
+    let slow = single().await;
+    let state = Arc::clone(&start(&[&fast, &slow], ManualEnv::new()).state);
+
+    assert!(matches!(Seeds::new(&state).compare().await, Verdict::Conflict(_)));
+}
+
+#[tokio::test]
+async fn stray_does_not_win_while_the_others_fail() {
+    let stray = single().await;
+    let [first, second] = pair().await;
+    let state = Arc::clone(&start(&[&stray, &first, &second], ManualEnv::new()).state);
+    let mut seeds = Seeds::new(&state);
+    let verdict = final_verdict(&mut seeds).await;
+    assert!(matches!(verdict, Verdict::Slots(slots) if slots.members.includes(&first.address, &[])));
+
+    fail(&first);
+    fail(&second);
+    for _ in 0..2 {
+        assert!(matches!(seeds.compare().await, Verdict::Unknown(_)));
+    }
+}
+
+#[tokio::test]
+async fn late_contradiction_ends_the_vote_and_is_awaited_from_then_on() {
+    let [first, second] = pair().await;
+    let other = single().await;
+    report(&second, &[&other]);
+    second.state().is_stalled = true;
+    let node = start(&[&first, &second], ManualEnv::new());
+    eventually(|| node.map().is_ok()).await;
+
+    second.state().is_stalled = false;
+    eventually(|| node.map().is_err()).await;
+    assert!(!node.is_settled_elsewhere(START.saturating_sub(SECOND), &connect(other.config()).await));
+
+    let mut seeds = Seeds::new(&node.state);
+    final_verdict(&mut seeds).await;
+    assert!(matches!(seeds.compare().await, Verdict::Conflict(_)));
+}
+
+#[tokio::test]
+async fn master_that_has_joined_another_cluster_does_not_lead_the_client_there() {
+    let seed = single().await;
+    let master = single().await;
+    let other = single().await;
+    report(&seed, &[&master]);
+    report(&master, &[&other]);
+    let node = start(&[&seed], ManualEnv::new());
+    Arc::clone(&node).probe().await.unwrap();
+
+    let before = node.map().unwrap();
+    node.state.request_refresh(master.address.clone());
+    assert_eq!(node.master_after_refresh(&before, 0).await.unwrap().server(), master.address);
+}
+
+#[tokio::test]
+async fn release_is_settled_only_after_the_deadline_on_each_present_and_former_master() {
+    let [first, second] = pair().await;
+    let third = single().await;
+    report(&first, &[&first, &second, &third]);
+    let env = ManualEnv::new();
+    let node = start(&[&first], env.clone());
+    Arc::clone(&node).probe().await.unwrap();
+    let masters = node.state.masters();
+    assert!(!node.is_settled_elsewhere(START, &masters[0]));
+
+    // The second master gets a request, and then its clock is set back by 10 s.
+    masters[1].node_clock().deadline(START);
+    second.state().time -= 10_000_000;
+    Arc::clone(&masters[1]).probe().await.unwrap();
+    env.advance(10 * SECOND);
+    assert!(!node.is_settled_elsewhere(START, &masters[0]));
+
+    report(&first, &[&first]);
+    node.state.request_refresh(first.address.clone());
+    eventually(|| node.state.masters().len() == 1).await;
+    assert!(!node.is_settled_elsewhere(START, &masters[0]));
+
+    env.advance(MAX_TTL);
+    assert!(node.is_settled_elsewhere(START, &masters[0]));
+}
+
+#[tokio::test]
+async fn checks_cover_every_master() {
+    let [first, second] = pair().await;
+    second.set(&[("run_id", "a0"), ("maxmemory", "1"), ("maxmemory_policy", "allkeys-lru")]);
+    let node = start(&[&first], ManualEnv::new());
+
+    let identity = Arc::clone(&node).probe().await.unwrap();
+    assert_eq!(identity.instance.unwrap(), "a0+a1");
+    assert_eq!(identity.processes.len(), 2);
+
+    let examination = node.examine().await.unwrap();
+    assert_eq!(examination.processes, identity.processes);
+    assert!(examination.findings.iter().any(|kind| matches!(kind, FindingKind::Evicts { .. })));
+    assert!(examination.address_check.is_some());
+}
+
+#[tokio::test]
+async fn list_includes_later_pages() {
+    let member = single().await;
+    let last: NodeFuture<_> = Box::pin(async { Ok(NamePage::new(vec![name()], None)) });
+    let first: NodeFuture<_> = Box::pin(async { Ok(NamePage::new(Vec::new(), Some(last))) });
+    let page = start(&[&member], ManualEnv::new()).next_page(vec![first]).await.unwrap();
+
+    assert_eq!(page.into_all().await.unwrap(), [name()]);
+}
+
+#[tokio::test]
+async fn conflict_keeps_the_clock_lag_of_the_masters() {
+    let [first, second] = pair().await;
+    let node = start(&[&first, &second], ManualEnv::new());
+    Arc::clone(&node).probe().await.unwrap();
+    node.state.masters()[0].node_clock().deadline(START);
+    first.state().time -= 10_000_000;
+    Arc::clone(&node).probe().await.unwrap();
+
+    report(&first, &[&single().await]);
+    report(&second, &[&single().await]);
+    node.state.request_refresh(first.address.clone());
+    eventually(|| node.map().is_err()).await;
+    assert_eq!(*lock(&node.state.retired_lag_micros), 10_000_000);
+}

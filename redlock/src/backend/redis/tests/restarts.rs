@@ -1,0 +1,195 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::server::*;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::session::preflight;
+use crate::backend::redis::session::script_loading::hash_of;
+use crate::env::lock;
+use crate::node::{FindingKind, Incarnation, Mark, MarkRequest, Node, NodeErrorKind};
+
+const RESTART: (&str, &str) = ("run_id", "a2");
+const NEW_HISTORY: (&str, &str) = ("master_replid", "b2");
+
+async fn keeps_marker(trusts_aof: bool, facts: &[(&str, &str)]) -> bool {
+    let server = FakeRedis::marked().await;
+    server.set(facts);
+    connect(server.config().trust_aof(trusts_aof)).await.standing().may_grant()
+}
+
+#[tokio::test]
+async fn restart_is_trusted_only_with_all_evidence() {
+    assert!(keeps_marker(true, &[RESTART]).await);
+    assert!(!keeps_marker(false, &[RESTART]).await);
+    assert!(!keeps_marker(true, &[RESTART, ("maxmemory", "1"), ("maxmemory_policy", "allkeys-lru")]).await);
+
+    for defect in [
+        ("appendonly", "no"),
+        ("appendfsync", "everysec"),
+        ("no-appendfsync-on-rewrite", "yes"),
+        ("aof-load-corrupt-tail-max-size", "1"),
+        ("redis_version", "6.0.20"),
+        ("master_replid2", "0b"),
+        ("evicted_keys", "1"),
+        ("evicted_keys", ""),
+        ("unexpected_error_replies", "1"),
+        ("unexpected_error_replies", ""),
+        (keys::SIGNATURE, ""),
+        (keys::MARKER, &marker("5 -")),
+        (keys::ROSTER, "1 1\nset 0 1 other:1"),
+    ] {
+        assert!(!keeps_marker(true, &[RESTART, defect]).await, "{defect:?}");
+    }
+}
+
+#[tokio::test]
+async fn new_history_is_trusted_only_if_the_server_has_followed_no_master() {
+    assert!(keeps_marker(false, &[NEW_HISTORY]).await);
+    assert!(!keeps_marker(false, &[NEW_HISTORY, ("master_replid2", "0b")]).await);
+    assert!(!keeps_marker(false, &[NEW_HISTORY, ("total_net_repl_input_bytes", "1")]).await);
+
+    // Redis 6 shows a former master only for this time.
+    for (seconds, is_kept) in [("", false), ("59", false), ("60", true), ("0", true)] {
+        let facts = [NEW_HISTORY, ("total_net_repl_input_bytes", ""), ("repl-backlog-ttl", seconds)];
+        assert_eq!(keeps_marker(false, &facts).await, is_kept, "{seconds}");
+    }
+}
+
+#[tokio::test]
+async fn marker_records_that_the_server_has_stopped_syncing() {
+    let server = FakeRedis::marked().await;
+    server.set(&[("appendfsync", "no")]);
+    connect(server.config().trust_aof(true)).await;
+
+    assert_eq!(server.get(keys::MARKER), marker("5 -"));
+}
+
+#[tokio::test]
+async fn only_a_durable_server_with_a_marker_is_signed() {
+    for (fact, is_signed) in
+        [(("appendonly", "yes"), true), (("appendonly", "no"), false), ((keys::MARKER, ""), false)]
+    {
+        let server = FakeRedis::marked().await;
+        server.set(&[fact]);
+        connect(server.config().trust_aof(true)).await;
+
+        assert_eq!(!server.received(keys::LEGACY_SIGNATURE).is_empty(), is_signed, "{fact:?}");
+    }
+}
+
+#[tokio::test]
+async fn restart_guard_needs_both_ids() {
+    for id in ["run_id", "master_replid"] {
+        let server = FakeRedis::start().await;
+        server.set(&[(id, "")]);
+        let error = start_node(server.config(), ManualEnv::new()).probe().await.unwrap_err();
+
+        assert_eq!(error.kind, NodeErrorKind::Unsupported, "{id}");
+    }
+}
+
+#[tokio::test]
+async fn database_that_cannot_be_selected_is_not_replaced_by_another() {
+    let server = FakeRedis::start().await;
+    assert!(start_node(server.config().db(1), ManualEnv::new()).probe().await.is_err());
+}
+
+#[tokio::test]
+async fn probe_notices_a_change_behind_an_open_connection() {
+    for (change, is_guarded) in
+        [(RESTART, false), (RESTART, true), (NEW_HISTORY, true), (("appendfsync", "no"), true)]
+    {
+        let server = FakeRedis::marked().await;
+        let env = ManualEnv::new();
+        let node = start_node(server.config().restart_guard(is_guarded).trust_aof(is_guarded), env.clone());
+        let first = node.state.connectivity.first().await.unwrap();
+
+        server.set(&[change]);
+        if is_guarded {
+            env.advance(10 * SECOND);
+        }
+        Arc::clone(&node).probe().await.unwrap();
+        eventually(|| !Arc::ptr_eq(&node.session().unwrap(), &first)).await;
+    }
+}
+
+#[tokio::test]
+async fn counter_bound_is_read_after_the_call() {
+    let server = FakeRedis::marked().await;
+    let node = connect(server.config()).await;
+    server.state().time += 1;
+
+    assert_eq!(node.probe().await.unwrap().ceiling, Some(START_MICROS + 1));
+}
+
+#[tokio::test]
+async fn server_gets_the_whole_quarantine_and_checks_its_end() {
+    let server = FakeRedis::start().await;
+    server.set(&[(keys::MARKER, &marker("- -"))]);
+    let node = connect(server.config()).await;
+    for mark in [Mark::Admit { floor: 9 }, Mark::Quarantine { incarnation: INCARNATION, lasts: MAX_TTL }] {
+        Arc::clone(&node).mark(MarkRequest::new(node_set(), mark)).await.unwrap();
+    }
+
+    // The arguments end with the length, the floor, the ids and the earliest time.
+    let calls = server.received("- a1 b1");
+    assert_eq!(calls[0].last_chunk().unwrap(), &["0", "9", "- a1 b1", "2"]);
+    assert_eq!(calls[1].last_chunk().unwrap(), &["30000000", "-", "- a1 b1", ""]);
+}
+
+#[tokio::test]
+async fn examination_describes_the_present_process() {
+    let server = FakeRedis::marked().await;
+    let node = connect(server.config()).await;
+
+    server.set(&[("maxmemory", ""), ("maxmemory_policy", "allkeys-lru")]);
+    let examination = Arc::clone(&node).examine().await.unwrap();
+    assert_eq!(examination.processes, [Incarnation::new(0xa1)]);
+    assert!(examination.findings.iter().any(|kind| matches!(kind, FindingKind::MayEvict { .. })));
+    assert!(examination.clock.is_some());
+
+    server.set(&[("role", "slave")]);
+    assert!(node.examine().await.is_err());
+}
+
+#[tokio::test]
+async fn name_is_followed_unless_both_ids_prove_the_same_server() {
+    let without_id = ("run_id", "");
+    for (of_old, of_new) in [(&[][..], RESTART), (&[], NEW_HISTORY), (&[without_id], without_id)] {
+        let old = FakeRedis::start().await;
+        let new = FakeRedis::start().await;
+        old.set(of_old);
+        new.set(&[of_new]);
+
+        let mut config = old.config().restart_guard(false);
+        config.host = "redis.test".to_owned();
+        config.access.resolve_interval = Duration::from_millis(1);
+        let env = ManualEnv::new();
+        *lock(&env.lookups) = vec![vec![socket_address(&old.address)], vec![socket_address(&new.address)]];
+
+        let _node = start_node(config, env);
+        eventually(|| !new.received("TIME").is_empty()).await;
+    }
+}
+
+#[tokio::test]
+async fn readings_of_the_handshake_end_with_a_probe_or_after_two_seconds() {
+    for (is_probed, age, is_read_again) in
+        [(false, SECOND, false), (true, SECOND, true), (false, 2 * SECOND, true)]
+    {
+        let server = FakeRedis::marked().await;
+        server.reply(&format!("EVALSHA {}", hash_of(preflight::SCRIPT)), &array(&[""]));
+        let env = ManualEnv::new();
+        let node = start_node(server.config(), env.clone());
+        node.state.connectivity.first().await.unwrap();
+
+        server.set(&[("maxmemory_policy", "allkeys-lru")]);
+        env.advance(age);
+        if is_probed {
+            Arc::clone(&node).probe().await.unwrap();
+        }
+
+        let policy = node.examine().await.unwrap().eviction_policy.unwrap();
+        assert_eq!(policy == "allkeys-lru", is_read_again, "{is_probed} {age:?}");
+    }
+}

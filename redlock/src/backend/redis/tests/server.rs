@@ -1,0 +1,248 @@
+//! A scripted Redis, sentinel or member of a Cluster. It runs no Lua: a script succeeds unless the test says otherwise.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
+
+use crate::backend::common::endpoint::Endpoint;
+pub(crate) use crate::backend::common::fixture::*;
+use crate::backend::common::marker_text;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::scripts::code;
+use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::{RedisConfig, RedisNode};
+use crate::env::lock;
+use crate::node::{AcquireRequest, ExtendRequest, Node, NodeFuture, Raise, RaiseRequest, Reply};
+
+const FACTS: [(&str, &str); 15] = [
+    ("redis_version", "7.2.0"),
+    ("run_id", "a1"),
+    ("uptime_in_seconds", "1000"),
+    ("role", "master"),
+    ("master_replid", "b1"),
+    ("master_replid2", "00"),
+    ("master_repl_offset", "100"),
+    ("total_net_repl_input_bytes", "0"),
+    ("unexpected_error_replies", "0"),
+    ("evicted_keys", "0"),
+    ("maxmemory", "0"),
+    ("maxmemory_policy", "noeviction"),
+    ("appendonly", "yes"),
+    ("appendfsync", "always"),
+    ("no-appendfsync-on-rewrite", "no"),
+];
+
+#[derive(Default)]
+pub(crate) struct State {
+    /// The fields of INFO, the settings and the keys.
+    facts: HashMap<String, String>,
+    /// Replies in RESP, by the first two words of their command.
+    replies: HashMap<String, String>,
+    pub(crate) time: u64,
+    /// No reply is sent while this is set.
+    pub(crate) is_stalled: bool,
+    /// The error of the next script with a call id.
+    pub(crate) next_error: Option<&'static str>,
+    /// The code that the next script with a call id returns.
+    pub(crate) next_code: i64,
+    pub(crate) commands: Vec<Vec<String>>,
+}
+
+pub(crate) struct FakeRedis {
+    pub(crate) address: Endpoint,
+    state: Arc<Mutex<State>>,
+}
+
+impl FakeRedis {
+    /// A durable master without a marker.
+    pub(crate) async fn start() -> Self {
+        let state = Arc::new(Mutex::new(State { time: START_MICROS, ..State::default() }));
+        let served = Arc::clone(&state);
+        let address = listen(move |stream| serve(Arc::clone(&served), stream)).await;
+
+        let server = Self { address, state };
+        server.set(&FACTS);
+        server
+    }
+
+    /// A master with a valid marker and a signed AOF.
+    pub(crate) async fn marked() -> Self {
+        let server = Self::start().await;
+        server.set(&[(keys::MARKER, &marker("5 a")), (keys::SIGNATURE, &format!("a1 {START_MICROS}"))]);
+        server
+    }
+
+    pub(crate) async fn sentinel_of(master: &Endpoint) -> Self {
+        let sentinel = Self::start().await;
+        sentinel.name_master(master);
+        sentinel.reply("SENTINEL replicas", "*0\r\n");
+        sentinel
+    }
+
+    pub(crate) fn name_master(&self, master: &Endpoint) {
+        self.reply("SENTINEL get-master-addr-by-name", &array(&[&master.host, &master.port.to_string()]));
+    }
+
+    pub(crate) fn name_replica(&self, replica: &Endpoint, flags: &str) {
+        let fields = array(&["ip", &replica.host, "port", &replica.port.to_string(), "flags", flags]);
+        self.reply("SENTINEL replicas", &format!("*1\r\n{fields}"));
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// An empty value removes the fact.
+    pub(crate) fn set(&self, facts: &[(&str, &str)]) {
+        let mut state = self.state();
+        for &(name, value) in facts {
+            state.facts.insert(name.to_owned(), value.to_owned());
+        }
+        state.facts.retain(|_, value| !value.is_empty());
+    }
+
+    pub(crate) fn get(&self, name: &str) -> String {
+        self.state().facts[name].clone()
+    }
+
+    pub(crate) fn reply(&self, command: &str, reply: &str) {
+        self.state().replies.insert(command.to_owned(), reply.to_owned());
+    }
+
+    /// The commands so far that contain this word.
+    pub(crate) fn received(&self, word: &str) -> Vec<Vec<String>> {
+        self.state().commands.iter().filter(|words| words.contains(&word.to_owned())).cloned().collect()
+    }
+
+    pub(crate) fn config(&self) -> RedisConfig {
+        RedisConfig::new(&self.address.host).port(self.address.port).restart_guard(true)
+    }
+}
+
+/// A marker of the default process, with this floor and flag of durability.
+pub(crate) fn marker(floor_and_flag: &str) -> String {
+    format!("{} 1 2 {floor_and_flag} a1 b1", marker_text::head(INCARNATION, &node_set()))
+}
+
+pub(crate) fn behind<'a>(sentinels: impl IntoIterator<Item = &'a FakeRedis>) -> RedisConfig {
+    let addresses = sentinels.into_iter().map(|sentinel| sentinel.address.to_string());
+    RedisConfig::sentinel("main", addresses).unwrap().restart_guard(false)
+}
+
+pub(crate) fn start_node(config: RedisConfig, env: Arc<ManualEnv>) -> Arc<RedisNode> {
+    RedisNode::start(config.prefix("").connect_timeout(TEST_TIMEOUT), env, Default::default()).unwrap()
+}
+
+pub(crate) async fn connect(config: RedisConfig) -> Arc<RedisNode> {
+    let node = start_node(config, ManualEnv::new());
+    node.state.connectivity.first().await.unwrap();
+    node
+}
+
+/// The state of a node whose background task never runs.
+pub(crate) fn idle_state(config: RedisConfig) -> Arc<NodeState> {
+    Arc::clone(&start_node(config, ManualEnv::new()).state)
+}
+
+pub(crate) fn acquire(node: &Arc<RedisNode>) -> NodeFuture<Reply> {
+    Arc::clone(node).acquire(AcquireRequest::new(name(), OWNER, TTL, START))
+}
+
+pub(crate) fn extend(node: &Arc<RedisNode>) -> NodeFuture<Reply> {
+    Arc::clone(node).extend(ExtendRequest::new(name(), OWNER, TTL, START))
+}
+
+pub(crate) fn raise(node: &Arc<RedisNode>) -> NodeFuture<Reply> {
+    Arc::clone(node).raise(RaiseRequest::new(name(), OWNER, TTL, START, Raise::new(1, SECOND)))
+}
+
+pub(crate) fn bulk(text: &str) -> String {
+    format!("${}\r\n{text}\r\n", text.len())
+}
+
+pub(crate) fn array(texts: &[&str]) -> String {
+    format!("*{}\r\n{}", texts.len(), texts.iter().copied().map(bulk).collect::<String>())
+}
+
+impl State {
+    fn execute(&mut self, arguments: &[Vec<u8>]) -> String {
+        let texts: Vec<_> =
+            arguments.iter().map(|bytes| String::from_utf8_lossy(bytes).into_owned()).collect();
+        let words: Vec<_> = texts.iter().map(String::as_str).collect();
+        self.commands.push(texts.clone());
+
+        if let Some(reply) = self.replies.get(&words[..words.len().min(2)].join(" ")) {
+            return reply.clone();
+        }
+
+        // The packed argument of a script begins with its call id, in MessagePack.
+        if let Some(packed) = arguments.iter().rev().find_map(|bytes| bytes.strip_prefix(&[0xcf])) {
+            let (id, rest) = packed.split_first_chunk().unwrap();
+            return self.run_script(i64::from_be_bytes(*id), rest, &words[3..]);
+        }
+
+        match words[..] {
+            ["INFO", ..] => bulk(
+                &self
+                    .facts
+                    .iter()
+                    .map(|(name, value)| [name, ":", value, "\r\n"].concat())
+                    .collect::<String>(),
+            ),
+            ["TIME"] => array(&[&(self.time / 1_000_000).to_string(), &(self.time % 1_000_000).to_string()]),
+            ["GET", key] => self.facts.get(key).map_or("$-1\r\n".to_owned(), |value| bulk(value)),
+            ["CONFIG", "GET", name] => self.facts.get(name).map_or(array(&[]), |value| array(&[name, value])),
+            ["SCRIPT", "LOAD", text] => bulk(&sha1_smol::Sha1::from(text).digest().to_string()),
+            ["EVALSHA", _, "0", echoed] => format!(":{echoed}\r\n"),
+            ["EVALSHA" | "WAIT" | "CLIENT", ..] => ":0\r\n".to_owned(),
+            ["PING"] => "+PONG\r\n".to_owned(),
+            _ => format!("-ERR unknown command '{}'\r\n", words[0]),
+        }
+    }
+
+    fn run_script(&mut self, id: i64, packed: &[u8], words: &[&str]) -> String {
+        if let Some(error) = self.next_error.take() {
+            return format!("-{error}\r\n");
+        }
+
+        let time = self.time;
+        match (packed, words) {
+            // A batch with one run of operations.
+            ([0xdc, 0, 2, _, size], _) => {
+                return format!("*3\r\n:{}\r\n:{time}\r\n:{size}\r\n", id + code::ALL_DONE);
+            }
+            // A probe has the time as its counter bound.
+            (_, [keys::MARKER, keys::TOP, _]) => return format!("*3\r\n:{id}\r\n:{time}\r\n:{time}\r\n"),
+            (_, [keys::MARKER, .., head, born, until, _, floor, tail, _]) => {
+                self.facts.insert(keys::MARKER.to_owned(), format!("{head} {born} {until} {floor} {tail}"));
+            }
+            _ => {}
+        }
+
+        format!("*2\r\n:{}\r\n:{time}\r\n", id + std::mem::take(&mut self.next_code))
+    }
+}
+
+async fn serve(state: Arc<Mutex<State>>, mut stream: BufReader<TcpStream>) -> Option<()> {
+    loop {
+        let mut arguments = Vec::new();
+        for _ in 0..read_length(&mut stream).await? {
+            let mut bytes = vec![0; read_length(&mut stream).await?];
+            stream.read_exact(&mut bytes).await.ok()?;
+            stream.read_exact(&mut [0; 2]).await.ok()?;
+            arguments.push(bytes);
+        }
+
+        eventually(|| !lock(&state).is_stalled).await;
+        let reply = lock(&state).execute(&arguments);
+        stream.write_all(reply.as_bytes()).await.ok()?;
+    }
+}
+
+async fn read_length(stream: &mut BufReader<TcpStream>) -> Option<usize> {
+    let mut line = String::new();
+    stream.read_line(&mut line).await.ok()?;
+    line.get(1..)?.trim_end().parse().ok()
+}
