@@ -5,6 +5,7 @@
 mod clocks;
 mod fixture;
 mod fleets;
+mod forks;
 mod leases;
 mod markers;
 mod node_sets;

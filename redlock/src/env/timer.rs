@@ -321,4 +321,17 @@ mod tests {
             std::thread::yield_now();
         }
     }
+
+    #[test]
+    fn forked_child_leaves_the_alarm_of_its_parent_alone() {
+        let timer = Timer::start(|_| ()).unwrap();
+        let inherited = Timer { state: Arc::clone(&timer.state) };
+
+        Process::as_child(|| {
+            let sleep = inherited.sleep_until(clock::now() + Duration::from_millis(10));
+            assert!(futures::FutureExt::now_or_never(sleep).is_some());
+            drop(inherited);
+        });
+        assert!(!timer.state.lock().stopped);
+    }
 }

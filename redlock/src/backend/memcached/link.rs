@@ -438,7 +438,7 @@ async fn refresh_session(shard: &Shard, connection: &Arc<Connection>) -> Result<
 }
 
 /// Checks that the server still replies, and takes a reading of its clock.
-async fn ping(shard: &Shard, connection: &Connection) -> Result<(), Failure> {
+pub(super) async fn ping(shard: &Shard, connection: &Connection) -> Result<(), Failure> {
     let exchange = call(shard, connection, Pipeline::default().stats()).await?;
     let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Ok(()) };
     let Some(shown) = number(stats, "time") else { return Ok(()) };

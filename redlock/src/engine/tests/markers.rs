@@ -1,7 +1,10 @@
+use futures::FutureExt;
+
 use super::fixture::*;
 use crate::engine::fleet::roster;
 use crate::id::{Members, Roster};
 use crate::protocol::safety::membership::RosterCopy;
+use crate::protocol::safety::restart::ConfigMismatch;
 use crate::{LockState, LostReason};
 
 #[test]
@@ -176,4 +179,59 @@ fn init_fails_if_an_outdated_roster_stays() {
     fleet.fail(1..2, Call::SwapRoster);
 
     assert!(fleet.run(fleet.builder(1..4).init()).is_err());
+}
+
+#[test]
+fn repeated_init_removes_each_trace_of_a_change() {
+    for trace in ["set 1 1 other", "plan 1 1 other", "outside 0"] {
+        let fleet = Fleet::new(3);
+        let original = fleet.roster(0).unwrap();
+        fleet.set_roster(0, &format!("{original}\n{trace}"));
+        fleet.run(fleet.monitor().init()).unwrap();
+
+        assert_eq!(fleet.roster(0), Some(original), "{trace}");
+    }
+}
+
+#[test]
+fn start_fails_if_a_majority_is_outside_the_roster() {
+    let fleet = Fleet::new(3);
+    for node in 0..2 {
+        fleet.set_roster(node, &format!("{}\noutside 0", fleet.roster(2).unwrap()));
+    }
+
+    assert!(fleet.run(fleet.builder(0..3).build()).is_err());
+}
+
+#[test]
+fn probe_of_a_changing_or_new_marker_needs_a_verdict() {
+    let fleet = Fleet::new(3);
+    let health = fleet.monitor().health;
+    let store = &*fleet.stores[0];
+    let identity = fleet.run(fleet.store(0).probe()).unwrap();
+    let now = fleet.time.now();
+    assert!(!health.note_probe(0, store, &identity, store.standing(), now));
+    assert!(health.note_probe(0, store, &identity, MemoryStatus::Unknown, now));
+
+    fleet.mark(
+        0,
+        fleet.marker(0).charter,
+        Mark::Quarantine { incarnation: Incarnation::new(7), lasts: MAX_TTL },
+    );
+    assert!(health.note_probe(0, store, &identity, store.standing(), now));
+}
+
+#[test]
+fn returned_server_or_changed_verdict_wakes_the_monitor() {
+    let fleet = Fleet::new(3);
+    let health = fleet.monitor().health;
+    health.wake.notified().now_or_never();
+
+    let returned = Rejection::Foreign(ConfigMismatch::ReturnedServer);
+    health.notify_of_vote(0, &Ok(Reply::Granted(Grant::default())), Some(returned));
+    assert!(health.wake.notified().now_or_never().is_some());
+
+    fleet.stores[0].flush();
+    fleet.driver().judge_promptly();
+    assert!(health.wake.notified().now_or_never().is_some());
 }

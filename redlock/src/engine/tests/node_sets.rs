@@ -171,3 +171,55 @@ fn change_needs_majorities_and_a_new_number() {
     let repeated = fleet.builder(0..3).node(fleet.locks.nodes()[1].clone());
     assert!(fleet.run(repeated.change_nodes(NodeChange::Remove("node0".to_owned()))).is_err());
 }
+
+/// An open marker would serve the clients of the old set again.
+#[test]
+fn repeated_opening_writes_nothing_once_the_old_set_is_shut_out() {
+    for is_finished in [false, true] {
+        let fleet = Fleet::new(4);
+        let change = removal_of_first(&fleet);
+        fleet.run(change.open()).unwrap();
+        fleet.assert_pending(&mut Box::pin(change.finish()), MOMENT);
+        if is_finished {
+            fleet.run(change.finish()).unwrap();
+        }
+
+        fleet.stores[1].flush();
+        fleet.run(change.open()).unwrap();
+        assert_eq!(fleet.stores[1].standing(), MemoryStatus::Unmarked(None));
+    }
+}
+
+#[test]
+fn change_that_is_open_on_too_few_nodes_cannot_be_finished() {
+    let fleet = Fleet::new(4);
+    let change = removal_of_first(&fleet);
+    fleet.fail(1..3, Call::Mark);
+    assert!(fleet.run(change.open()).is_err());
+
+    assert!(fleet.run(change.finish()).is_err());
+    assert_eq!(fleet.run(change.progress()).unwrap(), Progress::Opening);
+}
+
+#[test]
+fn repeated_finish_gives_a_late_node_its_floor() {
+    let fleet = Fleet::new(4);
+    let change = removal_of_first(&fleet);
+    fleet.run(change.open()).unwrap();
+    fleet.interrupt(change.finish(), || fleet.fail(1..2, Call::Mark)).unwrap();
+
+    fleet.server(1).failures.clear();
+    fleet.raise_floor(2, HIGH_TOKEN);
+    fleet.run(change.finish()).unwrap();
+    assert!(fleet.marker(1).floor >= Some(HIGH_TOKEN));
+}
+
+#[test]
+fn opening_waits_only_if_the_old_nodes_are_no_quorum_of_the_new_set() {
+    let fleet = Fleet::new(3);
+    let change = addition(&fleet);
+    assert_eq!(fleet.run(change.time_to_open()).unwrap(), Duration::ZERO);
+
+    fleet.stores[0].flush();
+    assert_eq!(fleet.run(change.time_to_open()).unwrap(), change.wait());
+}

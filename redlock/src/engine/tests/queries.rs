@@ -1,5 +1,5 @@
 use super::fixture::*;
-use crate::{LockView, Occupancy, RevokeError};
+use crate::{LockView, Occupancy, OwnerToken, RevokeError, Ttl};
 
 fn look(fleet: &Fleet) -> LockView {
     fleet.run(fleet.locks.look(NAME)).unwrap()
@@ -101,4 +101,17 @@ fn revocation_that_may_have_written_is_unconfirmed() {
         });
         assert!(matches!(result, Err(RevokeError::Unconfirmed { .. })), "{result:?}");
     }
+}
+
+#[test]
+fn readers_on_different_nodes_are_not_one_holder() {
+    let fleet = Fleet::new(3);
+    for node in 0..3 {
+        let owner = OwnerToken::from_bytes([node; OwnerToken::BYTES]);
+        let mut request = AcquireRequest::new(name(), owner, Ttl::new(TTL).unwrap(), fleet.time.now());
+        request.mode = LockMode::Shared;
+        fleet.run(fleet.store(node.into()).acquire(request)).unwrap();
+    }
+
+    assert_eq!(look(&fleet).occupancy(), Occupancy::Vacant);
 }

@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use super::fixture::*;
-use crate::backend::memcached::MemcachedConfig;
+use crate::backend::memcached::{MemcachedConfig, link};
 use crate::env::lock;
 
 #[tokio::test]
@@ -91,4 +91,17 @@ async fn address_that_alternates_between_processes_is_refused() {
     fixture.server().hook = Some(Box::new(|server, _| server.pid = server.connections as u64 % 2));
 
     assert_eq!(fixture.probe().await.unwrap_err().kind, NodeErrorKind::Foreign);
+}
+
+#[tokio::test]
+async fn ping_follows_a_fast_clock_and_fails_for_one_that_has_fallen_behind() {
+    let fixture = Fixture::connected(false).await;
+    let session = fixture.shard().session().unwrap();
+
+    fixture.server().lead_seconds = 5;
+    link::ping(&fixture.shard(), &session.connection).await.unwrap();
+    assert_eq!(fixture.node.clock().unwrap().least, 5_000_000);
+
+    fixture.server().lead_seconds = 0;
+    assert!(link::ping(&fixture.shard(), &session.connection).await.is_err());
 }

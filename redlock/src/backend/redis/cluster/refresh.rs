@@ -236,6 +236,8 @@ fn known_members(state: &ClusterState) -> Vec<Endpoint> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::common::fixture::ManualEnv;
+    use crate::backend::redis::cluster::tests::{pair, start};
 
     #[test]
     fn backward_clock_step_delays_deadlines() {
@@ -249,5 +251,19 @@ mod tests {
         assert_eq!(clock_lag(&clock, at(5)), 59_000_000);
         clock.begin_anew();
         assert!(clock_lag(&clock, at(5)) > 59_000_000, "for ever, as far as we know");
+    }
+
+    #[tokio::test]
+    async fn late_reply_of_a_seed_does_not_overrule_a_newer_map() {
+        let [first, second] = pair().await;
+        let state = Arc::clone(&start(&[&first, &second], ManualEnv::new()).state);
+        let mut seeds = Seeds::new(&state);
+
+        // The first reply lists the other seed, so that one's query is still running.
+        publish(&state, seeds.compare().await);
+        state.request_refresh(first.address.clone());
+        query_members(&state, &mut seeds).await;
+
+        assert!(seeds.next_verdict().await.is_none());
     }
 }

@@ -26,7 +26,7 @@ async fn single() -> FakeRedis {
     member
 }
 
-async fn pair() -> [FakeRedis; 2] {
+pub(super) async fn pair() -> [FakeRedis; 2] {
     let members = [single().await, single().await];
     for member in &members {
         report(member, &members.each_ref());
@@ -34,7 +34,7 @@ async fn pair() -> [FakeRedis; 2] {
     members
 }
 
-fn start(seeds: &[&FakeRedis], env: Arc<ManualEnv>) -> Arc<RedisClusterNode> {
+pub(super) fn start(seeds: &[&FakeRedis], env: Arc<ManualEnv>) -> Arc<RedisClusterNode> {
     let config = RedisConfig::cluster(seeds.iter().map(|seed| seed.address.to_string())).unwrap();
     RedisClusterNode::start(config.connect_timeout(TEST_TIMEOUT), env, Protections::default()).unwrap()
 }

@@ -164,3 +164,25 @@ async fn failed_write_of_a_period_has_an_unknown_effect() {
     let request = PeriodRequest { name: name(), write: Some(PeriodWrite { record, now: 0 }) };
     assert_eq!(node.period(request).await.unwrap_err().effect, Effect::Unknown);
 }
+
+#[tokio::test]
+async fn batch_that_meets_a_replica_ends_the_session() {
+    let server = FakeRedis::marked().await;
+    let node = connect(server.config()).await;
+    futures::future::try_join3(extend(&node), extend(&node), extend(&node)).await.unwrap();
+
+    server.set(&[("role", "slave")]);
+    server.state().next_error = Some("READONLY replica");
+    extend(&node).await.unwrap_err();
+    eventually(|| node.session().is_err()).await;
+}
+
+#[tokio::test]
+async fn request_of_an_earlier_connection_is_not_repeated() {
+    let server = FakeRedis::marked().await;
+    let earlier = connect(server.config()).await.session().unwrap();
+    let node = connect(server.config()).await;
+    server.state().next_error = NOSCRIPT;
+
+    assert!(node.retry_on_noscript(&earlier, || acquire(&node)).await.is_err());
+}

@@ -135,3 +135,27 @@ async fn flush_when_complete(connection: Weak<Connection>, process: Process) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+    use crate::backend::redis::tests::server::{FakeRedis, connect, extend};
+
+    #[tokio::test]
+    async fn forked_child_sends_no_batch_of_its_parent() {
+        let server = FakeRedis::start().await;
+        let node = connect(server.config()).await;
+        let connection = Arc::clone(&node.session().unwrap().connection);
+
+        // The first request is sent alone, and the second is collected.
+        for _ in 0..2 {
+            assert!(extend(&node).now_or_never().is_none());
+        }
+
+        let mut flush = Box::pin(flush_when_complete(Arc::downgrade(&connection), Process::current()));
+        Process::as_child(|| while flush.as_mut().now_or_never().is_none() {});
+        assert_eq!(lock(&connection.output).queue.grown_from(0), Some(1));
+    }
+}
