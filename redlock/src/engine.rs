@@ -87,5 +87,6 @@ pub(crate) mod period;
 pub(crate) mod query;
 pub(crate) mod revoke;
 pub(crate) mod settings;
-#[cfg(all(test, feature = "testing"))]
+#[cfg(test)]
+#[cfg(feature = "testing")]
 mod tests;

@@ -25,7 +25,8 @@ pub(crate) mod dial;
 pub(crate) mod dispatch;
 pub(crate) mod endpoint;
 pub(crate) mod failure;
-#[cfg(all(test, any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper")))]
+#[cfg(test)]
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod fixture;
 pub(crate) mod handshake;
 pub(crate) mod login;

@@ -329,7 +329,7 @@ mod tests {
 
         Process::as_child(|| {
             let sleep = inherited.sleep_until(clock::now() + Duration::from_millis(10));
-            assert!(futures::FutureExt::now_or_never(sleep).is_some());
+            assert!(sleep.now_or_never().is_some());
             drop(inherited);
         });
         assert!(!timer.state.lock().stopped);

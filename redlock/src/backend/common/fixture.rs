@@ -21,6 +21,8 @@ pub(crate) const MAX_TTL: Duration = Duration::from_secs(30);
 pub(crate) const OWNER: OwnerToken = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
 pub(crate) const INCARNATION: Incarnation = Incarnation::new(7);
 
+const MAX_PAUSE: Duration = Duration::from_millis(200);
+
 /// The time at which the clocks of all clients and servers start.
 pub(crate) const START_SECONDS: u64 = 1_700_000_000;
 pub(crate) const START_MICROS: u64 = START_SECONDS * 1_000_000;
@@ -34,7 +36,7 @@ pub(crate) fn node_set() -> NodeSetConfig {
     NodeSetConfig::new(1, 0, 3, 2, MAX_TTL)
 }
 
-/// Runs on the test's own Tokio runtime. Timers take real time, but only the test moves the clock.
+/// Runs on the test's own Tokio runtime. Short pauses take real time, but only the test moves the clock.
 #[derive(Debug, Default)]
 pub(crate) struct ManualEnv {
     elapsed: Mutex<Duration>,
@@ -63,7 +65,9 @@ impl Env for ManualEnv {
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        Box::pin(tokio::time::sleep(at.saturating_since(self.now())))
+        // A longer timer is a timeout or starts a ping. A busy machine must not let it interfere.
+        let time = at.saturating_since(self.now());
+        Box::pin(tokio::time::sleep(if time > MAX_PAUSE { TEST_TIMEOUT } else { time }))
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
@@ -100,10 +104,14 @@ where
 }
 
 /// An address that refuses connections. The socket keeps other tests from its port.
-pub(crate) fn refusing() -> (Endpoint, TcpSocket) {
+pub(crate) async fn refusing() -> (Endpoint, TcpStream) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(socket_address(&local(0))).unwrap();
-    (local(socket.local_addr().unwrap().port()), socket)
+
+    // Some systems ignore a connection to a socket that is only bound.
+    let peer = listen(|_| async { None }).await;
+    let stream = socket.connect(socket_address(&peer)).await.unwrap();
+    (local(stream.local_addr().unwrap().port()), stream)
 }
 
 pub(crate) fn local(port: u16) -> Endpoint {

@@ -180,3 +180,19 @@ fn unexplained_jump_has_the_clocks_read_four_times_a_second() {
     fleet.time.advance(SECOND);
     assert!(fleet.count(1, Call::Probe) >= 4);
 }
+
+#[test]
+fn coarse_clock_that_is_not_watched_hides_no_jump_from_a_query() {
+    let fleet = Fleet::new(3);
+    fleet.server(2).abilities.settable_clock = false;
+    let client = fleet.run(fleet.builder(0..3).build()).unwrap();
+    client.core.driver.health.as_ref().unwrap().close();
+
+    fleet.server(2).clock =
+        Some(ClockReading { least: -JUMP_MICROS, most: JUMP_MICROS, taken: fleet.time.now() });
+    fleet.fail(1..2, Call::Inspect);
+    assert_eq!(fleet.run(client.look(NAME)).unwrap().occupancy(), Occupancy::Vacant);
+
+    fleet.stores[0].step_clock(JUMP_MICROS);
+    assert_eq!(fleet.run(client.look(NAME)).unwrap().occupancy(), Occupancy::Unknown);
+}

@@ -1,4 +1,5 @@
 use super::fixture::*;
+use crate::engine::query::inspect::inspect;
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::{BuildError, LockState, LostReason, Occupancy};
 
@@ -100,7 +101,7 @@ fn query_awaits_a_member_that_has_joined_another_fleet() {
 
     fleet.delay(2..3, Call::Inspect, MOMENT);
     fleet.delay(2..3, Call::List, MOMENT);
-    let view = fleet.run(crate::engine::query::inspect::inspect(fleet.driver(), name(), SECOND));
+    let view = fleet.run(inspect(fleet.driver(), name(), SECOND));
     assert_eq!(view.occupancy(), Occupancy::Unknown);
     assert!(!view.is_free());
     assert!(fleet.run(fleet.locks.list()).is_err());

@@ -1,4 +1,5 @@
 use super::fixture::*;
+use crate::engine::query::inspect::inspect;
 use crate::{LockView, Occupancy, OwnerToken, RevokeError, Ttl};
 
 fn look(fleet: &Fleet) -> LockView {
@@ -38,7 +39,7 @@ fn reply_does_not_count_if_its_server_has_changed_meanwhile() {
     fleet.grant(0);
     fleet.delay(0..1, Call::Inspect, MOMENT);
 
-    let inspection = crate::engine::query::inspect::inspect(fleet.driver(), name(), SECOND);
+    let inspection = inspect(fleet.driver(), name(), SECOND);
     let view = fleet.interrupt(inspection, || {
         let quarantine = Mark::Quarantine { incarnation: Incarnation::new(7), lasts: MAX_TTL };
         fleet.mark(0, fleet.marker(0).charter, quarantine);
@@ -114,4 +115,17 @@ fn readers_on_different_nodes_are_not_one_holder() {
     }
 
     assert_eq!(look(&fleet).occupancy(), Occupancy::Vacant);
+}
+
+#[test]
+fn query_awaits_the_node_that_decides_on_a_further_reader() {
+    let fleet = Fleet::new(3);
+    let reader = fleet.locks.lock(NAME).shared();
+    let _first = fleet.run(reader.acquire()).unwrap();
+    fleet.fail(0..1, Call::Acquire);
+    let _second = fleet.run(reader.acquire()).unwrap();
+
+    fleet.delay(2..3, Call::Inspect, MOMENT);
+    let view = fleet.run(inspect(fleet.driver(), name(), SECOND));
+    assert_eq!(view.holder().unwrap().readers, 2);
 }

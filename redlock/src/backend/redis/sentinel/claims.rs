@@ -132,7 +132,7 @@ mod tests {
 
     #[tokio::test]
     async fn refusing_master_is_gone_only_if_its_sentinel_misses_it_too() {
-        let (master, _socket) = refusing();
+        let (master, _socket) = refusing().await;
         for (flags, is_gone) in [("master", false), ("master,s_down", true), ("master,disconnected", true)] {
             let claim = claim_of(&master, master.port, "", flags).await;
             assert_eq!(claim.is_gone(), is_gone, "{flags}");

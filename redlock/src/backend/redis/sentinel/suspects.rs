@@ -273,7 +273,7 @@ mod tests {
 
     #[tokio::test]
     async fn pause_of_this_process_is_no_wait_for_a_sentinel() {
-        let (master, _socket) = refusing();
+        let (master, _socket) = refusing().await;
         let sentinel = FakeRedis::sentinel_of(&master).await;
         sentinel.state().is_stalled = true;
         let env = ManualEnv::new();

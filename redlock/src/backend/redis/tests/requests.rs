@@ -11,7 +11,7 @@ use crate::node::*;
 
 const NOSCRIPT: Option<&str> = Some("NOSCRIPT No matching script");
 
-type Send = fn(&Arc<RedisNode>) -> NodeFuture<Reply>;
+type SendVote = fn(&Arc<RedisNode>) -> NodeFuture<Reply>;
 
 fn restore(node: &Arc<RedisNode>) -> NodeFuture<Reply> {
     Arc::clone(node).extend(ExtendRequest { restore: true, ..ExtendRequest::new(name(), OWNER, TTL, START) })
@@ -23,7 +23,7 @@ fn revoke_reader(node: &Arc<RedisNode>) -> NodeFuture<Reply> {
 }
 
 async fn is_repeated(
-    send: Send,
+    send: SendVote,
     error: Option<&'static str>,
     changes: &[(&str, &str)],
     is_guarded: bool,
