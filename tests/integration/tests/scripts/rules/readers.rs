@@ -30,6 +30,12 @@ rules!(
     limit_refuses_only_new_readers,
     full_key_is_refused_without_parsing_its_entries,
     entry_without_an_end_takes_no_room,
+    others_stay_intact_wherever_entries_are_removed,
+    last_entry_needs_no_line_break,
+    entry_with_an_unusual_owner_is_kept_on_any_clock,
+    description_is_no_entry,
+    number_in_a_description_is_no_end,
+    damaged_line_borrows_no_end_from_the_next,
 );
 
 const MAX_READERS: usize = ReaderEntry::MAX_PER_NAME;
@@ -272,4 +278,72 @@ fn full_key_is_refused_without_parsing_its_entries(redis: &mut Redis) {
 fn entry_without_an_end_takes_no_room(redis: &mut Redis) {
     redis.set(LOCK, crowd(MAX_READERS - 1, 500, (BOB, 500)) + "damaged", 500);
     redis.expect(&acquire(ALICE).shared(), Done);
+}
+
+fn others_stay_intact_wherever_entries_are_removed(redis: &mut Redis) {
+    let owners = ["1", "2", "3"].map(|digit| digit.repeat(40));
+
+    for ends in [[500, 500, 500], [-1, 500, -1], [500, -1, 500], [-1, -1, 500]] {
+        let others: Vec<_> = owners.iter().map(String::as_str).zip(ends).collect();
+        let live: Vec<_> = others.iter().copied().filter(|(_, left)| *left >= 0).collect();
+
+        for position in 0..=others.len() {
+            let mut entries = others.clone();
+            entries.insert(position, (ALICE, TTL));
+            redis.set_readers(&entries);
+
+            redis.expect(&release(ALICE).shared(), Done);
+            redis.assert_key(LOCK, readers(&live), 500);
+        }
+    }
+}
+
+fn last_entry_needs_no_line_break(redis: &mut Redis) {
+    redis.set(LOCK, readers(&[(BOB, 500)]).trim_end_matches('\n'), 500);
+    redis.expect(&acquire(ALICE).shared(), Done);
+    redis.assert_key(LOCK, readers(&[(BOB, 500), (ALICE, TTL)]), TTL);
+}
+
+fn entry_with_an_unusual_owner_is_kept_on_any_clock(redis: &mut Redis) {
+    for owner in ["b".to_owned(), "b".repeat(41), "z".repeat(40)] {
+        for shift in [0, -60_000, 60_000] {
+            redis.set(LOCK, readers(&[(&owner, 500 + shift), (ALICE, 400 + shift)]), 500);
+            redis.expect(&release(ALICE).shared(), Done);
+            redis.assert_key(LOCK, readers(&[(&owner, 500)]), 500);
+        }
+    }
+}
+
+fn description_is_no_entry(redis: &mut Redis) {
+    let value = format!("{} {ALICE} 1 {} {NOW} \n", readers(&[(BOB, 500)]).trim_end(), tombstone(ALICE));
+    redis.set(LOCK, &value, 500);
+    redis.expect_no_change(&extend(ALICE).shared(), Missing);
+
+    redis.expect(&acquire(ALICE).shared(), Done);
+    redis.expect(&release(ALICE).shared(), Done);
+    redis.assert_key(LOCK, &value, 500);
+}
+
+fn damaged_line_borrows_no_end_from_the_next(redis: &mut Redis) {
+    for damaged in ["", ALICE, &format!("{ALICE} soon ")] {
+        redis.set(LOCK, readers(&[(BOB, 500)]).replace(BOB, &format!("{damaged}\n{BOB}")), 500);
+        redis.expect_no_change(&extend(ALICE).shared(), Missing);
+
+        redis.expect(&extend(BOB).shared(), Done);
+        redis.assert_key(LOCK, readers(&[(BOB, TTL)]), TTL);
+    }
+}
+
+fn number_in_a_description_is_no_end(redis: &mut Redis) {
+    // Together, the two descriptions have a number at each distance from the next entry.
+    for padding in ["", "x"] {
+        let description = "1 ".repeat(50) + padding;
+        let value = readers(&[(BOB, 500), (CAROL, 500)])
+            .replace(&format!("\n{CAROL}"), &format!("{description}\n{CAROL}"));
+        redis.set(LOCK, &value, 500);
+
+        redis.expect(&acquire(ALICE).shared(), Done);
+        redis.expect(&release(ALICE).shared(), Done);
+        redis.assert_key(LOCK, &value, 500);
+    }
 }

@@ -11,8 +11,8 @@ end
 
 -- include: lib/readers.lua
 if string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER then return {MISSING, now} end
-local others, latest, own = read_readers(key, value, owner)
+local others, count, latest, own = read_readers(key, value, owner)
 if not own then return {MISSING, now} end
-if #others > 0 then write_readers(key, others, latest, own); return success end -- safeguard: reader_release
+if count > 0 then write_readers(key, others, latest, own); return success end -- safeguard: reader_release
 call('DEL', key)
 return success

@@ -50,11 +50,10 @@ local value = call('GET', key) or SHARED_HEADER
 local has_writer = string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER
 local start = action == REVOKE and string.sub(owner, TOMBSTONE_PREFIX_LENGTH + 1) or owner
 local tombstone = string.sub(TOMBSTONE_PREFIX .. start, 1, OWNER_LENGTH)
-local is_full = action == ACQUIRE and not has_writer and has_no_room(key, value, owner, tombstone)
-local entries = (has_writer or is_full) and '' or value
-local others, latest, own, own_ends, own_about = read_readers(key, entries, start, tombstone)
+local entries = has_writer and SHARED_HEADER or value
+local others, count, latest, own, own_ends, own_about = read_readers(key, entries, start, tombstone)
 local is_new = action == ACQUIRE and not own
-local is_refused = is_full or is_new and #others >= MAX_READERS
+local is_refused = is_new and count >= MAX_READERS
 if has_writer then is_refused = true end -- safeguard: reader_exclusion
 
 if is_new then
@@ -85,7 +84,7 @@ end
 if action ~= RAISE then
     ends = math.max(ends, own_ends or 0)
     about = about or action ~= REVOKE and own_about or ''
-    others[#others + 1] = owner .. string.format(' %.0f ', ends) .. about
+    others = others .. owner .. string.format(' %.0f ', ends) .. about .. '\n'
     ends = math.max(ends, latest) -- safeguard: reader_expiry
     write_readers(key, others, ends, own)
 end

@@ -26,7 +26,5 @@ local ENTRY_GRANTED = '!'
 -- An overflow list is a sorted string of tickets. It expires this long after its last change.
 local OVERFLOW_MILLIS = 60000
 -- A shared key has a header line, and a line for each reader: owner, end in milliseconds, description.
-local READER_LINE = '\n((%x+) (%d+) ([^\n]*))'
-local END_DIGITS = 13
-local MIN_READER_LENGTH = 56
+local READER_LINE = '\n([^ \n]*) (%d+) ([^\n]*)'
 local MAX_SHARED_LENGTH = 131072

@@ -1,22 +1,40 @@
 -- Splits the live entries of a shared key. The own one is `tombstone`, or has an owner that begins with `start`.
--- Returns the latest end of all entries, the lines of the others, their latest end, and owner, end and
--- description of the own one.
+-- Returns the latest end of all entries, the value with only the others, their number and their latest end, and
+-- owner, end and description of the own one.
+-- Patterns and new strings are slow. So it reads only the ends of the others, and copies adjacent ones together.
 local function split_readers(value, start, tombstone)
-    local last, others, latest, millis = 0, {}, 0, math.floor(now / MICROS_PER_MILLI)
+    local find, match, sub = string.find, string.match, string.sub
+    local millis = math.floor(now / MICROS_PER_MILLI)
+    if sub(value, -1) ~= '\n' then value = value .. '\n' end
+
+    -- The position of an entry is that of the line break before it.
+    local own_at = find(value, '\n' .. start, 1, true)
+    local tombstone_at = tombstone and find(value, '\n' .. tombstone, 1, true)
+    local at = SHARED_HEADER_LENGTH
+
+    local last, count, latest = 0, 0, 0
     local own, own_ends, own_about
-    local at = string.find(value, '\n' .. start, 1, true)
-    local wanted = at and string.sub(value, at + 1, at + OWNER_LENGTH)
-    for line, owner, ends_text, about in string.gmatch(value, READER_LINE) do
-        local ends = ends_text + 0
+    local kept, keep_from = {}, 1
+    while at < #value do
+        local next_at = find(value, '\n', at + 1, true)
+        -- The first pattern skips an owner of the usual length. A line without an end counts as expired.
+        local digits = match(value, '^ (%d+) ', at + OWNER_LENGTH + 1) or match(value, '^\n[^ \n]* (%d+) ', at)
+        local ends = (digits or 0) + 0
         if ends > last then last = ends end
-        if ends >= millis and (owner == wanted or owner == tombstone) then
-            own, own_ends, own_about = owner, ends, about
-        elseif ends >= millis then
-            others[#others + 1] = line
+
+        if ends >= millis and at ~= own_at and at ~= tombstone_at then
+            count = count + 1
             if ends > latest then latest = ends end
+        else
+            kept[#kept + 1] = sub(value, keep_from, at)
+            keep_from = next_at + 1
+            if ends >= millis then own, own_ends, own_about = match(sub(value, at, next_at), READER_LINE) end
         end
+        at = next_at
     end
-    return last, others, latest, own, own_ends, own_about
+
+    if kept[1] then value = table.concat(kept) .. sub(value, keep_from) end
+    return last, value, count, latest, own, own_ends and own_ends + 0, own_about
 end
 
 -- Returns the milliseconds by which this server's clock is ahead of the one that wrote a shared key.
@@ -33,40 +51,19 @@ end
 
 -- Splits the entries of `key` as `split_readers` does, with their ends on this server's clock.
 local function read_readers(key, value, start, tombstone)
-    local last, others, latest, own, own_ends, own_about = split_readers(value, start, tombstone)
+    local last, others, count, latest, own, own_ends, own_about = split_readers(value, start, tombstone)
     local shift = 0
     if last > 0 then shift = clock_shift(key, last) end -- safeguard: reader_clock_shift
-    if shift == 0 then return others, latest, own, own_ends, own_about end
-    local function shifted(_, owner, ends, about)
+    if shift == 0 then return others, count, latest, own, own_ends, own_about end
+    local function shifted(owner, ends, about)
         return string.format('\n%s %.0f ', owner, math.max(0, ends + shift)) .. about
     end
     return select(2, split_readers((string.gsub(value, READER_LINE, shifted)), start, tombstone))
 end
 
--- Says whether a shared key is certain to be full of other readers. It reads only their ends, so a refusal is cheap.
-local function has_no_room(key, value, owner, tombstone)
-    local find, sub, count, at = string.find, string.sub, 0, SHARED_HEADER_LENGTH
-    if #value < MAX_READERS * MIN_READER_LENGTH then return false end
-    local millis, last = math.floor(now / MICROS_PER_MILLI), 0
-    local starts = {}
-    while at and at < #value do
-        count = count + 1
-        starts[count] = at + OWNER_LENGTH + 2
-        at = find(value, '\n', at + 1, true)
-    end
-    if count < MAX_READERS or find(value, '\n' .. owner, 1, true) or find(value, '\n' .. tombstone, 1, true) then
-        return false
-    end
-    for index = 1, count do
-        local ends = tonumber(sub(value, starts[index], starts[index] + END_DIGITS)) or 0
-        if ends < millis then count = count - 1 elseif ends > last then last = ends end
-    end
-    return count >= MAX_READERS and clock_shift(key, last) == 0
-end
-
--- Stores the lines of a shared key, which expires with its `latest` entry.
-local function write_readers(key, lines, latest, had_entry)
-    local value, ends = SHARED_HEADER .. table.concat(lines, '\n') .. '\n', string.format('%.0f', latest)
+-- Stores the value of a shared key, which expires with its `latest` entry.
+local function write_readers(key, value, latest, had_entry)
+    local ends = string.format('%.0f', latest)
     if had_entry then
         if not redis.pcall('SET', key, value, 'PXAT', ends).err then return end
         -- A full server accepts this write, and then lets the script go on. So readers can renew and release.
