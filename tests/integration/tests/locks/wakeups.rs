@@ -1,6 +1,7 @@
 //! Waiters on real servers are notified of any client's release, and poll if notifications are unavailable.
 
 mod faults;
+mod first_wait;
 mod queue;
 mod release;
 mod watched;

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use super::wakeups::Until;
+use futures::FutureExt as _;
+
+use super::wakeups::{Until, completed};
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys::Siblings;
 use crate::backend::redis::codec::packed::Packed;
@@ -15,7 +17,10 @@ use crate::node::{Blocker, Node, NodeError, OwnerId, QueuePlace, Watch};
 impl RedisNode {
     /// Watches for [`Blocker::Writer`].
     pub(crate) async fn watch_writer(self: Arc<Self>, name: LockName) -> Result<Watch, NodeError> {
-        let changed = Arc::clone(&self).watch_blocker(Blocker::Holder(name.clone())).await?;
+        let mut changed = Arc::clone(&self).watch_blocker(Blocker::Holder(name.clone())).await?;
+        if let Some(result) = changed.as_mut().now_or_never() {
+            return result.map(|()| completed());
+        }
 
         // Readers may have followed the writer before the watch was active.
         let inspection = self.inspect(name).await?;
@@ -46,9 +51,4 @@ impl RedisNode {
         let Some(ahead) = ahead else { return Ok(completed()) };
         self.wakeups.watch(&self.address, keys.left(&ahead), Until::Set).await
     }
-}
-
-/// The watch for a blocker that is gone already.
-fn completed() -> Watch {
-    Box::pin(std::future::ready(Ok(())))
 }

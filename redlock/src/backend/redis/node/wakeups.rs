@@ -5,8 +5,10 @@
 //! which says whether the lock is free and requests the next notification. `echo.lua` does that, so that each reply
 //! has a call id.
 //!
-//! The connection is opened for the first waiter, and closed when nobody has waited for a while.
+//! The connection is opened for the first waiter, and closed when nobody has waited for a while. While it opens,
+//! watches [poll](early_reads).
 
+mod early_reads;
 mod key_watch;
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -19,7 +21,7 @@ use fred::types::client::Invalidation;
 use futures::future::{Either, select};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
@@ -62,6 +64,8 @@ struct WakeupConnection {
     watchers: Arc<Watchers<Vec<u8>, ()>>,
     /// The watches that use the connection, or wait for it.
     users: AtomicUsize,
+    /// Limits the watches that poll while the connection opens.
+    polling_watches: Semaphore,
     is_refusal_logged: AtomicBool,
     stop: Notify,
 }
@@ -93,6 +97,7 @@ impl Wakeups {
             state: watch::Sender::new(WakeupState::unused()),
             watchers: Arc::default(),
             users: AtomicUsize::new(0),
+            polling_watches: Semaphore::new(early_reads::MAX_POLLING_WATCHES),
             is_refusal_logged: AtomicBool::new(false),
             stop: Notify::new(),
         }))
@@ -104,17 +109,19 @@ impl Wakeups {
         let node = Arc::clone(node);
 
         Box::pin(async move {
-            let user = User::new(&wakeups);
-            let connection = wakeups.connection().await.map_err(|why| watch_error(&node, &why))?;
-
-            // The watch is active once the key has been read.
-            let mut key_watch = KeyWatch::new(node, key, connection, user);
-            let seen = key_watch.read().await?;
-
-            let watch: Watch = Box::pin(wait_until(until, key_watch, seen));
-            Ok(watch)
+            // The first branch begins the opening, which the second one checks for.
+            tokio::select! {
+                biased;
+                watch = wakeups.track(node, &key, until) => watch,
+                () = wakeups.poll_while_opening(&key, until) => Ok(completed()),
+            }
         })
     }
+}
+
+/// The watch for a blocker that is gone already.
+pub(super) fn completed() -> Watch {
+    Box::pin(std::future::ready(Ok(())))
 }
 
 /// Completes when the key reaches the state `until`. `seen` is the result of its first read.
@@ -160,6 +167,17 @@ impl Drop for User {
 }
 
 impl WakeupConnection {
+    /// Sets up a watch that relies on notifications.
+    async fn track(self: &Arc<Self>, node: Arc<str>, key: &[u8], until: Until) -> Result<Watch, NodeError> {
+        let user = User::new(self);
+        let connection = self.connection().await.map_err(|why| watch_error(&node, &why))?;
+
+        // The watch is active once the key has been read.
+        let mut key_watch = KeyWatch::new(node, key.to_vec(), connection, user);
+        let seen = key_watch.read().await?;
+        Ok(Box::pin(wait_until(until, key_watch, seen)))
+    }
+
     /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the reason.
     async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
         let mut state = self.state.subscribe();

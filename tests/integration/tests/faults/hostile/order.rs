@@ -219,7 +219,7 @@ fn watch_gets_no_reply_about_another_key() {
         let node =
             RedisNode::start(redis_config(&server.url()), Arc::clone(&env), Protections::default()).unwrap();
         ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
-        ends(&env, "watching", Arc::clone(&node).watch(name("first"))).map(drop).unwrap();
+        ends(&env, "watching", Arc::clone(&node).watch(name("held-1"))).map(drop).unwrap();
         let what = format!("{fault:?}");
         server.behave(move |request| match request.contains(&"redlock:free".to_owned()) {
             true => fault.clone(),

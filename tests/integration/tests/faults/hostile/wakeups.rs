@@ -74,6 +74,8 @@ fn watch_ends_cleanly_after_malformed_replies() {
 fn a_watch_ends_when_its_node_is_dropped() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
+    // Only the watch of a held name waits for the connection for wake-ups.
+    real.command(&["SET", "redlock:a", "theirs"]).unwrap();
     server.on("CLIENT TRACKING", Treatment::SilentAfter(0));
     let node = start(&server, &env);
     ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();

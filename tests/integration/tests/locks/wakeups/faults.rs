@@ -52,6 +52,7 @@ fn waiter_polls_until_tracking_is_permitted() {
 fn denied_tracking_causes_no_reconnect_loop() {
     let fleet = RedisFleet::start(1).unwrap();
     let locks = without_right(&fleet, "client");
+    occupy(fleet.server(0));
     let connections = || info(fleet.server(0), "stats", "total_connections_received");
     let before = connections();
     // A server that is down would get many connection attempts in this time.

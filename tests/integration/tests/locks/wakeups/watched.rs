@@ -61,7 +61,10 @@ pub(crate) fn reset_calls(server: &RedisServer) {
 /// Waits until somebody has been refused and watches the key.
 pub(crate) fn eventually_watched<'a>(servers: impl IntoIterator<Item = &'a RedisServer>) {
     for server in servers {
+        let is_tracking = || info(server, "stats", "tracking_total_keys") > 0;
         // The refusing script reads the TTL once, and the watcher reads it again.
-        eventually("a waiter watches", || listeners(server) > 0 && calls(server, "pttl") >= 2);
+        eventually("a waiter watches", || {
+            listeners(server) > 0 && calls(server, "pttl") >= 2 && is_tracking()
+        });
     }
 }

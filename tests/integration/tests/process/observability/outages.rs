@@ -27,8 +27,8 @@ fn assert_outage_is_logged_once(builder: LocksBuilder, kill: impl Fn(), restart:
     let inspect = || drop(block_on(locks.look(NAME)));
 
     let guard = block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire()).unwrap();
-    block_on(guard.release()).unwrap();
     let _watch = block_on(Arc::clone(&locks.nodes()[0]).watch(name(NAME)));
+    block_on(guard.release()).unwrap();
     text_log::clear();
 
     kill();
@@ -78,6 +78,8 @@ fn queued_watches_add_no_warnings() {
         let server = RedisServer::start().unwrap();
         let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
         let watch = || Arc::clone(&locks.nodes()[0]).watch(name(NAME));
+        // Only the watch of a held name waits for the connection for wake-ups.
+        server.command(&["SET", &format!("redlock:{NAME}"), "theirs"]).unwrap();
         let _first = block_on(watch()).unwrap();
 
         // The I/O thread stands still, so that the requests pile up in fred's queue.

@@ -38,6 +38,8 @@ fn open_connections_log_in_again_before_the_token_expires(redis: RedisKind) {
         }
     };
     let node = node(&client(&server.admin_url()).credentials_provider(provider));
+    // Only the watch of a held name waits for the connection for wake-ups.
+    server.command(&["SET", "redlock:job", "theirs"]).unwrap();
     let _watch = block_on(Arc::clone(&node).watch(LockName::new("job").unwrap())).unwrap();
     let before = connections(&server, "first");
     assert_eq!(before.len(), 2, "one for votes and one for wake-ups");

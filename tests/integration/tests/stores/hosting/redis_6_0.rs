@@ -18,6 +18,8 @@ fn keeps_the_contract() {
 fn wakeups_need_hello() {
     let imitation = REDIS_6_0.start();
     let config = imitation.config().restart_guard(false).login("locker", "pw");
+    // Only the watch of a held name waits for the connection for wake-ups.
+    imitation.server().command(&["SET", "redlock:a", "theirs"]).unwrap();
     let watch = |change| {
         imitation.server().command(&["ACL", "SETUSER", "locker", change]).unwrap();
         let node = connect(config.clone());

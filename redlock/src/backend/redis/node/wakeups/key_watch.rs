@@ -40,12 +40,14 @@ impl KeyState {
     /// Reads the reply of `echo.lua`: the call id, and the result of `PTTL`.
     fn read(frame: &Resp3Frame) -> Option<Self> {
         let Resp3Frame::Array { data, .. } = frame else { return None };
-        match data[..] {
-            [_, Resp3Frame::Number { data: -2, .. }] => Some(Self::Free),
-            [_, Resp3Frame::Number { data, .. }] => {
-                Some(Self::Held(u64::try_from(data).ok().map(Duration::from_millis)))
-            }
-            _ => None,
+        let [_, Resp3Frame::Number { data: millis, .. }] = data[..] else { return None };
+        Some(Self::of_pttl(millis))
+    }
+
+    pub(super) fn of_pttl(millis: i64) -> Self {
+        match millis {
+            -2 => Self::Free,
+            _ => Self::Held(u64::try_from(millis).ok().map(Duration::from_millis)),
         }
     }
 }

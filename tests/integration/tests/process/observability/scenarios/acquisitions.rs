@@ -110,6 +110,10 @@ pub(super) fn replies_are_misplaced(stage: &Stage) {
     let proxy = HostileServer::before(&server);
     let locks = stage.build(support::patient().restart_guard(false).nodes([proxy.url()]));
     let node = &locks.nodes()[0];
+    // This opens the connection for wake-ups, so that later watches use no other.
+    acquire(node, "held", 1, 60_000).unwrap();
+    let _watch = block_on(node.clone().watch(name("held"))).unwrap();
+
     proxy.behave(
         |request| if request.contains(&"redlock:a".to_owned()) { Treatment::Repeat } else { Treatment::Pass },
     );

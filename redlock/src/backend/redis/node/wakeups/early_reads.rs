@@ -1,0 +1,55 @@
+//! Polls a key on the connection for votes, while the one for wake-ups opens. That takes six round trips or more.
+
+use std::future::pending;
+
+use fred::interfaces::Resp3Frame;
+
+use super::key_watch::KeyState;
+use super::{Until, WakeupConnection, WakeupState};
+
+/// The most watches of a node that poll at a time. Flow control does not count their reads, and renewals queue behind them.
+pub(super) const MAX_POLLING_WATCHES: usize = 32;
+/// The most reads of one watch. They outlast a TLS handshake, a login and a `SELECT`, but not a connect that hangs.
+const MAX_READS: usize = 16;
+
+impl WakeupConnection {
+    /// Completes only if a read finds the key in the state `until`.
+    pub(super) async fn poll_while_opening(&self, key: &[u8], until: Until) {
+        if !self.is_reached_while_opening(key, until).await {
+            pending().await
+        }
+    }
+
+    async fn is_reached_while_opening(&self, key: &[u8], until: Until) -> bool {
+        let Ok(_permit) = self.polling_watches.try_acquire() else { return false };
+
+        for _ in 0..MAX_READS {
+            if !self.is_opening() {
+                return false;
+            }
+
+            // A failed read proves nothing. The watch itself reports a lasting error.
+            let Some(seen) = self.read_untracked(key).await else { return false };
+            let is_reached = match until {
+                Until::Gone | Until::GoneOrChanged => seen == KeyState::Free,
+                Until::Set => seen != KeyState::Free,
+            };
+            if is_reached {
+                return true;
+            }
+        }
+        false
+    }
+
+    fn is_opening(&self) -> bool {
+        matches!(*self.state.borrow(), WakeupState::Opening { .. })
+    }
+
+    async fn read_untracked(&self, key: &[u8]) -> Option<KeyState> {
+        let session = self.node_state.connectivity.now().session().cloned()?;
+        match session.connection.command("PTTL", vec![key.into()]).await {
+            Ok(Resp3Frame::Number { data, .. }) => Some(KeyState::of_pttl(data)),
+            _ => None,
+        }
+    }
+}
