@@ -54,6 +54,7 @@ const ALL: &[&str] = &[
     "lost since it was revoked",
     "held in two groups",
     "several locks held",
+    "names overlap after a wait",
     "acquired after a stall",
     "a race lost on healthy nodes",
     "an acquire cancelled",
@@ -173,6 +174,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             _ if scene.setting.wrong_clocks.iter().any(|&node| !scene.has_right_clock(node)) => {
                 "acquired beside a wrong clock"
             }
+            new if has_overlapped_after_wait(scene, new) => "names overlap after a wait",
             new if new.term.is_some() => "elected",
             new if new.owners.len() > 1 => "held in two groups",
             new if scene.calls[new.call].holds > 1 => "several locks held",
@@ -313,6 +315,20 @@ fn is_of_batch(scene: &Scene, new: &Hold) -> bool {
             && scene.request_of(other).queue() == Some(target)
             && scene.leases[&other.owner].sent == scene.leases[&new.owner].sent
     })
+}
+
+/// Whether a call has waited for one name, and has then asked for its two other names together.
+fn has_overlapped_after_wait(scene: &Scene, new: &Hold) -> bool {
+    let call = &scene.calls[new.call];
+    if call.holds != 3 {
+        return false;
+    }
+
+    let holds = scene.open_holds().filter(|(_, hold)| hold.call == new.call);
+    let mut sent: Vec<_> = holds.map(|(_, hold)| scene.leases[&hold.owner].sent).collect();
+    sent.sort_unstable();
+    let [first, second, third] = sent[..] else { return false };
+    call.began < first && first < second && second == third
 }
 
 /// Whether a job starts within a period that was given back.

@@ -30,6 +30,16 @@ fn contended_lock_is_nearly_always_in_use() {
 }
 
 #[test]
+fn rivals_for_many_names_make_about_four_turns_a_second() {
+    // The hold and three round trips allow 42 turns. With 64 names, a client's first turn exceeds its window, and
+    // later releases fall into the round that refreshes the next waiter's entry.
+    for (count, turns) in [(8, 40), (64, 38)] {
+        let figures = workloads::contended_names(count).measure(10 * SECOND, 1)[0];
+        assert!(figures.turns >= turns, "{figures:?} with {count} names");
+    }
+}
+
+#[test]
 fn tasks_of_few_clients_use_most_permits() {
     assert_reaches_percent_of_ideal(&workloads::permits_for_tasks(), 150, 60);
 }

@@ -67,6 +67,19 @@ fn unguarded_restarts_keep_all_invariants() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
+fn calls_with_several_names_keep_all_invariants() {
+    let seeds = simulation::seeds_with("mixed", &["Several"]);
+    let mut seen = BTreeSet::new();
+    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(20) as usize) {
+        let run = simulation::run(seed, Protections::default());
+        assert_eq!(run.outcome.complaint(), None);
+        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
+    }
+    assert!(seen.contains("names overlap after a wait"), "{seen:?}");
+}
+
+#[test]
 fn rushes_for_permits_keep_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["Rushes", "WaitQueue"]);
     let mut seen = BTreeSet::new();

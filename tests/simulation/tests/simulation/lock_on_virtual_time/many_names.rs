@@ -131,6 +131,19 @@ fn overlapping_calls_never_deadlock_beside_sequential_ones() {
 }
 
 #[test]
+fn wait_for_the_first_name_costs_the_others_one_round_trip() {
+    let world = World::new(3);
+    let client = distant(&world);
+    let guard = world.acquire(&world.client(), "000", 30 * SECOND);
+    let call = client.env.run(Lock::acquire_all(numbered(&client, 0..16)));
+    world.sim.advance(200 * MS);
+
+    // The notification and the first name take a round trip each.
+    drop(guard);
+    assert_eq!(world.within(61 * MS, call).unwrap().unwrap().len(), 16);
+}
+
+#[test]
 fn busy_names_cause_linear_work() {
     let world = World::new(1);
     let client = distant(&world);
