@@ -106,11 +106,16 @@ pub fn run(effort: &Effort) -> Result<Section> {
     };
     Ok(Section::new("The recommended set-up")
         .text(format!(
-            "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. Tasks take free locks. \
-             \"One lock\" is wanted by {processes} processes, and held for {HOLD:?}. Rates are medians of {blocks} blocks of {lasts:?}. \
-             Times are in column order. A cold start builds a client for each lock, on etcd with a lease. \
-             It includes the TCP connect, which the proxies do not delay. In \"next task\", {TASKS_IN_TURN} tasks of one \
-             process hold one lock for {LONG_HOLD:?} each. Only the time from a release to the next holder counts there."
+            "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. \
+             Rates are medians of {blocks} blocks of {lasts:?}. The times are those of redlock, rslock and etcd."
+        ))
+        .text(format!(
+            "- **Tasks** take free locks.\n\
+             - **One lock** is wanted by {processes} processes, and held for {HOLD:?}.\n\
+             - **Next task:** {TASKS_IN_TURN} tasks of one process hold one lock for {LONG_HOLD:?} each. Only the time from a \
+             release to the next holder counts.\n\
+             - **A cold start** builds a client for each lock, on etcd with a lease. It includes the TCP connect, which the \
+             proxies do not delay."
         ))
         .text(about_etcd)
         .table(table))
