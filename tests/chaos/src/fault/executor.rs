@@ -65,6 +65,10 @@ impl<'a> Executor<'a> {
         }
     }
 
+    pub(super) fn restart_clock(&mut self) {
+        self.started = Instant::now();
+    }
+
     pub(super) fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }

@@ -69,7 +69,11 @@ impl<'a> Player<'a> {
         }
     }
 
+    /// Begins a run with a schedule of the plan's length.
     pub(super) fn play_whole_length(&mut self, injections: &[Injection]) {
+        // A long schedule takes seconds to draw, which must not displace its last faults.
+        self.executor.restart_clock();
+
         self.play(injections, self.plan.length, &|| false);
         self.executor.sleep(self.plan.length.saturating_sub(self.executor.elapsed()));
     }

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::indexed::{Added, Effect, Fault, Hold, IndexedHistory, Sets};
+use super::indexed::{Added, Fault, Hold, IndexedHistory, Sets};
 use super::{Figures, OwnLocks, Percentiles, Terms, Updates, evidence, late_work, liveness, majority};
 use crate::history::{ELECTION, Event, History, Write, is_own_lock};
 use crate::text::loss_reason;
 
 pub(super) fn figures(history: &History, indexed: &IndexedHistory<'_>) -> Figures {
     let losses = indexed.holds.iter().filter_map(|hold| hold.lost);
-    let seen_faults = indexed.faults.iter().filter(|fault| fault.effect == Effect::Seen);
+    let seen_faults = indexed.effective_faults();
 
     Figures {
         acquired: indexed.entries().count(),

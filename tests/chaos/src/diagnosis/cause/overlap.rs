@@ -60,6 +60,10 @@ fn without_majority<'t>(trace: &'t Trace<'t>, holder: &Acquisition<'t>) -> Optio
     }
 
     if holder.attempt.is_empty() {
+        if may_have_lost_attempt(trace, &holder.hold) {
+            return None;
+        }
+
         let text =
             format!("client {} started work without an attempt to set {}", holder.hold.client, holder.key);
         return Some(Finding::new(CauseKind::NoAcquire, text, []));
@@ -82,6 +86,15 @@ fn may_have_hidden_grants(trace: &Trace<'_>, holder: &Acquisition<'_>) -> bool {
 
     let since = if holder.attempt.is_empty() { 0 } else { trace.timeline.previous_entry(hold) };
     trace.sent_by(hold.client, since, hold.entered).any(|access| access.operation.effect == Effect::Unknown)
+}
+
+/// Whether faults may have kept a whole attempt from the proxies.
+fn may_have_lost_attempt(trace: &Trace<'_>, hold: &Hold<'_>) -> bool {
+    let timeline = &trace.timeline;
+    let since = hold.entered.saturating_sub(timeline.ttl / 2);
+
+    (0..timeline.run.nodes.len())
+        .all(|node| timeline.may_be_unreachable(hold.client, node, since, hold.entered))
 }
 
 fn released_before_entry<'t>(trace: &'t Trace<'t>, holder: &Acquisition<'t>) -> Option<Finding> {

@@ -124,3 +124,15 @@ fn a_timeout_alone_shows_no_stale_reply() {
     fixture.send(500, 1, SET_B, "OK nil nil");
     fixture.expect(CauseKind::TooFewGrants, "1 of 3 grants");
 }
+
+#[test]
+fn lost_attempt_is_no_missing_acquire() {
+    let mut fixture = overlap(510);
+    fixture.send(20, 1, "GET a", "nil nil nil");
+    fixture.expect(CauseKind::NoAcquire, "without an attempt");
+
+    for node in 0..3 {
+        fixture.forge.fault(400, FaultKind::Partition, Target::Node(node), Some(600));
+    }
+    assert_eq!(fixture.explain().cause, None);
+}

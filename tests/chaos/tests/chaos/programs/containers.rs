@@ -162,3 +162,15 @@ fn the_workflow_passes_a_correct_service_in_containers() {
     assert!(folder.path().join(artifact.trim()).exists());
     assert_eq!(image.containers(""), "");
 }
+
+#[test]
+#[ignore = "second tier: needs a Docker engine"]
+fn graceful_stop_reaches_programs_in_containers() {
+    let image = Image::new();
+    let mut run =
+        image.run("--clients 2 --faults client-stop --until-handovers 2 --show-output", &[], SERVICE);
+    run.expect(0, "passed");
+
+    assert!(run.read("stderr").split_once("faults repaired").unwrap().0.contains("terminated"));
+    assert_eq!(image.containers(""), "");
+}

@@ -224,3 +224,13 @@ fn a_hanging_client_is_named() {
         warnings(Some(1_850), |forge| forge.fault(1_800, FaultKind::ClientKill, Target::Client(1), None));
     assert!(killed.contains("before the tool killed it"), "{killed}");
 }
+
+#[test]
+fn failed_injection_is_not_counted_as_a_fault() {
+    let mut forge = Forge::new(1);
+    let id = forge.events.len() as u64;
+    pause_node(&mut forge, 100);
+    forge.run(1, RunEvent::Failed { id, why: "refused".to_owned() });
+
+    assert_eq!(forge.verdict().figures.faults, []);
+}
