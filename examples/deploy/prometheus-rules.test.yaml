@@ -329,3 +329,49 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="RedlockReleasesPileUp", instance="stuck"}', value: 1}
+
+  - name: a failure before the first scrape of its counter raises an alert, which ends
+    interval: 15s
+    input_series:
+      - {series: 'up{job="a", instance="1"}', values: '1x80'}
+      - {series: 'redlock_losses_total{job="a", instance="1", lock="l", reason="expired"}', values: '_x40 1x40'}
+      - {series: 'redlock_releases_total{job="a", instance="1", lock="l", outcome="not_held"}', values: '_x40 1x40'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", lock="l", outcome="unavailable"}', values: '_x40 1x40'}
+      - {series: 'redlock_election_ends_total{job="a", instance="1", lock="l", election="e", end="at_risk"}', values: '_x40 1x40'}
+      - {series: 'redlock_election_overruns_total{job="a", instance="1", lock="l", election="e"}', values: '_x40 1x40'}
+      - {series: 'redlock_election_stalls_total{job="a", instance="1", lock="l", election="e"}', values: '_x40 1x40'}
+    promql_expr_test:
+      - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
+        eval_time: 14m
+        exp_samples:
+          - {labels: '{alertname="RedlockLockLost"}', value: 1}
+          - {labels: '{alertname="RedlockNotHeldAtRelease"}', value: 1}
+          - {labels: '{alertname="RedlockUnavailable"}', value: 1}
+          - {labels: '{alertname="RedlockLeadershipLost"}', value: 1}
+          - {labels: '{alertname="RedlockLeaderOverran"}', value: 1}
+          - {labels: '{alertname="RedlockLeaderStalled"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 16m, exp_samples: []}
+
+  - name: old counts and a first failure that has passed raise nothing
+    interval: 15s
+    input_series:
+      # Prometheus is new.
+      - {series: 'up{job="a", instance="1"}', values: '1x100'}
+      - {series: 'redlock_losses_total{job="a", instance="1", lock="l", reason="expired"}', values: '3x100'}
+      - {series: 'redlock_releases_total{job="a", instance="1", lock="l", outcome="not_held"}', values: '3x100'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", lock="l", outcome="unavailable"}', values: '3x100'}
+      - {series: 'redlock_election_ends_total{job="a", instance="1", lock="l", election="e", end="at_risk"}', values: '3x100'}
+      - {series: 'redlock_election_overruns_total{job="a", instance="1", lock="l", election="e"}', values: '3x100'}
+      - {series: 'redlock_election_stalls_total{job="a", instance="1", lock="l", election="e"}', values: '3x100'}
+      # The exporter was down.
+      - {series: 'up{job="a", instance="2"}', values: '0x39 1x60'}
+      - {series: 'redlock_losses_total{job="a", instance="2", lock="l", reason="expired"}', values: '_x40 3x60'}
+      # The file was unreadable.
+      - {series: 'up{job="a", instance="3"}', values: '1x100'}
+      - {series: 'redlock_losses_total{job="a", instance="3", lock="l", reason="expired"}', values: '3x10 stale _x48 3x40'}
+      # The second run has succeeded.
+      - {series: 'up{job="a", instance="4"}', values: '1x100'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="4", lock="l", outcome="unavailable"}', values: '_x40 1x60'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="4", lock="l", outcome="acquired"}', values: '_x44 1x56'}
+    promql_expr_test:
+      - {expr: 'max_over_time(ALERTS{alertstate="firing"}[24m])', eval_time: 24m, exp_samples: []}

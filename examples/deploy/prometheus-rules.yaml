@@ -2,17 +2,32 @@
 #
 # The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/runbook.md says what to do about each alert.
 # Where `for` is longer than the range of the expression, one short fault raises no alert.
+#
+# `increase` misses a counter that is above zero at its first scrape, as after the first run of a job. The clauses with `offset` find it.
+# They need a target that was up before, so that old counts raise no alert in a new Prometheus, or after a gap.
 groups:
   - name: redlock-locks
     rules:
       - alert: RedlockLockLost
-        expr: sum by (job, instance, reason) (increase(redlock_losses_total{reason!~"renew_limit|revoked"}[5m])) > 0
+        expr: >-
+          sum by (job, instance, reason) (increase(redlock_losses_total{reason!~"renew_limit|revoked"}[5m])) > 0
+          or sum by (job, instance, reason) (
+            redlock_losses_total{reason!~"renew_limit|revoked"} > 0
+            unless last_over_time(redlock_losses_total[1d] offset 5m)
+            and on (job, instance) up offset 5m == 1
+          )
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} lost a lock while it was held ({{ $labels.reason }})"
           description: "Somebody worked under a lock that ended. With superseded or missing another may have held it at the same time."
       - alert: RedlockNotHeldAtRelease
-        expr: sum by (job, instance) (increase(redlock_releases_total{outcome="not_held"}[5m])) > 0
+        expr: >-
+          sum by (job, instance) (increase(redlock_releases_total{outcome="not_held"}[5m])) > 0
+          or sum by (job, instance) (
+            redlock_releases_total{outcome="not_held"} > 0
+            unless last_over_time(redlock_releases_total[1d] offset 5m)
+            and on (job, instance) up offset 5m == 1
+          )
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} released a lock that it did not hold any more"
@@ -26,6 +41,11 @@ groups:
             sum by (job, instance, lock) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[5m])) > 0
             unless sum by (job, instance, lock) (increase(redlock_acquire_seconds_count{outcome=~"acquired|busy"}[5m])) > 0
           )
+          or sum by (job, instance, lock) (
+            redlock_acquire_seconds_count{outcome="unavailable"} > 0
+            unless last_over_time(redlock_acquire_seconds_count[1d] offset 5m)
+            and on (job, instance) up offset 5m == 1
+          ) unless sum by (job, instance, lock) (redlock_acquire_seconds_count{outcome=~"acquired|busy"}) > 0
         for: 3m
         labels: {severity: page}
         annotations:
@@ -188,17 +208,35 @@ groups:
           summary: "{{ $value }} processes say that they lead {{ $labels.election }}"
           description: "The one with the greatest redlock_election_epoch leads. Look at what the others do, and at their clocks."
       - alert: RedlockLeadershipLost
-        expr: sum by (job, instance, election, end) (increase(redlock_election_ends_total{end!~"resigned|renew_limit|revoked"}[5m])) > 0
+        expr: >-
+          sum by (job, instance, election, end) (increase(redlock_election_ends_total{end!~"resigned|renew_limit|revoked"}[5m])) > 0
+          or sum by (job, instance, election, end) (
+            redlock_election_ends_total{end!~"resigned|renew_limit|revoked"} > 0
+            unless last_over_time(redlock_election_ends_total[1d] offset 5m)
+            and on (job, instance) up offset 5m == 1
+          )
         labels: {severity: page}
         annotations:
           summary: "{{ $labels.instance }} lost the leadership of {{ $labels.election }} ({{ $labels.end }})"
       - alert: RedlockLeaderOverran
-        expr: sum by (job, instance, election) (increase(redlock_election_overruns_total[5m])) > 0
+        expr: >-
+          sum by (job, instance, election) (increase(redlock_election_overruns_total[5m])) > 0
+          or sum by (job, instance, election) (
+            redlock_election_overruns_total > 0
+            unless last_over_time(redlock_election_overruns_total[1d] offset 5m)
+            and on (job, instance) up offset 5m == 1
+          )
         labels: {severity: page}
         annotations:
           summary: "The work of {{ $labels.election }} on {{ $labels.instance }} went on after its leadership had ended"
       - alert: RedlockLeaderStalled
-        expr: sum by (job, instance, election) (increase(redlock_election_stalls_total[5m])) > 0
+        expr: >-
+          sum by (job, instance, election) (increase(redlock_election_stalls_total[5m])) > 0
+          or sum by (job, instance, election) (
+            redlock_election_stalls_total > 0
+            unless last_over_time(redlock_election_stalls_total[1d] offset 5m)
+            and on (job, instance) up offset 5m == 1
+          )
         labels: {severity: ticket}
         annotations:
           summary: "The work of {{ $labels.election }} on {{ $labels.instance }} missed a heartbeat or failed its check"

@@ -46,6 +46,9 @@ incidents! {
     commands::leader_is_restarted => [],
     commands::job_is_cut_off => [RedlockLockLost],
     commands::job_finds_no_nodes => [RedlockUnavailable],
+    commands::first_run_finds_no_nodes => [RedlockUnavailable],
+    commands::first_run_loses_its_lock => [RedlockLockLost],
+    commands::job_runs_every_minute_of_an_outage => [RedlockUnavailable],
     elections::leader_resigns => [],
     elections::outage_stops_the_leader => [
         RedlockLeadershipLost, RedlockNoLeader, RedlockCampaignsFail, RedlockUnavailable, RedlockNoQuorum, RedlockNodeDown

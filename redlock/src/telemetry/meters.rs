@@ -189,6 +189,11 @@ impl Meters {
         self.count_for_node(node, |handles| handles.votes.get(vote as usize));
     }
 
+    /// Counts a grant that cannot be validated yet, through no fault of its node.
+    pub(crate) fn voted_too_early(&self, node: usize) {
+        self.count_for_node(node, |handles| handles.votes.get(VoteLabel::NotReady as usize));
+    }
+
     pub(crate) fn skipped(&self, node: usize) {
         self.count_for_node(node, |handles| Some(&handles.skipped));
     }

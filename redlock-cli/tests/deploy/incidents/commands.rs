@@ -25,7 +25,7 @@ fn monitored(prometheus: &mut Prometheus, fleet: &RedisFleet, subcommand: &str, 
 
     let mut redlock = command(REDLOCK);
     redlock.env("REDLOCK_NODES", fleet.urls().join(","));
-    redlock.args([subcommand, "--metrics-file"]).arg(path).arg("reports");
+    redlock.args(subcommand.split(' ')).arg("--metrics-file").arg(path).arg("reports");
     redlock
 }
 
@@ -96,4 +96,43 @@ pub(super) fn job_finds_no_nodes(prometheus: &mut Prometheus) {
     fleet.server(0).kill();
     finish(job).exits(69);
     prometheus.scrape_for(10);
+}
+
+pub(super) fn first_run_finds_no_nodes(prometheus: &mut Prometheus) {
+    let fleet = initialised_server();
+    let mut job = monitored(prometheus, &fleet, "run", "a.prom");
+    prometheus.scrape_for(5);
+    prometheus.scrape_healthy();
+
+    fleet.server(0).kill();
+    finish(job.arg("true")).exits(69);
+    prometheus.scrape_for(10);
+}
+
+pub(super) fn first_run_loses_its_lock(prometheus: &mut Prometheus) {
+    let fleet = initialised_server();
+    let mut job = monitored(prometheus, &fleet, "run", "a.prom");
+    prometheus.scrape_for(5);
+    prometheus.scrape_healthy();
+
+    let job = Process::start(job.args(SERVICE));
+    prometheus.wait_for("locks_held", 1);
+    fleet.server(0).kill();
+    job.finish().exits(75);
+    prometheus.scrape_for(10);
+}
+
+pub(super) fn job_runs_every_minute_of_an_outage(prometheus: &mut Prometheus) {
+    let fleet = fleet(3);
+    patient().nodes(fleet.urls()).init_blocking().unwrap();
+    let mut job = monitored(prometheus, &fleet, "run -w 2", "a.prom");
+    finish(job.arg("true")).exits(0);
+    prometheus.scrape_healthy();
+
+    fleet.server(1).kill();
+    fleet.server(2).kill();
+    for _ in 0..5 {
+        finish(&mut job).exits(69);
+        prometheus.scrape_for(1);
+    }
 }

@@ -53,6 +53,9 @@ impl Prometheus {
                 Target::File(path) => fs::read_to_string(path).unwrap_or_default(),
             };
 
+            // Prometheus adds this series to each scrape.
+            samples.insert(format!(r#"up{{job="app",instance="{instance}"}}"#), 1.0);
+
             for line in text.lines().filter(|line| line.starts_with("redlock_")) {
                 let (series, value) = line.rsplit_once(' ').unwrap();
                 let (name, labels) = series.split_once('{').unwrap_or((series, "}"));

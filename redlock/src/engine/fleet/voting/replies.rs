@@ -90,7 +90,13 @@ impl Driver {
             // This node has failed, so the leases need the keys that a slower node has skipped.
             self.restore_leases();
         }
-        self.meters.voted(node, reply);
+
+        // Other nodes are missing for a comparison, so no alert may blame the clock of this one.
+        if matches!(rejection, Some(Rejection::ClockUnwatched(None))) {
+            self.meters.voted_too_early(node);
+        } else {
+            self.meters.voted(node, reply);
+        }
     }
 
     /// Logs a node's new server if another address leads to it too. A round may be over before both have replied.
