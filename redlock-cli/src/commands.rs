@@ -109,6 +109,24 @@ mod tests {
     use super::*;
 
     #[test]
+    fn help_lists_only_what_is_built_in() {
+        let features = [
+            ("--metrics-file", cfg!(feature = "metrics")),
+            ("rediss://", cfg!(any(feature = "tls", feature = "tls-aws-lc-rs"))),
+            ("memcached://", cfg!(feature = "memcached")),
+            ("etcd://", cfg!(feature = "etcd")),
+            ("zookeeper://", cfg!(feature = "zookeeper")),
+        ];
+
+        for subcommand in ["run", "elect"] {
+            let help = Cli::command().find_subcommand_mut(subcommand).unwrap().render_long_help().to_string();
+            for (text, is_built) in features {
+                assert_eq!(help.contains(text), is_built, "{text}: {help}");
+            }
+        }
+    }
+
+    #[test]
     fn every_option_accepts_capitals_and_white_space() {
         let mut commands = vec![Cli::command()];
         let mut checked = 0;

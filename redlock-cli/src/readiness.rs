@@ -9,7 +9,9 @@ use crate::duration::millis;
 /// A sentence, with advice if somebody can do something.
 pub(crate) fn sentence(readiness: &Readiness) -> String {
     if !readiness.is_ready() {
-        return format!("No lock can be acquired now: {readiness}.{}", outage_advice(readiness));
+        let cause = readiness.to_string();
+        let full_stop = if cause.ends_with('?') { "" } else { "." };
+        return format!("No lock can be acquired now: {cause}{full_stop}{}", outage_advice(readiness));
     }
 
     let has_quarantine = readiness

@@ -30,12 +30,27 @@ const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 /// The variable that stands for `--trust-aof`.
 const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
 
+/// The help of `--nodes`, with the schemes that this build has.
+fn nodes_help() -> String {
+    let forms = [
+        ("redis://[user:password@]host[:port][/db]", true),
+        ("rediss:// for TLS", cfg!(any(feature = "tls", feature = "tls-aws-lc-rs"))),
+        ("unix:///path", true),
+        ("memcached://host:port", cfg!(feature = "memcached")),
+        ("etcd://host:port,...", cfg!(feature = "etcd")),
+        ("zookeeper://host:port,...", cfg!(feature = "zookeeper")),
+        ("file:///directory", true),
+    ];
+
+    let built_in: Vec<_> =
+        forms.into_iter().filter_map(|(form, is_built)| is_built.then_some(form)).collect();
+    format!("The nodes, separated by commas: {}", built_in.join(", "))
+}
+
 /// Names the nodes.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Source {
-    /// The nodes, separated by commas: redis://[user:password@]host[:port][/db], rediss:// for TLS,
-    /// unix:///path, memcached://host:port, etcd://host:port,..., zookeeper://host:port,..., file:///directory
-    #[arg(long, value_name = "URL,...", conflicts_with = "config")]
+    #[arg(long, value_name = "URL,...", conflicts_with = "config", help = nodes_help())]
     nodes: Option<String>,
     /// The configuration file of the clients
     ///

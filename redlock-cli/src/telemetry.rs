@@ -33,7 +33,7 @@ pub(crate) struct TelemetryArgs {
     ///
     /// Counters continue from run to run. Each name needs its own file, and its metrics have the label lock="NAME". The alerts in examples/deploy
     /// use these metrics. Every user may read the file. A full disk causes only a warning.
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", hide = !cfg!(feature = "metrics"))]
     metrics_file: Option<PathBuf>,
     /// Write a log to stderr, as text or JSON lines; with --verbose it includes failed attempts
     #[arg(long, value_name = "FORMAT", value_parser = Lenient(clap::value_parser!(log::Format)))]

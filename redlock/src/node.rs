@@ -49,6 +49,8 @@ pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
+#[cfg(feature = "etcd")]
+pub(crate) use finding::unreachable_advice;
 pub use finding::{Finding, FindingKind, Persistence, Severity};
 pub(crate) use notice::ReplyNotice;
 pub use page::NamePage;

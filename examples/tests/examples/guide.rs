@@ -2,6 +2,7 @@
 
 use redlock_testkit::markdown;
 
+mod clean_up;
 #[path = "../../../tests/outside/tests/faults.rs"]
 mod faults;
 mod hang_up;
@@ -15,6 +16,7 @@ mod without_server;
 
 const SOURCES: &str = concat!(
     include_str!("../../../tests/outside/tests/faults.rs"),
+    include_str!("guide/clean_up.rs"),
     include_str!("guide/hang_up.rs"),
     include_str!("guide/migrating.rs"),
     include_str!("guide/on_memcached.rs"),

@@ -89,6 +89,10 @@ impl Stop {
         self.stage
     }
 
+    pub(super) fn limit(&self) -> Option<Limit> {
+        self.limit
+    }
+
     /// Whether the command runs, or stops its workers itself.
     pub(super) fn is_up_to_service(&self) -> bool {
         matches!(self.stage, Stage::Running | Stage::Requested | Stage::StepsTerminated)

@@ -120,7 +120,7 @@ impl Job {
                 }
                 () = lease.at_risk(margins.kill), if awaits_kill_margin => {
                     awaits_kill_margin = false;
-                    supervisor.kill_all(EndReason::LockLost(None));
+                    supervisor.kill_before_expiry();
                 }
                 () = lease.at_risk(margins.terminate()), if may_warn => {
                     let warning = "the lock could not be renewed; stopping the command before the lock expires";

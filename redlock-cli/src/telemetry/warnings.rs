@@ -1,5 +1,5 @@
 //! Shows four of the library's warnings without `--log`: conflicting settings, a server that is no member, a stray
-//! address, and an unprotected failover.
+//! address, and an unprotected failover. The end of the last one is shown too.
 //!
 //! Locks work in these cases, so the user would not notice them. Other events stay silent, because cron mails all output.
 
@@ -14,19 +14,33 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::log;
 
-/// The messages of three events, and the start of the fourth one's reason.
+/// The messages of four events, and the start of the fifth one's reason.
 const SETTINGS_CONFLICT: &str = "settings conflict";
 const UNPROTECTED_FAILOVER: &str = "a planned failover can give a lock a second holder";
+const PROTECTED_FAILOVER: &str = "a planned failover is protected again";
 const STRAY_ADDRESS: &str = "an address leads to another store";
 const NOT_A_MEMBER: &str = "it is not a member of node set";
 
 static STATE: Mutex<State> = Mutex::new(State { seen: BTreeSet::new(), deferred: Some(Vec::new()) });
 
 struct State {
-    /// The node and the advice of each warning so far.
-    seen: BTreeSet<(String, String)>,
+    /// The node, the message and the advice of each warning so far.
+    seen: BTreeSet<(String, String, String)>,
     /// The warnings that wait for [`show`]. `None` after that call.
     deferred: Option<Vec<String>>,
+}
+
+impl State {
+    /// Returns whether the event is new.
+    fn record(&mut self, fields: Fields) -> bool {
+        // The last line must not claim a protection that has ended again.
+        if fields.message == PROTECTED_FAILOVER {
+            self.seen.retain(|(node, message, _)| *node != fields.node || message != UNPROTECTED_FAILOVER);
+            return true;
+        }
+
+        self.seen.insert((fields.node, fields.message, fields.advice))
+    }
 }
 
 /// Starts to collect the warnings.
@@ -37,7 +51,7 @@ pub(super) fn collect() {
     }
 
     let filter = Targets::new()
-        .with_target("redlock::node", Level::WARN)
+        .with_target("redlock::node", Level::INFO)
         .with_target("redlock::settings", Level::WARN);
     let subscriber = tracing_subscriber::registry().with(WarningLayer).with(filter);
     // Setting it fails only if another subscriber was set, and this program sets no other.
@@ -66,7 +80,7 @@ impl<S: Subscriber> Layer<S> for WarningLayer {
         let Some(warning) = fields.warning() else { return };
 
         let mut state = state();
-        let is_new = state.seen.insert((fields.node, fields.advice));
+        let is_new = state.record(fields);
         if !is_new {
             return;
         }
@@ -97,6 +111,9 @@ impl Fields {
         if message == UNPROTECTED_FAILOVER {
             return Some(format!("warning: {node}: {message}: {reason}; {advice}"));
         }
+        if message == PROTECTED_FAILOVER {
+            return Some(format!("{node}: {message}"));
+        }
         if reason.starts_with(NOT_A_MEMBER) {
             return Some(format!("warning: {node}: {reason}"));
         }
@@ -119,5 +136,20 @@ impl Visit for Fields {
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
         self.record_str(field, &format!("{value:?}"));
+    }
+}
+
+#[test]
+fn failover_warning_returns_after_its_end() {
+    let mut state = State { seen: BTreeSet::new(), deferred: None };
+    let mut is_shown = |message: &str| {
+        let fields = Fields { message: message.to_owned(), ..Fields::default() };
+        fields.warning().is_some() && state.record(fields)
+    };
+
+    for _ in 0..2 {
+        assert!(is_shown(UNPROTECTED_FAILOVER));
+        assert!(!is_shown(UNPROTECTED_FAILOVER));
+        assert!(is_shown(PROTECTED_FAILOVER));
     }
 }

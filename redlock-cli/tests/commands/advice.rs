@@ -1,4 +1,10 @@
-//! Advice during an outage: `redlock init` only for new nodes, and only promises that come true.
+//! Advice fits its situation, and works. During an outage, `redlock init` is advised only for new nodes.
+
+mod clean_ups;
+mod errors;
+mod recipes;
+mod restarts;
+mod running_servers;
 
 use std::error::Error;
 use std::time::{Duration, SystemTime};
@@ -7,7 +13,7 @@ use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
 use redlock::{CampaignError, RunError};
 use redlock_testkit::clock_shim;
 
-use crate::support::{Finished, at, client, eventually, finish, fleet, on, quick};
+use crate::support::{Finished, Process, at, client, eventually, finish, fleet, on, quick};
 
 const INIT: &str = "redlock init";
 
@@ -161,4 +167,25 @@ fn finished_quarantine_asks_for_a_client() {
     eventually("the quarantine is over", || command(&["status"]).stdout.contains("or run `redlock wait`"));
     command(&["wait"]).exits(0);
     command(&["doctor", "--try"]).prints("Tried: a lock was taken");
+}
+
+#[test]
+fn outage_blames_no_clock() {
+    let fleet = fleet(3);
+    let file = fleet.server(0).directory().join("a.prom");
+    fleet.iter().skip(1).for_each(RedisServer::kill);
+    let job = Process::start(on(
+        &fleet,
+        &["run", "-w", "1000", "--metrics-file", file.to_str().unwrap(), "a", "echo", "ran"],
+    ));
+
+    let has_votes = |label: &str| {
+        let series = format!("node=\"{}\",vote=\"{label}\"}}", fleet.server(0).address());
+        let text = std::fs::read_to_string(&file).unwrap_or_default();
+        text.lines().any(|line| line.contains(&series) && !line.ends_with(" 0"))
+    };
+    eventually("the healthy node has voted", || has_votes("not_ready") || has_votes("clock"));
+
+    assert!(!has_votes("clock") && !has_votes("granted"));
+    assert_eq!(job.stdout(), "");
 }

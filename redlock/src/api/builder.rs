@@ -260,7 +260,7 @@ impl LocksBuilder {
     }
 
     /// The longest TTL that a lock may have (`maxExpiration`), up to 365 days. The default is 30 s, or the
-    /// default TTL if that is longer.
+    /// default TTL if that is longer. A shorter value lowers the default TTL, unless [`ttl`](Self::ttl) has set it.
     ///
     /// All clients of the nodes must use the same value, in other programs too. The nodes store it, and
     /// [`build`](LocksBuilder::build) refuses a different one. To change it, stop all clients, and run

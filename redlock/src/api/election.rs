@@ -2,6 +2,7 @@
 
 mod activity;
 mod candidate;
+mod cutoff;
 mod eligibility;
 mod ending;
 mod error;
@@ -187,10 +188,11 @@ impl Election {
     }
 
     /// How much validity must be left when a leader with failing renewals is told to stop: a quarter of the
-    /// TTL by default. The work has this time to end.
+    /// TTL by default. [`run`](Election::run) and [`keep_running`](Election::keep_running) give the work three quarters
+    /// of it to end. The rest is a reserve, so that the work is dropped before another leader can begin.
     ///
-    /// Use at most half of the [TTL](Election::ttl): work that needs 10 s to stop needs a TTL of 20 s. With a longer
-    /// margin, the first campaign logs the warning "settings conflict". From about two thirds of the TTL, the margin
+    /// Use 1.5 times the clean-up, and a [TTL](Election::ttl) of 4 times the clean-up. With a margin above half of the
+    /// TTL, the first campaign logs the warning "settings conflict". From about two thirds of the TTL, the margin
     /// would stop a healthy leader before its renewal, so half of the TTL is used instead.
     pub fn stop_margin(mut self, margin: Duration) -> Self {
         self.stop_margin = Some(margin);
@@ -200,6 +202,9 @@ impl Election {
     /// How long [`run`](Election::run) waits for the work to return after a request to stop, before it drops
     /// the work. No limit by default, because the leadership is renewed meanwhile. It does not apply when
     /// renewals fail. For [`keep_running`](Election::keep_running) the default is 1 s.
+    ///
+    /// The timeout of [`Locks::shutdown`] does not extend it. If work that awaits [`Term::stop_requested`] is dropped,
+    /// the warning "clean-up of leader was cancelled" names the limit.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self

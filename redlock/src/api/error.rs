@@ -89,7 +89,7 @@ impl fmt::Display for QuarantineAdvice<'_> {
         });
         match quarantines.max() {
             Some(left) if left > DEFAULT_MAX_TTL.get() + MARGIN => {
-                write!(f, ". A quarantine lasts for maxExpiration, which a long TTL raises; {TTL_ADVICE}")
+                write!(f, ". A quarantine lasts for maxExpiration, which max_ttl or a long TTL raises, so keep both short; {TTL_ADVICE}")
             }
             Some(_) if self.0.quorum.nodes() == 1 => f.write_str(
                 ". If a second holder after a restart is harmless, give all clients restartGuard = false (in Rust: restart_guard(false))",
@@ -147,9 +147,24 @@ impl fmt::Display for BusyDetails<'_> {
             Self([], Some(holding)) if holding.is_own => {
                 f.write_str("this process held it throughout: another task, or the caller, since locks are not re-entrant")
             }
+            // A holder that has waited keeps its entry, so such a refusal is no sign of a waiter.
+            Self(nodes, Some(holding)) if holding.readers == 0 && !nodes.is_empty() => write_behind_holder(f, nodes),
             Self(nodes, _) => Nodes(nodes).fmt(f),
         }
     }
+}
+
+/// Writes the nodes' replies for a lock that is known to have an exclusive holder.
+fn write_behind_holder(f: &mut fmt::Formatter<'_>, nodes: &[NodeReport]) -> fmt::Result {
+    for (index, report) in nodes.iter().enumerate() {
+        let separator = if index == 0 { "" } else { "; " };
+        if refuses_for_queue(report) {
+            write!(f, "{separator}{}: queued behind the holder", report.node)?;
+        } else {
+            write!(f, "{separator}{report}")?;
+        }
+    }
+    Ok(())
 }
 
 /// Formats how many permits of a semaphore were seen with a holder.
@@ -206,8 +221,8 @@ pub enum AcquireError {
     /// The TTL and the [takeover delay](crate::Lock::takeover_delay) together are longer than this `Locks` allows.
     #[error(
         "the TTL plus any takeover_delay is {ttl:?}, but maxExpiration is {max:?}; shorten them by {:?}, or stop \
-         all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`). A held lock is renewed, so \
-         neither needs to cover the work: limit that with renew_at_most (run --max-time), or its rate with once_per",
+         all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`; in Rust: `.init()`, once). \
+         A held lock is renewed, so neither needs to cover the work: limit that with renew_at_most (run --max-time), or its rate with once_per",
         ttl.saturating_sub(*max)
     )]
     TtlAboveMax {
@@ -220,7 +235,8 @@ pub enum AcquireError {
     /// was restarted would let others in after that.
     #[error(
         "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); use --once-per \
-         (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration (`redlock init --max-ttl`)"
+         (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration \
+         (`redlock init --max-ttl`; in Rust: `.init()`, once)"
     )]
     LeastTimeAboveMax {
         /// The requested value.
@@ -404,11 +420,14 @@ pub enum RunError {
 debug_as_message!(RunError);
 
 fn did_not_run(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    // The source names the lock and the cause. Code that prints the whole chain prints it by itself.
+    if f.alternate() {
+        return write!(f, "the work did not run: {why}");
+    }
+
     f.write_str("the work ")?;
     if let Some(name) = why.name() {
         write!(f, "under {name} ")?;
     }
-    write!(f, "did not run: {}", why.public_text())?;
-    // Code that prints the whole chain prints the source by itself.
-    if f.alternate() { write!(f, ": {why}") } else { Ok(()) }
+    write!(f, "did not run: {}", why.public_text())
 }

@@ -280,6 +280,7 @@ impl Locks {
     ///
     /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
     /// [`Election::run`](crate::Election::run) returns when their work has ended.
+    /// The work is dropped after its [`grace`](crate::Election::grace), however long `timeout` is.
     ///
     /// This applies to all clones and cannot be undone. Cancel safe: after a dropped future acquiring stays
     /// off, and open guards are still renewed.

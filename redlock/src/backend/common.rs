@@ -25,6 +25,7 @@ pub(crate) mod dial;
 pub(crate) mod dispatch;
 pub(crate) mod endpoint;
 pub(crate) mod failure;
+pub(crate) mod findings;
 #[cfg(test)]
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod fixture;

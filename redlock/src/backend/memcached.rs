@@ -37,6 +37,7 @@ use shard::Shard;
 
 use crate::backend::common::addresses::diagnosis;
 use crate::backend::common::dispatch::Dispatch;
+use crate::backend::common::findings;
 use crate::backend::common::task::Task;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
@@ -235,9 +236,8 @@ async fn examine(shard: &Shard) -> Result<Examination, NodeError> {
     Ok(Examination { processes: vec![session.process_at_address], ..examination })
 }
 
-/// Adds the examination of a further server to that of the node.
+/// Adds the examination of a further server to that of the node, apart from its findings.
 fn merge_examinations(mut merged: Examination, other: Examination) -> Examination {
-    merged.findings.extend(other.findings);
     merged.round_trips.extend(other.round_trips);
     merged.processes.extend(other.processes);
     // The servers may be on several machines.
@@ -346,15 +346,20 @@ impl Node for MemcachedNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let mut examinations = Vec::new();
+            let mut of_servers = Vec::new();
             let mut absent = Vec::new();
             for shard in &self.shards {
                 match examine(shard).await {
-                    Ok(examination) => examinations.push(examination),
+                    Ok(examination) => {
+                        of_servers.push((shard.server.to_string(), examination.findings.clone()));
+                        examinations.push(examination);
+                    }
                     Err(error) => absent.push(error),
                 }
             }
 
             let mut merged = examinations.into_iter().reduce(merge_examinations).unwrap_or_default();
+            merged.findings = findings::merge(&of_servers);
             merged.address_check = Some(diagnosis(&self.env, &self, |node| {
                 Box::pin(async move { addresses::check_all(&node.shards).await })
             }));

@@ -72,7 +72,9 @@ fn read_ttls(table: &Table<'_>, backend: Backend) -> Result<Settings, ConfigErro
         settings.max_ttl = ttl(&entry)?;
         if settings.max_ttl < settings.ttl {
             let ttl = settings.ttl.get();
-            return Err(entry.invalid(format!("it is shorter than expiration, which is {ttl:?}")));
+            let max = settings.max_ttl.get();
+            let advice = format!("set expiration to at most {max:?}");
+            return Err(entry.invalid(format!("it is shorter than expiration, which is {ttl:?}; {advice}")));
         }
     }
 

@@ -50,12 +50,14 @@ pub struct Finding {
     pub node: Option<Arc<str>>,
     /// The finding.
     pub kind: FindingKind,
+    /// Replaces the advice of the kind, if that does not fit the client's settings.
+    pub(crate) fitted_advice: Option<String>,
 }
 
 impl Finding {
     /// A finding about one node, or about all of them together with `None`.
     pub fn new(node: Option<Arc<str>>, kind: FindingKind) -> Self {
-        Self { node, kind }
+        Self { node, kind, fitted_advice: None }
     }
 
     /// How bad it is.
@@ -63,9 +65,9 @@ impl Finding {
         self.kind.severity()
     }
 
-    /// The advice. `None` if nothing needs to be done.
+    /// The advice for this client's settings. `None` if nothing needs to be done.
     pub fn advice(&self) -> Option<String> {
-        self.kind.advice()
+        self.fitted_advice.clone().or_else(|| self.kind.advice())
     }
 }
 
@@ -367,7 +369,8 @@ impl FindingKind {
             Self::PoliciesDiffer { .. } => "set all of them to noeviction",
             Self::NotExamined => "check by hand that it neither forgets nor evicts locks",
             Self::Unreadable { .. } => "allow this client to read it, or check it by hand",
-            Self::Unreachable { .. } => "start it, or check its address and the network",
+            Self::Unreachable { error } => unreachable_advice(&error.detail),
+            Self::Unusable { error } if doubts_scheme(&error.detail) => SCHEME_ADVICE,
             // The error itself says what was expected.
             Self::Unusable { .. } => return None,
             Self::HasReplicas { .. } => {
@@ -394,18 +397,18 @@ impl FindingKind {
             }
             Self::MemoryNearlyFull { .. } => "raise maxmemory, or move other data elsewhere",
             Self::ForgetsOnRestart { .. } => {
-                "safe with the restart guard, but costs a quarantine; without it, set appendfsync always, \
-                 or start the server again only after maxExpiration"
+                "safe with the restart guard, but costs a quarantine; without it, set appendonly yes and \
+                 appendfsync always, or start the server again only after maxExpiration"
             }
             Self::DiskFails { .. } => "make room on its disk; its log has the reason",
             Self::Loading => "wait until it has loaded: `redlock wait` ends then",
             Self::ClientsNearlyFull { .. } => {
-                "raise maxclients, or find the clients that open so many connections"
+                "raise maxclients (memcached: -c), or find the clients that open so many connections"
             }
             Self::NotPermitted { user, missing } => {
                 return Some(format!("ACL SETUSER {} {}", Readable(user), acl_rules(missing)));
             }
-            Self::PlainText => "use TLS (rediss://), or a network that nobody else can read",
+            Self::PlainText => "use TLS (rediss://, zookeepers://), or a network that nobody else can read",
             Self::NoPassword => "set requirepass or ACL users there, and log in",
             Self::UnusedPassword => "set requirepass there, or leave the password out here",
             Self::ClockOff { .. } => {
@@ -439,6 +442,40 @@ impl FindingKind {
         };
         Some(advice.to_owned())
     }
+}
+
+const SCHEME_ADVICE: &str = "the port is open, so check the server's log and the URL: rediss://, memcacheds://, \
+    etcds:// and zookeepers:// use TLS, and the schemes without the last s do not";
+
+/// The advice for a server whose failure may pass. One that has replied, or has accepted a connection, runs already.
+pub(crate) fn unreachable_advice(detail: &str) -> &'static str {
+    const START: &str = "start it, or check its address and the network";
+
+    // The error of an ensemble describes all its members. Those that are down come first.
+    if NodeError::mentions_refusal(detail) {
+        return START;
+    }
+    if doubts_scheme(detail) {
+        return SCHEME_ADVICE;
+    }
+    if shows_running_server(detail) {
+        return "remove that cause if it lasts; `redlock wait` ends when the node serves again";
+    }
+
+    START
+}
+
+/// Whether the server has replied that it cannot serve now.
+fn shows_running_server(detail: &str) -> bool {
+    const REPLIES: [&str; 6] =
+        ["max number of clients", "too many open connections", "LOADING", "BUSY", "no leader", "a leader?"];
+
+    REPLIES.iter().any(|words| detail.contains(words))
+}
+
+/// Whether a backend suspects that only one side uses TLS.
+fn doubts_scheme(detail: &str) -> bool {
+    ["agree on TLS", "speak TLS", "only TLS", "without TLS?"].iter().any(|words| detail.contains(words))
 }
 
 /// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into `~redlock:*`.

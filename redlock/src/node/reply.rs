@@ -102,8 +102,8 @@ pub enum RefusalReason {
     /// The node may have forgotten locks that are still held, so it grants no new ones for now.
     #[error("in quarantine because it is new, restarted or flushed")]
     Quarantined,
-    /// An earlier waiter is in the wait queue. The name may be held or free.
-    #[error("an earlier waiter is first in the queue")]
+    /// An earlier waiter is in the wait queue. The name may be held or free. A holder that has waited keeps its entry.
+    #[error("the holder or an earlier waiter is first in the queue")]
     Queued,
 }
 

@@ -65,6 +65,11 @@ pub(crate) fn failover_unprotected(node: &str, reason: &str, advice: &str) {
 }
 
 #[cfg(feature = "redis")]
+pub(crate) fn failover_protected_again(node: &str) {
+    info!(target: NODE, node, "a planned failover is protected again");
+}
+
+#[cfg(feature = "redis")]
 pub(crate) fn cluster_unguarded(node: &str) {
     warn!(target: NODE, node, "node is a Cluster, which the restart guard does not cover");
 }
@@ -208,6 +213,10 @@ pub(crate) fn leadership_lost(election: &LockName, epoch: FencingToken, reason: 
 
 pub(crate) fn won_too_late(election: &LockName, epoch: FencingToken) {
     warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "election was won too late; campaigning again");
+}
+
+pub(crate) fn clean_up_cancelled(election: &LockName, epoch: FencingToken, reason: &str, advice: &str) {
+    warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), reason, advice, "clean-up of leader was cancelled");
 }
 
 pub(crate) fn work_stalled(election: &LockName, epoch: FencingToken, timeout: Duration) {

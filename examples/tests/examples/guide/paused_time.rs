@@ -23,3 +23,23 @@ async fn a_jump_of_the_clock_expires_the_lock() -> anyhow::Result<()> {
     assert_eq!(guard.lost().await, Some(LostReason::Expired));
     Ok(())
 }
+
+#[tokio::test(start_paused = true)]
+async fn sleep_keeps_the_lock() -> anyhow::Result<()> {
+    let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
+    let guard = locks.lock("report").acquire().await?;
+
+    tokio::time::sleep(10 * locks.ttl()).await;
+    assert!(guard.is_valid());
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn revoke_injects_a_loss() -> anyhow::Result<()> {
+    let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
+
+    let guard = locks.lock("import").acquire().await?;
+    locks.revoke("import").await?;
+    assert_eq!(guard.lost().await, Some(LostReason::Revoked));
+    Ok(())
+}

@@ -39,6 +39,7 @@ impl<L: Lease> Supervisor<'_, L> {
         let Some(action) = self.stop.step(alive, Instant::now()) else { return };
         match action {
             Action::TerminateSteps => self.terminate_steps(),
+            Action::TerminateAll if is_serving => self.interrupt_clean_up(),
             Action::TerminateAll => {
                 self.terminate_all();
             }
@@ -161,6 +162,19 @@ impl<L: Lease> Supervisor<'_, L> {
         self.service.extend(steps);
     }
 
+    /// Terminates the processes of a service that has not ended. It may still exit with 0, so this needs a warning.
+    fn interrupt_clean_up(&mut self) {
+        let interrupted = self.terminate_all().join(", ");
+        let Some(Limit { length, option, .. }) = self.stop.limit() else { return };
+        if interrupted.is_empty() {
+            return;
+        }
+
+        self.keeper.warn(format!(
+            "the command has used most of its {length:.1?} to stop ({option}); sending SIGTERM to {interrupted}"
+        ));
+    }
+
     fn terminate_orphans(&mut self) {
         let left = self.terminate_all().join(", ");
         if left.is_empty() {
@@ -171,6 +185,17 @@ impl<L: Lease> Supervisor<'_, L> {
             "the command has ended, and left running: {left}. Stopping these processes, \
              because they may rely on the lock; `redlock run --close` leaves them running"
         ));
+    }
+
+    /// Kills the command because only the kill margin is left of the lock's validity.
+    pub(super) fn kill_before_expiry(&mut self) {
+        let was_killed = self.stop.stage() == Stage::Killed;
+        self.kill_all(EndReason::LockLost(None));
+
+        if !was_killed {
+            self.keeper
+                .warn("the command has not ended, and its lock is about to expire (--grace); killing it");
+        }
     }
 
     fn kill_at_limit(&mut self, limit: Limit) {

@@ -235,9 +235,11 @@ impl LocksBuilder {
         // The default of `maxExpiration` depends on the TTL.
         let mut settings = Settings { ttl, max_ttl: Settings::new(ttl).max_ttl, ..self.settings.clone() };
         if let Some(max) = self.max_ttl {
-            settings.max_ttl = Ttl::new(max)?;
+            settings = settings.with_max_ttl(Ttl::new(max)?);
         }
-        if ttl > settings.max_ttl {
+
+        // Only the default TTL is lowered to fit. A TTL that the caller has set is refused.
+        if self.ttl.is_some() && ttl > settings.max_ttl {
             return Err(BuildError::TtlAboveMax { ttl: ttl.get(), max: settings.max_ttl.get() });
         }
 

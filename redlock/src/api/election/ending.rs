@@ -1,5 +1,6 @@
 //! Distinguishes a free resignation from one that failing renewals have forced. Both release a valid lock.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 
 use super::eligibility::Candidacy;
@@ -15,9 +16,19 @@ pub(crate) struct Ending {
     stop_deadline: Mutex<Option<Instant>>,
     /// Set before a valid term is released.
     cause: OnceLock<TermEnd>,
+    /// Whether the work has awaited the request to stop. Other work expects to be dropped.
+    has_clean_up: AtomicBool,
 }
 
 impl Ending {
+    pub(super) fn expect_clean_up(&self) {
+        self.has_clean_up.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_clean_up(&self) -> bool {
+        self.has_clean_up.load(Ordering::Relaxed)
+    }
+
     /// The end to report, once the lock was released (`None`) or lost.
     pub(crate) fn end(&self, lost: Option<LostReason>) -> TermEnd {
         match lost {

@@ -107,21 +107,25 @@ impl CampaignError {
 }
 
 fn not_elected(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    // The source names the lock and the cause. Code that prints the whole chain prints it by itself.
+    if f.alternate() {
+        return write!(f, "the leadership was not won: {why}");
+    }
+
     f.write_str("the leadership ")?;
     if let Some(name) = why.name() {
         write!(f, "of {name} ")?;
     }
-    write!(f, "was not won: {}", why.public_text())?;
-    // Code that prints the whole chain prints the source by itself.
-    if f.alternate() { write!(f, ": {why}") } else { Ok(()) }
+    write!(f, "was not won: {}", why.public_text())
 }
 
 fn not_proclaimed(why: &ExtendError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    f.write_str(match why {
-        ExtendError::Failed { .. } => "the value was not proclaimed yet: too few nodes stored it in time",
+    let (outcome, summary) = match why {
+        ExtendError::Failed { .. } => ("the value was not proclaimed yet", "too few nodes stored it in time"),
         ExtendError::Lost(_) | ExtendError::Released => {
-            "the value was not proclaimed: the leadership has ended"
+            ("the value was not proclaimed", "the leadership has ended")
         }
-    })?;
-    if f.alternate() { write!(f, ": {why}") } else { Ok(()) }
+    };
+
+    if f.alternate() { write!(f, "{outcome}: {why}") } else { write!(f, "{outcome}: {summary}") }
 }

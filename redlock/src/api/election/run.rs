@@ -148,7 +148,7 @@ impl Election {
                 // The deadline is polled first, so work that must stop is not polled again. This statement drops the
                 // work, before the leadership ends.
                 let flow = match select(runner.deadline(&mut leadership), work).await {
-                    Either::Left(_) => ControlFlow::Continue(WorkEnd::Stopped),
+                    Either::Left((cutoff, _)) => ControlFlow::Continue(WorkEnd::Cancelled(cutoff)),
                     Either::Right((output, _)) => classify(output),
                 };
 

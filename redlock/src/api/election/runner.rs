@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
+use super::cutoff::Cutoff;
 use super::eligibility::Candidacy;
 use super::term::StopReason;
 use super::{Announcement, CampaignError, Election, Leadership};
@@ -27,7 +28,9 @@ pub(super) enum WorkEnd {
     Done,
     /// The work has returned an error with this text.
     Failed(String),
-    /// The work was dropped, or has ended the loop.
+    /// The work was dropped at this limit.
+    Cancelled(Cutoff),
+    /// The work has ended the loop.
     Stopped,
 }
 
@@ -96,13 +99,13 @@ impl<'a> Runner<'a> {
     }
 
     /// Completes when the work must be dropped.
-    pub(super) fn deadline<'b>(&'b mut self, leadership: &'b mut Leadership) -> BoxFuture<'b, ()> {
+    pub(super) fn deadline<'b>(&'b mut self, leadership: &'b mut Leadership) -> BoxFuture<'b, Cutoff> {
         Box::pin(async move {
             let Election { locks, grace, .. } = self.election;
             let env = locks.env();
             let protections = locks.protections();
 
-            let reason = leadership.stop_requested().await;
+            let reason = leadership.must_stop().await;
             self.phase = Phase::Stopping;
 
             // Only tests switch this safeguard off. The next leader can then begin while the work still runs.
@@ -112,7 +115,7 @@ impl<'a> Runner<'a> {
 
             // Another leader may have begun, so the work gets no more time.
             if matches!(reason, StopReason::Lost(_)) && protections.stop_in_time() {
-                return;
+                return Cutoff::Validity;
             }
 
             let too_late = async {
@@ -131,12 +134,13 @@ impl<'a> Runner<'a> {
                     leadership.step_down_requested().await;
                 }
                 env.sleep_until(env.now().saturating_add(grace)).await;
+                grace
             };
 
             tokio::select! {
                 biased;
-                () = too_late => {}
-                () = too_long => {}
+                () = too_late => Cutoff::Validity,
+                grace = too_long => Cutoff::Grace(grace),
             }
         })
     }
@@ -154,6 +158,10 @@ impl<'a> Runner<'a> {
 
         match end {
             WorkEnd::Done | WorkEnd::Stopped => self.phase = Phase::Pausing,
+            WorkEnd::Cancelled(cutoff) => {
+                cutoff.report(&leadership);
+                self.phase = Phase::Pausing;
+            }
             WorkEnd::Failed(error) => {
                 self.election.shared.meters.work_failed();
                 events::work_failed(leadership.name(), leadership.epoch(), &error);

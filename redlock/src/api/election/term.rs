@@ -269,6 +269,12 @@ impl Term {
     /// After it has completed once, another call may wait again, because a late renewal can succeed. Cancel
     /// safe and level-triggered.
     pub async fn stop_requested(&self) -> StopReason {
+        self.ending.expect_clean_up();
+        self.must_stop().await
+    }
+
+    /// As [`stop_requested`](Self::stop_requested), for the library's own use. It is no sign of a clean-up.
+    pub(super) async fn must_stop(&self) -> StopReason {
         let lost = async {
             match self.held.lost().await {
                 Some(reason) => StopReason::Lost(reason),

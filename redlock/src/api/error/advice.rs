@@ -136,13 +136,25 @@ impl RunError {
 /// When a quorum of nodes will have freed the lock, unless it is renewed.
 fn free_in(nodes: &[NodeReport]) -> Option<Duration> {
     let size = nodes.first()?.quorum.size();
-    let held = nodes.iter().filter_map(|node| match &node.vote {
-        NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Held => refusal.remaining,
-        _ => None,
-    });
 
     // The expiry that completes the quorum frees the lock.
-    let mut left: Vec<Duration> = held.collect();
+    let mut left: Vec<Duration> = nodes.iter().filter_map(node_free_in).collect();
     left.sort_unstable();
-    left.get(size - 1).copied()
+    let wait = *left.get(size - 1)?;
+
+    // A lock that is free by now may be on its way to another waiter, who can hold it for any time.
+    if wait.is_zero() { None } else { Some(wait) }
+}
+
+/// When one node will have freed the lock. An inspection is more recent than the vote.
+fn node_free_in(node: &NodeReport) -> Option<Duration> {
+    if node.free_in.is_some() {
+        return node.free_in;
+    }
+
+    match &node.vote {
+        NodeVote::Granted => Some(Duration::ZERO),
+        NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Held => refusal.remaining,
+        _ => None,
+    }
 }

@@ -12,7 +12,7 @@ const fn secs(seconds: u64) -> Duration {
 fn nodes(votes: [NodeVote; 3]) -> Vec<NodeReport> {
     let report = |(index, vote)| {
         let (node, quorum) = (format!("10.0.0.{index}").into(), Quorum::majority(3).unwrap());
-        NodeReport { node, vote, quorum, quarantine: None, snapshot: None, is_release: false }
+        NodeReport { node, vote, quorum, quarantine: None, snapshot: None, is_release: false, free_in: None }
     };
     votes.into_iter().enumerate().map(report).collect()
 }
@@ -128,14 +128,18 @@ fn source_chain_has_the_cause_without_repetition() {
             assert_eq!(texts[1..], [error.to_string()]);
             let whole = texts.join(": ");
             assert!(texts[0].split(": ").all(|part| !texts[1].contains(part)), "{whole}");
-            assert_eq!(format!("{outer:#}"), whole, "what has no chain printer can have it all");
         }
+        assert_eq!(format!("{run:#}"), format!("the work did not run: {error}"));
+        assert_eq!(format!("{campaign:#}"), format!("the leadership was not won: {error}"));
     }
     let failed = ExtendError::Failed { name: LockName::new("a").unwrap(), nodes: Vec::new() };
     for why in [failed, ExtendError::Lost(LostReason::Expired), ExtendError::Released] {
         let error = ProclaimError::from(why.clone());
         assert!(error.source().is_some_and(|source| source.is::<ExtendError>()));
-        assert_eq!(format!("{error:#}"), format!("{error}: {why}"));
+
+        let short = error.to_string();
+        let (outcome, _) = short.split_once(": ").unwrap();
+        assert_eq!(format!("{error:#}"), format!("{outcome}: {why}"));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Turns a failed acquisition into an error that says who holds the lock, or which nodes are at fault.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 
@@ -124,7 +125,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let attempts = acquisition.attempts();
     let is_outage = is_outage(acquisition);
 
-    let nodes = match acquisition.failure.take() {
+    let mut nodes = match acquisition.failure.take() {
         Some(failure) if is_outage && !ended_too_early(&failure) => {
             let nodes = with_earlier_use(acquisition, failure.nodes).await;
             return AcquireError::Unavailable { name, waited, attempts, nodes };
@@ -160,7 +161,21 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
         Some(lease) => Some(Holding::of_this_process(&lease.hold(), view.and_then(SlotView::holder))),
         None => view.and_then(|slot| other_holder(acquisition, slot)),
     };
+    if let Some(slot) = view {
+        add_expiries(&mut nodes, acquisition, slot);
+    }
     AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
+}
+
+/// Records when each node is free. The last round may be old, or may have ended before a free node replied.
+fn add_expiries(nodes: &mut [NodeReport], acquisition: &Acquisition<'_>, slot: &SlotView) {
+    for (report, node) in nodes.iter_mut().zip(&slot.view.nodes) {
+        // The keys of this acquisition are being released.
+        let owner = node.answer.as_ref().ok().and_then(|reply| reply.owner);
+        let is_own = acquisition.own_owners().any(|ours| Some(ours) == owner);
+
+        report.free_in = if is_own { Some(Duration::ZERO) } else { node.free_in() };
+    }
 }
 
 /// Whether the wait limit ended a round before the nodes had time to reply.

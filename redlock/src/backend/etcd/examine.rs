@@ -14,7 +14,7 @@ use crate::backend::common::addresses::{STRAY_ADVICE, diagnosis};
 use crate::backend::common::version_numbers;
 use crate::compact::join_all;
 use crate::id::Instant;
-use crate::node::{Effect, Examination, FindingKind, Identity, NodeErrorKind, Severity};
+use crate::node::{Effect, Examination, FindingKind, Identity, NodeErrorKind, Severity, unreachable_advice};
 
 /// The oldest version that is accepted.
 const MIN_VERSION: (u32, u32) = (3, 4);
@@ -143,7 +143,7 @@ impl EtcdState {
             )),
             Err(failure) => Some((
                 format!("its member {address} does not answer: {}", failure.detail),
-                "start it, or check its address and the network",
+                unreachable_advice(&failure.detail),
             )),
         }
     }

@@ -238,7 +238,8 @@ fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
         return wrong_protocol(text).with_unknown_effect();
     }
 
-    let hint = if may_need_tls { "; the server may be restarting, or may accept only TLS" } else { "" };
+    let hint =
+        if may_need_tls { "; the server may be restarting, or may accept only TLS (etcds://)" } else { "" };
     let detail = format!("the connection ended before the reply: {text}{hint}");
     Failure::unreachable(NodeErrorKind::Disconnected, detail).with_unknown_effect()
 }

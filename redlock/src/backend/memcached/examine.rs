@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::codec::{Pipeline, Response};
+use super::config::MemcachedConfig;
 use super::failure::protocol_error;
 use super::keys;
 use super::link::{call, field, number};
@@ -29,8 +30,8 @@ impl Shard {
         };
 
         let host = &self.server.host;
-        let has_tls = self.config.access.tls.is_some();
-        let mut examination = Examination::new(findings(stats, settings, host, has_tls, &session.version));
+        let mut examination =
+            Examination::new(findings(stats, settings, host, &self.config, &session.version));
         examination.host = Some(host.clone());
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
@@ -65,20 +66,36 @@ fn note(what: &str, advice: &str) -> FindingKind {
 }
 
 /// Reports the settings that matter for locks.
-fn findings(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &str) -> Vec<FindingKind> {
+fn findings(
+    stats: &Stats,
+    settings: &Stats,
+    host: &str,
+    config: &MemcachedConfig,
+    version: &str,
+) -> Vec<FindingKind> {
     let mut findings = vec![
         FindingKind::Version { version: version.to_owned() },
-        warning(
-            "a restart loses all locks",
-            "safe with the restart guard, but costs a quarantine; without it, start the server again only after maxExpiration",
-        ),
+        warning("a restart loses all locks", restart_advice(config)),
     ];
 
     check_eviction_settings(settings, &mut findings);
-    check_data_loss(stats, settings, &mut findings);
+    check_data_loss(stats, settings, config.is_guarded(), &mut findings);
     check_connections(stats, settings, &mut findings);
-    check_security(settings, host, has_tls, &mut findings);
+    check_security(settings, host, config.access.tls.is_some(), &mut findings);
     findings
+}
+
+fn restart_advice(config: &MemcachedConfig) -> &'static str {
+    if config.is_guarded() {
+        return "safe with the restart guard, but costs a quarantine";
+    }
+    if config.is_sharded() {
+        return "the restart guard does not cover it, so a restart can give a lock a second holder: use independent \
+                servers, each as a node of its own; or start a server again only after maxExpiration";
+    }
+
+    "the restart guard is off, so a restart can give a lock a second holder: set `restartGuard = true` in every \
+     client; or start the server again only after maxExpiration"
 }
 
 /// Reports what the server does when its memory is full.
@@ -105,7 +122,7 @@ fn check_eviction_settings(settings: &Stats, findings: &mut Vec<FindingKind>) {
 }
 
 /// Reports further risks of losing locks: a proxy, a lack of memory, and flushes.
-fn check_data_loss(stats: &Stats, settings: &Stats, findings: &mut Vec<FindingKind>) {
+fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: &mut Vec<FindingKind>) {
     if field(settings, "proxy_enabled") == Some("yes") {
         findings.push(warning(
             "is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it",
@@ -134,10 +151,12 @@ fn check_data_loss(stats: &Stats, settings: &Stats, findings: &mut Vec<FindingKi
     }
 
     if field(settings, "flush_enabled") == Some("yes") {
-        findings.push(note(
-            "accepts flush_all, which deletes all locks",
-            "start it with -F; the restart guard protects locks, but each flush_all stops new ones for maxExpiration",
-        ));
+        let advice = if is_guarded {
+            "start it with -F; the restart guard protects locks, but each flush_all stops new ones for maxExpiration"
+        } else {
+            "start it with -F; without the restart guard, a flush_all can give a lock a second holder"
+        };
+        findings.push(note("accepts flush_all, which deletes all locks", advice));
     }
 }
 

@@ -8,7 +8,8 @@ use crate::backend::common::handshake;
 use crate::node::NodeErrorKind;
 
 /// The advice for a server that does not behave like memcached.
-const HINT: &str = "is it memcached 1.6 or later, and do both sides agree on TLS?";
+const HINT: &str =
+    "is it memcached 1.6 or later (memcached://, or memcacheds:// for TLS), and do both sides agree on TLS?";
 
 /// The connection broke. rustls may tell of a certificate that was refused only now.
 pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {

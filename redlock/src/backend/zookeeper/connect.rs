@@ -229,7 +229,7 @@ async fn find_reasons(shared: &ZooKeeperState) -> Failure {
         }
         None => {
             "it accepts connections but grants no session; does the ensemble have a leader, and is it \
-             ZooKeeper without TLS?"
+             ZooKeeper without TLS? With TLS, write zookeepers://"
         }
     };
 

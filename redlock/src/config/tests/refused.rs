@@ -44,7 +44,7 @@ fn a_setting_out_of_range_is_refused() {
         ("expiration = 0", "a TTL of 0ns is out of range; it must be between 10ms and 365 days"),
         ("expiration = '366d'", "a TTL of 31622400s is out of range; it must be between 10ms and 365 days"),
         ("maxExpiration = '0s'", "a TTL of 0ns is out of range; it must be between 10ms and 365 days"),
-        ("maxExpiration = '2s'", "it is shorter than expiration, which is 3s"),
+        ("maxExpiration = '2s'", "it is shorter than expiration, which is 3s; set expiration to at most 2s"),
         ("nodeTimeout = 0", "it must be at least 1ms"),
         ("nodeTimeout = '999us'", "it must be at least 1ms"),
         ("acquireInterval = '0s'", "it must be at least 1ms"),

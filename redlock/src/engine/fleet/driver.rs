@@ -240,6 +240,7 @@ impl Driver {
                 quarantine,
                 snapshot: snapshot.clone(),
                 is_release: false,
+                free_in: None,
             });
         }
         reports

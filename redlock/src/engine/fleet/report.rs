@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::engine::dispatch::is_skipped;
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
@@ -24,6 +25,8 @@ pub struct NodeReport {
     pub(crate) snapshot: Option<Arc<FleetSnapshot>>,
     /// Whether the request was a release.
     pub(crate) is_release: bool,
+    /// The time until the lock is free on this node, if an inspection after the round has shown it.
+    pub(crate) free_in: Option<Duration>,
 }
 
 /// The vote of a node, with its reason.
@@ -179,6 +182,7 @@ fn a_node_that_has_not_replied_does_not_count_as_granting() {
                 quarantine: None,
                 snapshot: None,
                 is_release: false,
+                free_in: None,
             }
         });
     let readiness = readiness_of(&reports).unwrap();

@@ -273,6 +273,16 @@ impl NodeView {
         self.standing.may_grant()
     }
 
+    /// The time until this node can grant the lock, unless it is renewed. `None` if the reply does not show that.
+    pub(crate) fn free_in(&self) -> Option<Duration> {
+        if !self.may_grant() || self.rejected.is_some() {
+            return None;
+        }
+
+        let reply = self.answer.as_ref().ok()?;
+        if reply.held { reply.remaining } else { Some(Duration::ZERO) }
+    }
+
     /// Whether nobody has the lock on this node, and the node may grant it.
     fn is_free(&self) -> bool {
         self.may_grant() && self.rejected.is_none() && self.answer.as_ref().is_ok_and(|reply| !reply.held)

@@ -1,5 +1,6 @@
 //! Compares the metrics, events and spans on real servers with the tables of `docs/monitoring.md`.
 
+mod clean_ups;
 mod closed;
 mod example;
 mod journal;

@@ -63,7 +63,8 @@ fn without_echo(text: &str) -> &'static str {
 /// Part of the reply of a server whose AUTH takes no user name.
 const WRONG_ARGUMENTS: &str = "wrong number of arguments";
 /// Advice for a server that does not behave like Redis.
-const PROTOCOL_HINT: &str = "is it Redis or Valkey, and do both sides agree on TLS?";
+const PROTOCOL_HINT: &str =
+    "is it Redis or Valkey (redis://, or rediss:// for TLS), and do both sides agree on TLS?";
 
 /// A server that is up and does not behave like Redis.
 pub(crate) fn not_redis(why: &str) -> Failure {

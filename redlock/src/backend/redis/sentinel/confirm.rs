@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 use super::listing::{MasterInfo, read_info};
-use super::warnings::{Cause, warn};
+use super::warnings::{Cause, report_protection, warn};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
@@ -261,6 +261,10 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>,
         return Err(ended());
     }
 
+    // Renewals show the state of a replica that the master lists.
+    let is_listed = |replica: &Endpoint| replicas.iter().any(|listed| listed.address == *replica);
+    state.failover.warnings.resolve(|cause| cause.detached_replica().is_some_and(is_listed));
+
     let now = state.env.now();
     let mut master = state.failover.master();
     master.replication_id = replication_id;
@@ -300,6 +304,9 @@ fn conclude(
         Decision::Wait => None,
         Decision::Refuse(objection) => Some(Err(refusal(&objection))),
         Decision::Count(gaps) => {
+            if awaits_acks && gaps.is_empty() {
+                report_protection(state);
+            }
             for gap in gaps {
                 warn(state, Cause::Replica(gap));
             }

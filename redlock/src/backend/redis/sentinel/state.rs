@@ -46,6 +46,9 @@ impl FailoverState {
 
     /// Records the replies of the sentinels before a connection attempt.
     pub(super) fn follow(&self, address: &Endpoint, replicas: Vec<MonitoredReplica>) {
+        // A replica that can still be promoted is announced below, and so is queried again.
+        self.warnings.resolve(|cause| cause.detached_replica().is_some());
+
         let mut master = self.master();
         if master.address.as_ref() != Some(address) {
             *master = Master { address: Some(address.clone()), ..Master::default() };

@@ -8,7 +8,7 @@ use futures::future::{join, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::listing::read_info;
-use super::warnings::{Cause, warn};
+use super::warnings::{Cause, warn_until_resolved};
 use super::{SentinelReply, poll_pause, query_one, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
@@ -158,7 +158,7 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
 
     // Sentinels may still choose a replica whose link is down.
     if field(&info, "master_link_status") == Some("down") {
-        warn(state, Cause::Replica(Gap::NotReplicating(replica.clone())));
+        warn_until_resolved(state, Cause::Replica(Gap::NotReplicating(replica.clone())));
     }
     Inquiry::NotPromoted
 }

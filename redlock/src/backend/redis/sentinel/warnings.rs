@@ -1,4 +1,4 @@
-//! Warns while a planned failover could give a lock a second holder.
+//! Warns while a planned failover could give a lock a second holder, and reports when that has ended.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -26,45 +26,104 @@ pub(super) enum Cause {
     ListDenied(Endpoint),
 }
 
-/// The current causes, each with the time at which it was last seen.
-#[derive(Default)]
-pub(super) struct Warnings(Mutex<Vec<(Cause, Instant)>>);
+/// The evidence that ends a cause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Ends {
+    /// Renewals would show the cause again, so their silence is enough.
+    WhenUnseen,
+    /// Renewals do not show the cause, so it lasts until [`Warnings::resolve`].
+    WhenResolved,
+}
 
-/// Logs a cause, unless it is known.
+struct Warning {
+    cause: Cause,
+    seen_at: Instant,
+    ends: Ends,
+}
+
+/// The logged causes. Empty only if no warning has followed the latest report of protection.
+#[derive(Default)]
+pub(super) struct Warnings(Mutex<Vec<Warning>>);
+
+/// Logs a cause that each renewal shows, unless it is known.
 pub(super) fn warn(state: &NodeState, cause: Cause) {
-    let is_new = state.failover.warnings.record(&cause, state.env.now());
+    log(state, &cause, Ends::WhenUnseen);
+}
+
+/// Logs a cause that renewals do not show, unless it is known.
+pub(super) fn warn_until_resolved(state: &NodeState, cause: Cause) {
+    log(state, &cause, Ends::WhenResolved);
+}
+
+fn log(state: &NodeState, cause: &Cause, ends: Ends) {
+    let is_new = state.failover.warnings.record(cause, ends, state.env.now());
     if is_new {
         events::failover_unprotected(&state.config.address(), &cause.description(), cause.advice());
     }
 }
 
+/// Logs once that all causes have ended. Call it after a renewal that every replica has acknowledged.
+pub(super) fn report_protection(state: &NodeState) {
+    let have_ended = state.failover.warnings.clear_if_ended(state.env.now());
+    if have_ended {
+        events::failover_protected_again(&state.config.address());
+    }
+}
+
 impl Warnings {
     /// Returns whether the cause is new.
-    fn record(&self, cause: &Cause, now: Instant) -> bool {
-        let mut causes = lock(&self.0);
-        causes.retain(|&(_, seen_at)| is_current(seen_at, now));
+    fn record(&self, cause: &Cause, ends: Ends, now: Instant) -> bool {
+        let mut warnings = lock(&self.0);
+        let is_known = warnings.iter().any(|known| known.cause == *cause && known.is_recent(now));
 
-        if let Some((_, seen_at)) = causes.iter_mut().find(|(known, _)| known == cause) {
-            *seen_at = now;
+        warnings.retain(|known| known.cause != *cause && !known.has_ended(now));
+        warnings.push(Warning { cause: cause.clone(), seen_at: now, ends });
+        !is_known
+    }
+
+    /// Lets the matching causes end, unless they are seen again.
+    pub(super) fn resolve(&self, is_resolved: impl Fn(&Cause) -> bool) {
+        for warning in lock(&self.0).iter_mut() {
+            if is_resolved(&warning.cause) {
+                warning.ends = Ends::WhenUnseen;
+            }
+        }
+    }
+
+    /// Returns whether there were causes, and all of them have ended.
+    fn clear_if_ended(&self, now: Instant) -> bool {
+        let mut warnings = lock(&self.0);
+        if warnings.is_empty() || !warnings.iter().all(|warning| warning.has_ended(now)) {
             return false;
         }
 
-        causes.push((cause.clone(), now));
+        warnings.clear();
         true
     }
 
     pub(super) fn current(&self, now: Instant) -> Vec<Cause> {
-        let causes = lock(&self.0);
-        let current = causes.iter().filter(|&&(_, seen_at)| is_current(seen_at, now));
-        current.map(|(cause, _)| cause.clone()).collect()
+        let warnings = lock(&self.0);
+        let current = warnings.iter().filter(|warning| warning.is_recent(now));
+        current.map(|warning| warning.cause.clone()).collect()
     }
 }
 
-fn is_current(seen_at: Instant, now: Instant) -> bool {
-    now.saturating_since(seen_at) < RETENTION
+impl Warning {
+    fn is_recent(&self, now: Instant) -> bool {
+        now.saturating_since(self.seen_at) < RETENTION
+    }
+
+    fn has_ended(&self, now: Instant) -> bool {
+        self.ends == Ends::WhenUnseen && !self.is_recent(now)
+    }
 }
 
 impl Cause {
+    /// The replica that does not receive the master's writes, if that is the cause.
+    pub(super) fn detached_replica(&self) -> Option<&Endpoint> {
+        if let Self::Replica(Gap::NotReplicating(replica)) = self { Some(replica) } else { None }
+    }
+
     pub(super) fn description(&self) -> String {
         match self {
             Self::Replica(Gap::Lagging(replica)) => {

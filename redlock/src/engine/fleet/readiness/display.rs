@@ -157,7 +157,7 @@ impl Readiness {
 
         // Only now has every lock ended that the nodes have forgotten.
         if self.granting() == 0 && self.obstacles.iter().all(Obstacle::is_quarantine_over) {
-            f.write_str("; if every node has lost its data, stop all clients and then run `redlock init`")?;
+            f.write_str("; if every node has lost its data, stop all clients and then run `redlock init` (in Rust: `.init()`, once)")?;
         }
         Ok(())
     }
@@ -171,7 +171,7 @@ impl Readiness {
         match self.usage() {
             Usage::New => f.write_str(
                 "; `redlock wait` returns when the quarantine is over. In development, `redlock init` \
-                 skips it if no client holds a lock",
+                 skips it if no client holds a lock (in a Rust test: `.init()` instead of `.build()`)",
             ),
             Usage::Used => {
                 f.write_str("; locks from earlier use may still be held, so the wait is necessary")

@@ -60,7 +60,7 @@ fn text_names_quorum_and_obstacles() {
     assert_eq!(
         shown(of(1, [quarantined(2, 12)])),
         "10.0.0.2 is in quarantine for another 12 s; `redlock wait` returns when the quarantine is over. In \
-         development, `redlock init` skips it if no client holds a lock"
+         development, `redlock init` skips it if no client holds a lock (in a Rust test: `.init()` instead of `.build()`)"
     );
     assert_eq!(
         shown(of(5, [refuses(3), refuses(4), refuses(5)])),

@@ -113,22 +113,24 @@ impl fmt::Display for ConfigMismatch {
             Self::MaxTtl { theirs, ours } => write!(
                 f,
                 "its clients use maxExpiration = {theirs:?}, and this one {ours:?}; all clients of a node must agree on it: \
-                 set {theirs:?} here (maxExpiration, --max-ttl or REDLOCK_MAX_EXPIRATION), or give all clients \
+                 set {theirs:?} here (maxExpiration, max_ttl, --max-ttl or REDLOCK_MAX_EXPIRATION), or give all clients \
                  {ours:?} and, with all of them stopped, run \
-                 `redlock init --max-ttl={ours:?}`"
+                 `redlock init --max-ttl={ours:?}` (in Rust: `.init()`, once)"
             ),
             Self::Size { theirs, their_quorum, ours, our_quorum } => write!(
                 f,
                 "it belongs to a set of {theirs} {} with a quorum of {their_quorum}, and this client has {ours} \
                  with a quorum of {our_quorum}; all clients must name the same nodes. To change the list, stop all \
-                 clients and run `redlock init` with the new one; while clients run, use `redlock nodes add` or \
+                 clients and run `redlock init` with the new one (in Rust: `.init()`, once); \
+                 while clients run, use `redlock nodes add` or \
                  `redlock nodes remove`",
                 if theirs == 1 { "node" } else { "nodes" }
             ),
             Self::OtherFleet { theirs, ours } => write!(
                 f,
                 "it belongs to another set of nodes than the others (fleet {theirs:016x} instead of {ours:016x}); \
-                 check the list of nodes, and if it is right, stop all clients and run `redlock init`"
+                 check the list of nodes, and if it is right, stop all clients and run `redlock init` \
+                 (in Rust: `.init()`, once)"
             ),
             Self::LaterNodeSet { theirs, ours } => write!(
                 f,
@@ -161,7 +163,8 @@ impl fmt::Display for ConfigMismatch {
             Self::NotInRoster { ours } => write!(
                 f,
                 "it is not a member of node set {ours}, so it does not vote. Was that set created with a wrong list of \
-                 nodes? Then stop all clients and run `redlock init` with the right one. Was the list edited later? Use the list of \
+                 nodes? Then stop all clients and run `redlock init` with the right one (in Rust: `.init()`, once). \
+                 Was the list edited later? Use the list of \
                  that set, and `redlock nodes replace OLD NEW` to change an address"
             ),
             Self::ReturnedServer => write!(

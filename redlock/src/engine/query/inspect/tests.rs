@@ -60,6 +60,7 @@ fn node_that_was_not_awaited_is_not_blamed_for_an_outage() {
         quarantine: None,
         snapshot: None,
         is_release: false,
+        free_in: None,
     };
     assert!(matches!(view.nodes[0].vote_after(&round), NodeVote::Failed(_)));
     view.nodes[0].is_awaited = false;

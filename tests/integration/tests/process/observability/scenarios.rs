@@ -65,6 +65,7 @@ scenarios! {
     elections {
         leaders_come_and_go,
         work_of_a_leader_fails,
+        clean_up_is_cancelled,
         cut_off_leader_counts_as_lost,
         #[ignore = "second tier: needs real time"]
         a_leader_stalls_and_panics,
@@ -77,6 +78,7 @@ scenarios! {
     failovers {
         failover_lacks_permissions,
         replica_misses_renewals,
+        protection_returns_with_the_last_replica,
         long_takeover_delay_is_named_once,
     }
     holds {

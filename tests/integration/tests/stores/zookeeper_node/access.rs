@@ -67,7 +67,10 @@ fn acl_and_mutual_tls_work_and_explain_failures() {
     let wrong = ZooKeeperConfig::new([&member]).unwrap().ca_file(files.path("ca.crt"));
     assert_eq!(probe(wrong.connect_timeout(CONNECT_TIMEOUT)).unwrap_err().kind, NodeErrorKind::Tls);
     let wrong = ZooKeeperConfig::new([format!("127.0.0.1:{port}")]).unwrap().connect_timeout(CONNECT_TIMEOUT);
-    assert_eq!(probe(wrong).unwrap_err().kind, NodeErrorKind::NotReady);
+    let error = probe(wrong).unwrap_err();
+    assert_eq!(error.kind, NodeErrorKind::NotReady);
+    let advice = FindingKind::Unreachable { error }.advice().unwrap();
+    assert!(advice.contains("zookeepers://"), "{advice}");
 
     let nobody = free_port("127.0.0.1").unwrap();
     let error = probe(ZooKeeperConfig::new([format!("127.0.0.1:{nobody}")]).unwrap()).unwrap_err();

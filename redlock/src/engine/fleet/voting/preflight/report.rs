@@ -5,7 +5,7 @@ use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{ExaminedNode, Finding, FindingKind, RestartCost, Severity};
+use super::{ExaminedNode, Finding, FindingKind, RestartCost, RestartEffect, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, Readiness};
 use crate::id::Incarnation;
 use crate::node::{NodeError, NodeErrorKind};
@@ -62,7 +62,15 @@ impl Report {
         }
     }
 
-    pub(super) fn with_restart_costs(self, restart_costs: Vec<RestartCost>) -> Self {
+    /// Adds the costs, and fits the advice on restarts to them.
+    pub(super) fn with_restart_costs(mut self, restart_costs: Vec<RestartCost>) -> Self {
+        for finding in &mut self.findings {
+            if matches!(finding.kind, FindingKind::ForgetsOnRestart { .. }) {
+                let cost = restart_costs.iter().find(|cost| finding.node.as_ref() == Some(&cost.node));
+                finding.fitted_advice = cost.and_then(advice_without_guard);
+            }
+        }
+
         Self { restart_costs, ..self }
     }
 
@@ -177,9 +185,8 @@ impl Report {
         let warnings =
             problems.filter(|found| is_configuration_problem(&found.kind) || refuses_writes(&found.kind));
 
-        for Paragraph { text, kind, nodes } in paragraphs(warnings) {
-            let advice = kind.advice().unwrap_or_default();
-            events::preflight_warning(&join(&nodes), &text.to_string(), &advice.to_string());
+        for Paragraph { text, advice, nodes } in paragraphs(warnings) {
+            events::preflight_warning(&join(&nodes), &text, &advice.unwrap_or_default());
         }
     }
 
@@ -189,9 +196,7 @@ impl Report {
         let good: Vec<_> = good.map(|found| self.with_worst_value(found)).collect();
 
         let mut groups: Vec<(String, Vec<String>)> = Vec::new();
-        for Paragraph { text, mut nodes, .. } in paragraphs(good.iter()) {
-            // The servers of one node can have equal findings.
-            nodes.dedup();
+        for Paragraph { text, nodes, .. } in paragraphs(good.iter()) {
             let nodes = join(&nodes);
 
             match groups.iter_mut().find(|(known, _)| *known == nodes) {
@@ -225,6 +230,19 @@ impl Report {
     }
 }
 
+/// The advice for a Redis that forgets its locks. `None` if the restart guard protects them.
+fn advice_without_guard(cost: &RestartCost) -> Option<String> {
+    if cost.effect != RestartEffect::LostLocks {
+        return None;
+    }
+
+    Some(format!(
+        "{}, so a restart can give a lock a second holder: {}; or set appendonly yes and appendfsync always there",
+        cost.reason,
+        cost.advice.as_ref()?
+    ))
+}
+
 /// The value in a good finding, if its check measures one.
 fn measured_time(kind: &FindingKind) -> Option<Duration> {
     match kind {
@@ -252,13 +270,13 @@ pub(crate) struct OneLine<'a>(pub(crate) &'a [Finding]);
 
 impl fmt::Display for OneLine<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, Paragraph { text, kind, nodes }) in paragraphs(self.0.iter()).into_iter().enumerate() {
+        for (index, Paragraph { text, advice, nodes }) in paragraphs(self.0.iter()).into_iter().enumerate() {
             f.write_str(if index == 0 { "" } else { "; " })?;
             if !nodes.is_empty() {
                 write!(f, "{}: ", join(&nodes))?;
             }
             f.write_str(&text)?;
-            if let Some(advice) = kind.advice() {
+            if let Some(advice) = advice {
                 write!(f, " -> {advice}")?;
             }
         }
@@ -269,20 +287,27 @@ impl fmt::Display for OneLine<'_> {
 /// One finding, with the nodes that have it. No nodes if it concerns all of them together.
 struct Paragraph<'a> {
     text: String,
-    kind: &'a FindingKind,
+    advice: Option<String>,
     nodes: Vec<&'a Arc<str>>,
 }
 
-/// Merges the findings of single nodes that have the same text.
+/// Merges the findings of single nodes that have the same text and advice.
 fn paragraphs<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Paragraph<'a>> {
     let mut paragraphs: Vec<Paragraph<'a>> = Vec::new();
     for finding in findings {
         let text = finding.kind.to_string();
-        match paragraphs.iter_mut().find(|known| known.text == text && !known.nodes.is_empty()) {
-            Some(known) => known.nodes.extend(&finding.node),
+        let advice = finding.advice();
+
+        let mut of_nodes = paragraphs.iter_mut().filter(|known| !known.nodes.is_empty());
+        match of_nodes.find(|known| known.text == text && known.advice == advice) {
+            Some(known) => {
+                known.nodes.extend(&finding.node);
+                // The servers of one node can have equal findings.
+                known.nodes.dedup();
+            }
             None => {
                 let nodes = finding.node.iter().collect();
-                paragraphs.push(Paragraph { text, kind: &finding.kind, nodes });
+                paragraphs.push(Paragraph { text, advice, nodes });
             }
         }
     }
@@ -334,13 +359,13 @@ impl Report {
 
     /// Writes the paragraphs of one severity. Each alternative of an advice gets its own line.
     fn write_findings(&self, f: &mut fmt::Formatter<'_>, severity: Severity) -> fmt::Result {
-        for Paragraph { text, kind, nodes } in paragraphs(self.of(severity)) {
+        for Paragraph { text, advice, nodes } in paragraphs(self.of(severity)) {
             match self.subject(&nodes) {
                 Some(subject) => writeln!(f, "\n{severity:COLUMN$}{subject}\n{:COLUMN$}{text}", "")?,
                 None => writeln!(f, "\n{severity:COLUMN$}{text}")?,
             }
 
-            if let Some(advice) = kind.advice() {
+            if let Some(advice) = advice {
                 let alternative = format!("\n{:COLUMN$}-> or ", "");
                 writeln!(f, "{:COLUMN$}-> {}", "", advice.replace("; or ", &alternative))?;
             }

@@ -7,7 +7,7 @@ use futures::executor::block_on;
 use redlock::node::Node;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::servers::RedisServer;
-use redlock::{ExtendError, Locks, LostReason, StopReason};
+use redlock::{ExtendError, Locks, LostReason, StopReason, Term};
 use redlock_testkit::support::{self, eventually};
 
 use super::{MAX_TTL, OUTLASTS_STALL, Stage, await_key, faulty, first, fleet};
@@ -130,4 +130,20 @@ pub(super) fn cut_off_leader_counts_as_lost(stage: &Stage) {
     assert_eq!(stage.said("leader has resigned", "election", &name), 0);
     assert_eq!(stage.recorder.value("redlock_election_ends_total", &[("end", "at_risk")]), 1.0);
     assert_eq!(stage.recorder.value("redlock_election_ends_total", &[]), 1.0);
+}
+
+pub(super) fn clean_up_is_cancelled(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let election = &stage.election(&locks, "chief-untidy").grace(Duration::from_millis(10));
+    let work = |term: Term| async move {
+        election.retire();
+        term.stop_requested().await;
+        std::future::pending::<std::io::Result<()>>().await
+    };
+
+    block_on(election.keep_running(work)).unwrap();
+
+    let warning = stage.only("clean-up of leader was cancelled", "election", &stage.name("chief-untidy"));
+    assert_eq!(warning.field("reason"), "the grace of 10ms has passed");
 }

@@ -6,6 +6,7 @@ use futures::executor::block_on;
 use redlock::LocksBuilder;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{RedisSentinels, RedisServer};
+use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::{LONG, eventually, patient, steady_sentinels};
 
 use super::Stage;
@@ -109,6 +110,41 @@ pub(super) fn replica_misses_renewals(stage: &Stage) {
     hanging.kill();
     detached.kill();
     eventually("the advice has helped", || diagnose(&config).is_empty());
+}
+
+pub(super) fn protection_returns_with_the_last_replica(stage: &Stage) {
+    const PROTECTED: &str = "a planned failover is protected again";
+
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let config = by_sentinels(&group);
+    eventually("the replicas are in sync", || diagnose(&config).is_empty());
+
+    let env = MovedEnv::new();
+    let locks = stage.build(builder(&config).env(env.clone()));
+    let guard = block_on(locks.lock(stage.name("protected")).acquire()).unwrap();
+    let reports_after_a_minute = || {
+        env.pass(Duration::from_secs(61));
+        eventually("the lock is renewed", || block_on(guard.extend()).is_ok());
+        stage.said(PROTECTED, "node", &config.address())
+    };
+    assert_eq!(reports_after_a_minute(), 0, "there was no warning");
+
+    let hanging = group.server(1);
+    hanging.pause().unwrap();
+    let detached = group.server(2);
+    detached.command(&["CONFIG", "SET", "masteruser", "locker"]).unwrap();
+    detached.command(&["CONFIG", "SET", "masterauth", "pw"]).unwrap();
+    detached.command(&["CLIENT", "KILL", "TYPE", "master"]).unwrap();
+    block_on(guard.extend()).unwrap();
+
+    hanging.resume().unwrap();
+    eventually("the first replica is back", || !diagnose(&config).contains(&hanging.address()));
+    assert_eq!(reports_after_a_minute(), 0, "renewals do not show the detached replica");
+
+    set_user(group.server(0), &["+@all"]);
+    eventually("both replicas are back", || diagnose(&config).is_empty());
+    eventually("the protection is reported", || reports_after_a_minute() == 1);
+    assert_eq!(reports_after_a_minute(), 1);
 }
 
 pub(super) fn long_takeover_delay_is_named_once(stage: &Stage) {

@@ -1,0 +1,94 @@
+//! Command lines of the manual, as they are written there.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::Command;
+
+use futures::executor::block_on;
+use redlock::testing::servers::RedisFleet;
+use rustix::process::Signal;
+
+use crate::support::{Process, Sandbox, client, eventually, finish, fleet, on};
+
+const GUIDE: &str = include_str!("../../../../docs/guide.md");
+const COMMANDS: &str = include_str!("../../../../docs/commands.md");
+
+/// The line of a page that contains `part`. Its last word names a program, which gets this script.
+fn recipe(page: &str, part: &str, script: &str, fleet: &RedisFleet, sandbox: &Sandbox) -> Command {
+    let line = page.lines().find(|line| line.starts_with("redlock ") && line.contains(part)).unwrap();
+    let words: Vec<&str> = line.split(' ').skip(1).collect();
+
+    let program = sandbox.write(words.last().unwrap(), &format!("#!/bin/sh\n{script}\n"));
+    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+
+    let binaries = Path::new(env!("CARGO_BIN_EXE_redlock")).parent().unwrap();
+    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
+    let mut command = on(fleet, &words);
+    command.env("PATH", path).current_dir(sandbox.path(""));
+    command
+}
+
+#[test]
+fn one_runs_one_waits_and_the_rest_skip() {
+    let fleet = fleet(1);
+    let sandbox = Sandbox::new();
+    let locks = block_on(client(&fleet.urls()).build()).unwrap();
+    let mut job = recipe(COMMANDS, "sync-queue", "echo runs; read go; exit 0", &fleet, &sandbox);
+
+    let mut first = Process::start(&mut job);
+    assert_eq!(first.line(), "runs");
+    let mut second = Process::start(&mut job);
+    eventually("the second one waits", || block_on(locks.look("sync")).unwrap().waiters() == Some(1));
+
+    assert_eq!(finish(&mut job).exits(0).stdout, "");
+    assert_eq!(second.stdout(), "");
+
+    first.close_stdin();
+    first.finish().exits(0);
+    assert_eq!(second.line(), "runs");
+    second.close_stdin();
+    second.finish().exits(0);
+}
+
+/// Starts the guide's leader, with a clean-up in a child process.
+fn leader(seconds: u32, fleet: &RedisFleet, sandbox: &Sandbox) -> Process {
+    let script = format!("trap 'sleep {seconds} && echo cleaned; exit 0' TERM; echo leads; read go");
+    let mut leader = Process::start(recipe(GUIDE, "--grace", &script, fleet, sandbox));
+    assert_eq!(leader.line(), "leads");
+    leader
+}
+
+fn assert_cleans_up_in_a_shutdown(seconds: u32) {
+    let fleet = fleet(1);
+    let sandbox = Sandbox::new();
+    let mut leader = leader(seconds, &fleet, &sandbox);
+
+    leader.signal(Signal::TERM);
+    assert_eq!(leader.line(), "cleaned");
+    let ran = leader.finish().exits(0);
+    assert!(!ran.stderr.contains("--stop-timeout"), "{ran}");
+}
+
+#[test]
+fn short_clean_up_gets_no_warning() {
+    assert_cleans_up_in_a_shutdown(0);
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn clean_up_of_the_guide_ends_in_a_shutdown() {
+    assert!(GUIDE.contains("a clean-up of 6 s"));
+    assert_cleans_up_in_a_shutdown(6);
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn clean_up_of_the_guide_ends_in_an_outage() {
+    let fleet = fleet(1);
+    let sandbox = Sandbox::new();
+    let mut leader = leader(6, &fleet, &sandbox);
+
+    fleet.server(0).kill();
+    assert_eq!(leader.line(), "cleaned");
+}

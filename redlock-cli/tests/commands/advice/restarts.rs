@@ -1,0 +1,82 @@
+//! The advice on restarts says whether the restart guard protects this client.
+
+use redlock::testing::servers::RedisServer;
+
+use crate::support::{Finished, Sandbox, finish, redlock};
+
+const UNSAFE: &str = "the restart guard is off, so a restart can give a lock a second holder";
+const SAFE: &str = "safe with the restart guard";
+const GUARD: &str = "restartGuard = true";
+const JOB: &[&str] = &["run", "-n", "--log", "text", "a", "true"];
+
+/// Runs the command with the table of one store, whose restart guard is off by default.
+fn run(table: &str, addresses: &[String], settings: &str, arguments: &[&str]) -> Finished {
+    let limits = "expiration = '20s'\nnodeTimeout = '5s'\nconnectTimeout = '5s'";
+    let sandbox = Sandbox::new();
+    let file =
+        sandbox.write("etc.toml", &format!("[lock.{table}]\naddrs = {addresses:?}\n{limits}\n{settings}\n"));
+    finish(redlock(arguments).env("REDLOCK_CONFIG", file))
+}
+
+fn assert_guard_is_advised(table: &str, addresses: &[String]) {
+    let job = run(table, addresses, "", JOB).exits(0).reports(UNSAFE).reports(GUARD);
+    assert!(!job.stderr.contains(SAFE), "{job}");
+
+    for arguments in [&["doctor"][..], &["doctor", "--json"]] {
+        let doctor = run(table, addresses, "", arguments).prints(UNSAFE);
+        assert!(!doctor.stdout.contains(SAFE) && !doctor.stdout.contains("guard protects"), "{doctor}");
+    }
+
+    run(table, addresses, GUARD, &["doctor"]).prints(SAFE);
+    run(table, addresses, GUARD, JOB).exits(69).reports(SAFE).reports("is in quarantine");
+}
+
+#[test]
+fn redis_without_the_guard_is_not_called_safe() {
+    let server = RedisServer::start().unwrap();
+    assert_guard_is_advised("redis", &[server.address()]);
+}
+
+#[test]
+fn advised_persistence_ends_the_warning() {
+    let server = RedisServer::start().unwrap();
+    run("redis", &[server.address()], "", JOB).reports("set appendonly yes and appendfsync always");
+
+    let server =
+        RedisServer::options().arg("--appendonly", "yes").arg("--appendfsync", "always").start().unwrap();
+    let job = run("redis", &[server.address()], "", JOB).exits(0);
+    assert!(!job.stderr.contains("restart"), "{job}");
+}
+
+#[cfg(feature = "memcached")]
+mod memcached {
+    use redlock::testing::servers::MemcachedServer;
+
+    use super::*;
+    use crate::support::at;
+
+    #[test]
+    fn server_without_the_guard_is_not_called_safe() {
+        let server = MemcachedServer::start().unwrap();
+        assert_guard_is_advised("memcache", &[server.address()]);
+    }
+
+    #[test]
+    fn shards_get_each_finding_once() {
+        let servers = ["-M", "-M", "-F"].map(|flag| MemcachedServer::options().arg(flag).start().unwrap());
+        let addresses = servers.each_ref().map(MemcachedServer::address);
+
+        let doctor = run("memcache", &addresses, "", &["doctor"])
+            .prints(&format!("warning  {}\n         a restart loses all locks", addresses.join(",")))
+            .prints(&format!("only on {}: evicts items", addresses[2]))
+            .prints("second holder: use independent servers, each as a node of its own");
+        for wrong in ["each of", SAFE, "evicts nothing"] {
+            assert!(!doctor.stdout.contains(wrong), "{doctor}");
+        }
+
+        let json = run("memcache", &addresses, "", &["doctor", "--json"]);
+        assert_eq!(json.stdout.matches("a restart loses all locks").count(), 1, "{json}");
+
+        finish(at(&servers.each_ref().map(MemcachedServer::url), &["doctor"])).prints(SAFE);
+    }
+}

@@ -1,0 +1,76 @@
+//! `doctor` does not advise to start a server that runs.
+
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::support::Certificates;
+
+use crate::support::{Finished, at, configured, finish};
+
+const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
+
+#[track_caller]
+fn assert_scheme_is_advised(ran: Finished, scheme: &str) {
+    let is_advised =
+        ran.stdout.lines().any(|line| line.contains("-> the port is open") && line.contains(scheme));
+    assert!(is_advised && !ran.stdout.contains("start it") && !ran.stdout.contains("?."), "{ran}");
+}
+
+fn doctor_with_tls(url: &str, certificates: &Certificates) -> Finished {
+    finish(at(&[url.to_owned()], DOCTOR).env("SSL_CERT_FILE", certificates.path("ca.crt")))
+}
+
+/// Tries the URL of a TLS port without the last `s` of its scheme, and then as advised.
+fn assert_tls_is_advised(url: &str, certificates: &Certificates) {
+    let (scheme, _) = url.split_once("//").unwrap();
+    assert_scheme_is_advised(finish(at(&[url.replace("s://", "://")], DOCTOR)), scheme);
+
+    doctor_with_tls(url, certificates).exits(0);
+}
+
+#[test]
+fn tls_port_of_redis_needs_its_scheme() {
+    let certificates = Certificates::new();
+    let server = RedisServer::options().tls(certificates.server(false)).start().unwrap();
+    assert_tls_is_advised(&server.tls_url().unwrap(), &certificates);
+}
+
+#[test]
+#[cfg(feature = "memcached")]
+fn tls_port_of_memcached_needs_its_scheme() {
+    let certificates = Certificates::new();
+    let options = redlock::testing::servers::MemcachedServer::options();
+    let server = options.tls(certificates.server(false)).start().unwrap();
+    assert_tls_is_advised(&server.url(), &certificates);
+}
+
+#[test]
+#[cfg(feature = "etcd")]
+#[ignore = "second tier: ensembles start slowly"]
+fn tls_port_of_etcd_needs_its_scheme() {
+    let certificates = Certificates::new();
+    let options = redlock::testing::servers::EtcdEnsemble::options();
+    let ensemble = options.tls(certificates.server(false)).start(1).unwrap();
+    assert_tls_is_advised(&ensemble.url(), &certificates);
+}
+
+#[test]
+fn plain_port_needs_the_plain_scheme() {
+    let server = RedisServer::start().unwrap();
+    let ran = doctor_with_tls(&server.url().replace("://", "s://"), &Certificates::new());
+    assert_scheme_is_advised(ran, "without the last s");
+
+    finish(at(&[server.url()], DOCTOR)).exits(0);
+}
+
+#[test]
+fn server_at_its_client_limit_needs_no_start() {
+    let server = RedisServer::start().unwrap();
+    server.command(&["CONFIG", "SET", "maxclients", "1"]).unwrap();
+    let occupants = [(); 3].map(|()| std::net::TcpStream::connect(server.address()).unwrap());
+
+    let ran = finish(at(&[server.url()], DOCTOR)).exits(69);
+    assert!(!ran.stdout.contains("start it"), "{ran}");
+
+    drop(occupants);
+    server.restart().unwrap();
+    finish(configured(&[server.url()], "restartGuard = false", &["wait"])).exits(0);
+}

@@ -1,0 +1,51 @@
+//! Reports a clean-up that was cancelled, with the limit that has ended it.
+
+use std::time::Duration;
+
+use super::term::{LeadershipState, Term};
+use crate::telemetry::events;
+
+/// The limit at which the work of a leader is dropped.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Cutoff {
+    /// This grace has passed since the request to step down.
+    Grace(Duration),
+    /// The validity has ended, or only its reserve is left.
+    Validity,
+}
+
+impl Cutoff {
+    /// Logs a warning, unless the work has no clean-up. It must precede the release, which hides a loss.
+    pub(super) fn report(self, term: &Term) {
+        if !term.ending.has_clean_up() {
+            return;
+        }
+
+        let (reason, advice) = self.explain(term);
+        events::clean_up_cancelled(term.name(), term.epoch(), &reason, advice);
+    }
+
+    fn explain(self, term: &Term) -> (String, &'static str) {
+        if let LeadershipState::Lost(reason) = term.state() {
+            let advice = "no setting gives time after a loss, so let the next leader clean up";
+            return (format!("the leadership is lost: {reason}"), advice);
+        }
+        if term.has_stalled() {
+            let advice = "find the step that hangs, or raise heartbeat_timeout";
+            return ("the work has stalled, and has not returned in time".to_owned(), advice);
+        }
+        if let Self::Grace(grace) = self {
+            let advice = "set grace to 1.5 times the clean-up, and give shutdown a longer timeout than that";
+            return (format!("the grace of {grace:?} has passed"), advice);
+        }
+
+        // A shutdown stops the renewals when its timeout has passed.
+        if *term.shutdown.borrow() && term.renewal_error().is_none() {
+            let advice = "give shutdown a longer timeout than the clean-up";
+            return ("the validity ran out during a shutdown".to_owned(), advice);
+        }
+
+        let advice = "set stop_margin to 1.5 times the clean-up, and ttl to 4 times";
+        (format!("three quarters of the stop_margin of {:?} have passed", term.stop_margin), advice)
+    }
+}

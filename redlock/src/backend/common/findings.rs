@@ -1,0 +1,58 @@
+//! Merges the findings of the servers that divide the keys of one node.
+
+use std::mem::discriminant;
+
+use crate::node::{FindingKind, Severity};
+
+/// Returns each finding once. A check passes only if all servers pass it. A note names the servers with a problem
+/// that others do not have.
+pub(crate) fn merge(servers: &[(impl AsRef<str>, Vec<FindingKind>)]) -> Vec<FindingKind> {
+    let mut merged: Vec<FindingKind> = Vec::new();
+    for finding in servers.iter().flat_map(|(_, findings)| findings) {
+        let text = finding.to_string();
+        let is_known = merged.iter().any(|known| known.to_string() == text);
+        if is_known {
+            continue;
+        }
+
+        let affected = servers_with(finding, servers);
+        if affected.len() == servers.len() {
+            merged.push(finding.clone());
+        } else if finding.severity() != Severity::Good {
+            let what = format!("only on {}: {text}", affected.join(", "));
+            merged.push(finding.clone());
+            merged.push(FindingKind::Other { severity: Severity::Note, what, advice: None });
+        }
+    }
+    merged
+}
+
+/// The addresses of the servers with a finding like this one.
+fn servers_with<'a>(
+    finding: &FindingKind,
+    servers: &'a [(impl AsRef<str>, Vec<FindingKind>)],
+) -> Vec<&'a str> {
+    let affected =
+        servers.iter().filter(|(_, findings)| findings.iter().any(|other| is_alike(finding, other)));
+    affected.map(|(address, _)| address.as_ref()).collect()
+}
+
+fn is_alike(one: &FindingKind, other: &FindingKind) -> bool {
+    // Only the text tells two of these apart.
+    if matches!(one, FindingKind::Other { .. }) {
+        return one.to_string() == other.to_string();
+    }
+
+    discriminant(one) == discriminant(other) && one.severity() == other.severity()
+}
+
+#[test]
+fn one_evicting_server_fails_the_check_and_is_named() {
+    let evicts = FindingKind::Evicts { policy: "volatile-lru".to_owned(), maxmemory: 1 };
+    let merged = merge(&[
+        ("a:1", vec![FindingKind::Durable, FindingKind::NeverEvicts]),
+        ("b:1", vec![FindingKind::Durable, evicts]),
+    ]);
+    let [FindingKind::Durable, FindingKind::Evicts { .. }, note] = &merged[..] else { panic!("{merged:?}") };
+    assert!(note.to_string().starts_with("only on b:1: "), "{note}");
+}

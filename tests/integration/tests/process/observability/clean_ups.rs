@@ -1,0 +1,142 @@
+//! A cancelled clean-up is logged, and the advice lets it finish. These run on virtual time.
+
+use std::cell::Cell;
+use std::future::pending;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join;
+use redlock::backend::memory::MemoryNode;
+use redlock::testing::faulty::{Fault, FaultyNode};
+use redlock::testing::virtual_env::VirtualEnv;
+use redlock::{Election, Locks, Term};
+
+use super::stage::Stage;
+
+const CANCELLED: &str = "clean-up of leader was cancelled";
+const SECOND: Duration = Duration::from_secs(1);
+const MINUTE: Duration = Duration::from_secs(60);
+const CLEAN_UP: Duration = Duration::from_secs(4);
+
+#[derive(Clone, Copy)]
+enum Event {
+    Shutdown { timeout: Duration },
+    Outage,
+    Revocation,
+}
+
+const SHUTDOWN: Event = Event::Shutdown { timeout: MINUTE };
+
+struct Leader {
+    sim: VirtualEnv,
+    node: Arc<FaultyNode>,
+    locks: Locks,
+    stage: Stage,
+    name: String,
+}
+
+impl Leader {
+    fn new() -> Self {
+        let sim = VirtualEnv::new(1);
+        let node = FaultyNode::new(MemoryNode::new("memory", sim.env()), sim.env());
+        let locks = sim.block_on(Locks::builder().node(node.clone()).env(sim.env()).build()).unwrap();
+        let stage = Stage::new();
+        let name = stage.name("chief-tidy");
+        Self { sim, node, locks, stage, name }
+    }
+
+    /// Causes the event once the candidate leads, and then ends the election.
+    async fn cause(&self, event: Event, election: &Election) {
+        self.sim.sleep(SECOND).await;
+        match event {
+            Event::Shutdown { timeout } => {
+                self.locks.shutdown(timeout).await;
+            }
+            Event::Outage => {
+                self.node.set(Fault::refuse());
+                self.sim.sleep(MINUTE).await;
+            }
+            Event::Revocation => {
+                let retire = async {
+                    self.sim.sleep(self.locks.ttl() / 2).await;
+                    election.retire();
+                };
+                join(self.locks.revoke(&self.name), retire).await.0.unwrap();
+            }
+        }
+        election.retire();
+    }
+}
+
+/// Runs a leader with a clean-up. If that is cancelled, returns the advice of the only warning.
+fn clean_up(event: Event, settings: fn(Election) -> Election) -> Result<(), String> {
+    let leader = &Leader::new();
+    let election = settings(leader.locks.election(&leader.name));
+    let is_done = &Cell::new(false);
+    let work = |term: Term| async move {
+        term.stop_requested().await;
+        leader.sim.sleep(CLEAN_UP).await;
+        is_done.set(true);
+        io::Result::Ok(())
+    };
+
+    leader.sim.block_on(join(election.keep_running(work), leader.cause(event, &election))).0.unwrap();
+
+    let warnings = leader.stage.events(CANCELLED, "election", &leader.name);
+    assert_eq!(warnings.len(), usize::from(!is_done.get()), "{warnings:?}");
+    warnings.first().map_or(Ok(()), |warning| Err(warning.field("advice").to_owned()))
+}
+
+#[test]
+fn clean_up_outlasts_the_grace() {
+    let advice = clean_up(SHUTDOWN, |election| election).unwrap_err();
+    assert!(advice.contains("set grace to 1.5 times the clean-up"), "{advice}");
+
+    clean_up(SHUTDOWN, |election| election.grace(CLEAN_UP * 3 / 2)).unwrap();
+}
+
+#[test]
+fn clean_up_outlasts_the_margin() {
+    let advice = clean_up(Event::Outage, |election| election).unwrap_err();
+    assert_eq!(advice, "set stop_margin to 1.5 times the clean-up, and ttl to 4 times");
+
+    clean_up(Event::Outage, |election| election.stop_margin(CLEAN_UP * 3 / 2).ttl(CLEAN_UP * 4)).unwrap();
+}
+
+#[test]
+fn clean_up_outlasts_the_shutdown() {
+    let settings = |election: Election| election.ttl(SECOND).grace(MINUTE);
+    let advice = clean_up(Event::Shutdown { timeout: SECOND }, settings).unwrap_err();
+    assert_eq!(advice, "give shutdown a longer timeout than the clean-up");
+
+    clean_up(Event::Shutdown { timeout: CLEAN_UP + SECOND }, settings).unwrap();
+}
+
+#[test]
+fn clean_up_follows_a_stall() {
+    let advice =
+        clean_up(SHUTDOWN, |election| election.ttl(SECOND).grace(MINUTE).heartbeat_timeout(SECOND / 2));
+    assert!(advice.unwrap_err().contains("raise heartbeat_timeout"));
+
+    clean_up(SHUTDOWN, |election| election.ttl(SECOND).grace(MINUTE).heartbeat_timeout(MINUTE)).unwrap();
+}
+
+#[test]
+fn clean_up_gets_no_time_after_a_loss() {
+    let advice = clean_up(Event::Revocation, |election| election.grace(MINUTE)).unwrap_err();
+    assert!(advice.contains("no setting gives time"), "{advice}");
+}
+
+#[test]
+fn work_without_clean_up_is_dropped_quietly() {
+    for event in [SHUTDOWN, Event::Outage, Event::Revocation] {
+        let leader = Leader::new();
+        let election = leader.locks.election(&leader.name);
+        let running = election.keep_running(|_| pending::<io::Result<()>>());
+
+        leader.sim.block_on(join(running, leader.cause(event, &election))).0.unwrap();
+        assert_eq!(leader.stage.said("candidate leads", "election", &leader.name), 1);
+        assert_eq!(leader.stage.said(CANCELLED, "election", &leader.name), 0);
+    }
+}
