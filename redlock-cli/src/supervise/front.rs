@@ -58,7 +58,7 @@ pub(crate) fn front(options: &SignalArgs, workload: Workload, clean_up: impl FnO
         options.rule(workload)?;
         require_proc()?;
         let grouping = options.grouping()?;
-        grouping.validate()?;
+        grouping.validate(workload)?;
 
         let (code, death_by_signal) = run(workload, grouping, options.stop_timeout).await?;
         death = death_by_signal;
@@ -181,7 +181,7 @@ struct Front {
 }
 
 impl Front {
-    /// Starts the keeper in a process group of its own, and passes it this process's stdin.
+    /// Starts the keeper, usually in a process group of its own, and passes it this process's stdin.
     fn start(
         workload: Workload,
         grouping: Grouping,
@@ -193,6 +193,10 @@ impl Front {
         let mut program = this_program()?;
         let notifier = Notifier::start(&mut program, stop_timeout);
 
+        if !grouping.must_be_inherited() {
+            program.process_group(0);
+        }
+
         let subcommand = match workload {
             Workload::Job => "run-keeper",
             Workload::Service => "elect-keeper",
@@ -201,7 +205,6 @@ impl Front {
             .arg(subcommand)
             .args(env::args_os().skip(2))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
-            .process_group(0)
             .spawn()?;
         let keeper = Pid::from_child(&child);
         witness.keeper = Some(keeper);

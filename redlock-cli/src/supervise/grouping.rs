@@ -2,6 +2,7 @@
 
 use std::env;
 
+use super::rule::Workload;
 use super::{foreground, system};
 use crate::exit::CliError;
 use crate::parse;
@@ -32,8 +33,14 @@ impl Grouping {
         }
     }
 
+    /// Whether the group has no id in this PID namespace. The keeper must then stay in it until the command has started.
+    /// Call it in the front.
+    pub(super) fn must_be_inherited(self) -> bool {
+        self == Self::Caller && foreground::own_group().is_none()
+    }
+
     /// Refuses the caller's group where the command could not join it, or could outlive the lock in it. Call it in the front.
-    pub(super) fn validate(self) -> Result<(), CliError> {
+    pub(super) fn validate(self, workload: Workload) -> Result<(), CliError> {
         if self == Self::Own {
             return Ok(());
         }
@@ -41,8 +48,10 @@ impl Grouping {
         if let Some(why) = system::why_search_is_incomplete() {
             return Err(refusal(&format!("{why}, so work could outlive the lock")));
         }
-        if foreground::own_group().is_none() {
-            return Err(refusal("the caller's process group lies outside of this PID namespace"));
+        if self.must_be_inherited() && workload == Workload::Service {
+            return Err(refusal(
+                "the caller's process group lies outside of this PID namespace, so a second term could not join it",
+            ));
         }
         Ok(())
     }

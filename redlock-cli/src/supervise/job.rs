@@ -26,6 +26,9 @@ use crate::signal_mask::without_signals;
 /// The variable with the slot of a semaphore's permit.
 const SLOT: &str = "REDLOCK_SLOT";
 
+/// The id that asks for a new process group.
+const NEW_GROUP: i32 = 0;
+
 /// The name of a command's program. Others may see it, but not the arguments, which may be secrets.
 pub(crate) fn program_name(command_line: &[OsString]) -> String {
     let Some(program) = command_line.first() else { return String::new() };
@@ -56,8 +59,8 @@ pub(crate) struct Job {
 /// A command that has just started.
 pub(super) struct Started {
     pub(super) command: Pid,
-    /// The process group in which it has started.
-    pub(super) group: Pid,
+    /// The process group in which it has started. `None` if that lies outside of the PID namespace.
+    pub(super) group: Option<Pid>,
     pub(super) terminal: Terminal,
     pub(super) listener: Option<Listener>,
 }
@@ -93,16 +96,15 @@ impl Job {
     }
 
     fn start_in_caller_group(&self, token: Option<FencingToken>, keeper: &Keeper) -> io::Result<Started> {
-        let group =
-            keeper.front_group().ok_or_else(|| io::Error::other("the caller's process group is unknown"))?;
+        let group = keeper.front_group();
 
         // The new process waits for its stdin, because the keeper passes through the caller's group below.
         let (ours, theirs) = UnixStream::pair()?;
-        let command = self.spawn(token, Some(group), Some(theirs))?;
+        let command = self.spawn(token, group.map(Pid::as_raw_pid), Some(theirs))?;
 
         // The kernel takes a parent in the session for a shell, which could continue a suspended job. A service
         // needs that parent for its next term.
-        let terminal = Terminal::new(None, group, true);
+        let terminal = Terminal::new(None, group.unwrap_or(command), true);
         if keeper.workload() == Workload::Job {
             without_signals(|| terminal.detach());
         }
@@ -118,10 +120,10 @@ impl Job {
         front_group: Option<Pid>,
     ) -> io::Result<Started> {
         if !foreground::has_terminal() && system::KILLS_WITH_PARENT {
-            let group = self.spawn(token, None, None)?;
+            let group = self.spawn(token, Some(NEW_GROUP), None)?;
             return Ok(Started {
                 command: group,
-                group,
+                group: Some(group),
                 terminal: Terminal::new(front_group, group, true),
                 listener: None,
             });
@@ -129,7 +131,7 @@ impl Job {
 
         // The new process waits for its stdin, so that the command begins with the listener and the terminal.
         let (ours, theirs) = UnixStream::pair()?;
-        let group = self.spawn(token, None, Some(theirs))?;
+        let group = self.spawn(token, Some(NEW_GROUP), Some(theirs))?;
 
         // A command without a stream on the terminal seldom uses it. Its listener starts with its first request.
         let has_stream = isatty(io::stdin()) || isatty(io::stdout()) || isatty(io::stderr());
@@ -144,14 +146,14 @@ impl Job {
 
         // After a failure the process exits, and its status says so.
         let _ = channel::send_file(&ours, io::stdin());
-        Ok(Started { command: group, group, terminal, listener })
+        Ok(Started { command: group, group: Some(group), terminal, listener })
     }
 
-    /// Starts the process that becomes the command, in this group or a new one. With a socket, it waits there for its stdin.
+    /// Starts the process that becomes the command, in this group or else in the keeper's. With a socket, it waits there for its stdin.
     fn spawn(
         &self,
         token: Option<FencingToken>,
-        group: Option<Pid>,
+        group: Option<i32>,
         socket: Option<UnixStream>,
     ) -> io::Result<Pid> {
         let mut program = this_program()?;
@@ -165,8 +167,10 @@ impl Job {
             .arg("--")
             .args(&self.command_line)
             .env(LOCK_NAME, &self.lock_name)
-            .env_remove(PASSWORD)
-            .process_group(Pid::as_raw(group));
+            .env_remove(PASSWORD);
+        if let Some(group) = group {
+            program.process_group(group);
+        }
         set_or_remove(&mut program, FENCING_TOKEN, token.map(FencingToken::get));
         set_or_remove(&mut program, SLOT, self.slot.map(u64::from));
 

@@ -23,7 +23,7 @@ use super::lease::Lease;
 use super::listener::Listener;
 use super::margins::Margins;
 use super::messages::ToFront;
-use super::process::Process;
+use super::process::{Process, group_of};
 use super::signals::SignalSet;
 use super::stop::{Cause, Stage, Stop};
 use super::terminal::Terminal;
@@ -161,7 +161,7 @@ struct Supervisor<'a, L> {
     keeper: &'a mut Keeper,
     command: Pid,
     /// The process group in which the command has started. It may be the caller's, so never signal it as a whole.
-    group: Pid,
+    group: Option<Pid>,
     terminal: Terminal,
     /// Runs on a terminal, until the command itself has ended.
     listener: Option<Listener>,
@@ -298,6 +298,11 @@ impl<'a, L: Lease> Supervisor<'a, L> {
         let mut processes = descendants::all();
         processes.retain(|process| !self.is_listener(process));
         processes
+    }
+
+    /// Whether a process is in the group in which the command has started.
+    fn is_member(&self, process: &Process) -> bool {
+        process.local_pid().is_some_and(|pid| group_of(pid) == self.group)
     }
 
     fn is_listener(&self, process: &Process) -> bool {

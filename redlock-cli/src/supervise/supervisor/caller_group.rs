@@ -26,7 +26,7 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Signals the command's processes in the shared group, and none of the caller's.
     pub(super) fn signal_own_members(&self, signal: Signal) {
         // Children come first. The witness of a nested run must have the signal before its front asks.
-        for process in self.processes().iter().rev().filter(|process| process.is_in(self.group)) {
+        for process in self.processes().iter().rev().filter(|process| self.is_member(process)) {
             let _ = process.send(signal);
         }
     }
@@ -67,12 +67,12 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Sends SIGHUP and SIGCONT to a suspended service whose shell has gone. The caller's processes get these signals from the
     /// kernel once the command has ended.
     fn hang_up_if_abandoned(&mut self) {
-        if foreground::is(Some(self.group)) {
+        if foreground::is(self.group) {
             return;
         }
 
         let Some(front) = Process::own().and_then(|keeper| Process::with_id(keeper.parent)) else { return };
-        if !front.is_in(self.group) || !front.may_be_stopped || !descendants::is_in_orphaned_group(&front) {
+        if !self.is_member(&front) || !front.may_be_stopped || !descendants::is_in_orphaned_group(&front) {
             return;
         }
 

@@ -129,7 +129,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Whether a process has got the signal with the command's group. A second one often aborts a clean-up.
     pub(super) fn has_received(&self, process: &Process, signal: Signal) -> bool {
-        self.group_signals.contains(signal) && process.is_in(self.group)
+        self.group_signals.contains(signal) && self.is_member(process)
     }
 
     /// Sends a signal unless the process has got it. Returns whether it has it now.
@@ -214,7 +214,7 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Signals the command itself, unless it has got the signal with its group.
     pub(super) fn signal_command(&self, signal: Signal) {
         // The command may have moved to another group.
-        if self.group_signals.contains(signal) && process::group_of(self.command) == Some(self.group) {
+        if self.group_signals.contains(signal) && process::group_of(self.command) == self.group {
             return;
         }
 
@@ -249,7 +249,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
 
         if self.exit_code.is_some() {
-            for process in self.processes().iter().filter(|process| !process.is_in(self.group)) {
+            for process in self.processes().iter().filter(|process| !self.is_member(process)) {
                 let _ = process.send(signal);
             }
         }

@@ -90,7 +90,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
 
         if rule::wants_terminal(signal) && foreground::has_terminal() {
-            if process::group_of(child) == Some(self.group) {
+            if process::group_of(child) == self.group {
                 self.ensure_listener();
                 self.terminal.request(signal);
             }
@@ -107,7 +107,7 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Starts the listener if the running command has none. The caller would miss the keys once the command has the terminal.
     fn ensure_listener(&mut self) {
         if self.listener.is_none() && self.exit_code.is_none() {
-            self.listener = Listener::start(self.group).ok();
+            self.listener = Listener::start(self.command).ok();
         }
     }
 
@@ -118,7 +118,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Distinguishes an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
     fn has_suspended_itself(&self, signal: Signal, is_whole_group: bool) -> bool {
-        if self.shares_group() || !foreground::is(Some(self.group)) {
+        if self.shares_group() || !foreground::is(self.group) {
             return false;
         }
 

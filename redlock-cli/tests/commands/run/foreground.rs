@@ -37,7 +37,21 @@ fn hidden_processes_and_outer_group_are_refused_in_pid_namespace() {
         ("\"$@\"", "outside of this PID namespace"),
     ] {
         let wrapper = [&namespace[..], &[script, "sh"]].concat();
-        finish(wrapped(&wrapper, &sandbox.run(&["--foreground", "a", "true"]))).exits(78).reports(why);
-        finish(wrapped(&wrapper, &sandbox.run(&["a", "true"]))).exits(0);
+        finish(wrapped(&wrapper, &sandbox.redlock("elect", &["--foreground", "a", "true"])))
+            .exits(78)
+            .reports(why);
+        finish(wrapped(&wrapper, &sandbox.redlock("elect", &["a", "true"]))).exits(0);
     }
+}
+
+#[test]
+#[cfg(linux_side)] // Only that side reads `/proc`.
+fn job_inherits_an_outer_group_without_its_keeper_in_pid_namespace() {
+    let namespace = ["unshare", "--user", "--map-root-user", "--pid", "--fork", "--mount-proc"];
+    // The fifth field is the process group, and 0 if that lies outside.
+    let script =
+        "group() { cut -d' ' -f5 /proc/$1/stat; }; test $(group $$) = 0 && test $(group $PPID) = $PPID";
+
+    let sandbox = Sandbox::new();
+    finish(wrapped(&namespace, &sandbox.run(&["--foreground", "a", "sh", "-c", script]))).exits(0);
 }
