@@ -113,6 +113,10 @@ impl Terminal {
         self.request.get_or_insert(Request { signal, deadline });
     }
 
+    pub(super) fn has_request(&self) -> bool {
+        self.request.is_some()
+    }
+
     /// Forgets a request, and returns whether there was one. The command repeats it when it is continued.
     pub(super) fn cancel_request(&mut self) -> bool {
         self.request.take().is_some()

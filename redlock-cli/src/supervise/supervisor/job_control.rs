@@ -139,6 +139,11 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Serves the command's request for the terminal. A job in the background is suspended instead.
     pub(super) fn advance_terminal(&mut self) {
+        // The listener may report a served request after the group has ended. A refusal would suspend the caller.
+        if self.terminal.has_request() && self.has_group_ended() {
+            self.terminal.cancel_request();
+        }
+
         // A grant would continue the command of a suspended job.
         if self.is_suspending {
             let had_request = self.terminal.cancel_request();
@@ -155,6 +160,10 @@ impl<L: Lease> Supervisor<'_, L> {
             // The time limit of the stop ends this wait.
             Some(Reply::Refused(_)) => {}
         }
+    }
+
+    fn has_group_ended(&self) -> bool {
+        self.exit_code.is_some() && !self.processes().iter().any(|process| self.is_member(process))
     }
 
     /// Continues a command that would wait for the terminal for ever, because no shell can bring it to the foreground.
