@@ -17,10 +17,6 @@ use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
-use crate::id::Instant;
-use crate::protocol::own_slots::OwnSlots;
-use crate::protocol::spare::PermitUse;
-use crate::protocol::yielding::Streak;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
@@ -32,16 +28,7 @@ pub(crate) struct ClientState {
     pub(crate) renewal: Arc<Renewal>,
     /// Releases in the background keep only these queues alive. This state must be dropped with its last user.
     pub(crate) local_queues: Arc<LocalQueues>,
-    /// The time until which a lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
-    pub(super) hot_until: RecentNames<Instant>,
-    /// The time until which a lock counts as polled by many. Its waiters then poll slowly.
-    pub(super) crowded_until: RecentNames<Instant>,
-    /// The latest use of each semaphore by this client.
-    pub(super) permit_uses: RecentNames<PermitUse>,
-    /// Only for semaphores whose wait queue this client has met.
-    pub(super) own_slots: RecentNames<OwnSlots>,
-    /// The holds up to the latest release, if there is no wait queue.
-    pub(super) streaks: RecentNames<Streak>,
+    pub(super) recent_names: RecentNames,
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
@@ -79,11 +66,7 @@ impl ClientState {
             host_and_pid,
             renewal,
             local_queues: Arc::default(),
-            hot_until: RecentNames::new(),
-            crowded_until: RecentNames::new(),
-            permit_uses: RecentNames::new(),
-            own_slots: RecentNames::new(),
-            streaks: RecentNames::new(),
+            recent_names: RecentNames::default(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),

@@ -88,7 +88,7 @@ impl Acquisition<'_> {
             return None;
         }
 
-        let streak = self.client.streaks.get(&self.request.key.name)?;
+        let streak = self.client.recent_names.with(&self.request.key.name, |history| history.streak)??;
         match streak.next_hold(self.client.settings.acquire_interval, self.request.deadline, self.env().now())
         {
             NextHold::BeginsStreak => None,

@@ -13,15 +13,25 @@ impl Acquisition<'_> {
     /// Call this when the wait queue has refused a round. Where none protects the waiters, as on a Cluster, a loop that
     /// kept its slot would starve them.
     pub(super) fn begin_to_keep_slots(&self) {
-        let name = &self.request.key.name;
-        if self.request.permits.len() > 1 && !self.client.own_slots.contains(name) {
-            self.client.own_slots.record(name, OwnSlots::default());
+        if self.request.permits.len() <= 1 {
+            return;
         }
+
+        self.client.recent_names.record(&self.request.key.name, self.env().now(), |history| {
+            history.own_slots.get_or_insert_default();
+        });
+    }
+
+    /// Accesses the remembered slots, if this client [keeps those](Self::begin_to_keep_slots) of the semaphore.
+    fn with_own_slots<R>(&self, access: impl FnOnce(&mut OwnSlots) -> R) -> Option<R> {
+        self.client
+            .recent_names
+            .with(&self.request.key.name, |history| history.own_slots.as_mut().map(access))?
     }
 
     /// Replaces the random slot of the first attempt with one that this client has had, and has released.
     pub(super) fn return_to_own_slot(&mut self) {
-        if !self.waiter.carries_ticket() || !self.client.own_slots.contains(&self.request.key.name) {
+        if !self.waiter.carries_ticket() || self.with_own_slots(|_| ()).is_none() {
             return;
         }
 
@@ -79,11 +89,11 @@ impl Acquisition<'_> {
     pub(super) fn record_own_slot(&self, granted: &LockName) {
         let Some(slot) = self.request.permits.iter().position(|name| name == granted) else { return };
         let own = OwnSlot { slot, spare_until: self.search.spare_until };
-        self.client.own_slots.update(&self.request.key.name, |slots| slots.record(own));
+        self.with_own_slots(|slots| slots.record(own));
     }
 
     /// Removes a usable slot from the remembered ones, so that concurrent callers get different slots.
     fn take_own_slot(&self, usable: &[usize]) -> Option<OwnSlot> {
-        self.client.own_slots.update(&self.request.key.name, |slots| slots.take(usable))?
+        self.with_own_slots(|slots| slots.take(usable))?
     }
 }

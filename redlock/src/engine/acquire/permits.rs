@@ -18,6 +18,7 @@ use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::local_queue::{Contention, Place};
 use crate::engine::query::SlotView;
 use crate::id::Instant;
+use crate::protocol::spare::PermitUse;
 use crate::protocol::{RoundFailure, SlotState, Step, spare};
 
 /// The least time for which a batch waits for its other rounds after the first grant.
@@ -84,8 +85,12 @@ impl<'a> Acquisition<'a> {
             return false;
         }
 
-        let Some(last_use) = self.client.permit_uses.get(&self.request.key.name) else { return false };
+        let Some(last_use) = self.last_permit_use() else { return false };
         last_use.is_brief(self.request.permits.len())
+    }
+
+    fn last_permit_use(&self) -> Option<PermitUse> {
+        self.client.recent_names.with(&self.request.key.name, |history| history.permit_use)?
     }
 
     /// The slots that a waiter behind others may take. Also records whether the semaphore is full.
@@ -128,8 +133,7 @@ impl<'a> Acquisition<'a> {
 
         // The tenure is the expected time on a slot. Only the waiters whose turn comes in that time need a slot.
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
-        let tenure =
-            self.client.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
+        let tenure = self.last_permit_use().map(|used| used.tenure.max(at_least));
         // One of the entries is taken to be this caller's own.
         spare::reserved(waiters.saturating_sub(1), tenure, self.waiter.last_round())
     }

@@ -180,7 +180,10 @@ impl<'a> Acquisition<'a> {
     fn remember_rivals(&self) {
         let name = &self.request.key.name;
         if self.waiter.has_met_rivals() {
-            self.client.hot_until.record(name, self.env().now().saturating_add(HOT_TIME));
+            let now = self.env().now();
+            self.client
+                .recent_names
+                .record(name, now, |history| history.hot_until = now.saturating_add(HOT_TIME));
         }
         self.remember_crowd();
     }
@@ -188,20 +191,24 @@ impl<'a> Acquisition<'a> {
     /// Records that many waiters poll this lock, so that the next caller polls slowly from its start.
     pub(super) fn remember_crowd(&self) {
         if self.waiter.has_met_crowd() {
-            let until = self.env().now().saturating_add(CROWDED_TIME);
-            self.client.crowded_until.record(&self.request.key.name, until);
+            let now = self.env().now();
+            let until = now.saturating_add(CROWDED_TIME);
+            self.client
+                .recent_names
+                .record(&self.request.key.name, now, |history| history.crowded_until = until);
         }
     }
 
     /// Gives the waiter the evidence that recent callers have left, unless it has expired.
     pub(super) fn recall_rivals(&mut self, now: Instant) {
-        let name = &self.request.key.name;
-        if self.client.hot_until.get(name).is_some_and(|until| now < until) {
-            self.waiter.expect_rivals();
-        }
-        if self.client.crowded_until.get(name).is_some_and(|until| now < until) {
-            self.waiter.expect_crowd();
-        }
+        self.client.recent_names.with(&self.request.key.name, |history| {
+            if now < history.hot_until {
+                self.waiter.expect_rivals();
+            }
+            if now < history.crowded_until {
+                self.waiter.expect_crowd();
+            }
+        });
     }
 
     /// Returns the step after a failed round that this caller has sent. Shares a refusal with the tries behind it.

@@ -113,12 +113,15 @@ impl LeaseGuard {
 
     /// Records how long the permit was used. Later callers choose between hand-overs and more permits by that.
     fn record_permit_use(&self, hold: &Hold) {
-        let used = self.lease().inspect(|machine, now| PermitUse {
-            tenure: now.saturating_since(machine.granted_at()),
-            hold: now.saturating_since(hold.acquired_at),
-            round_trip: machine.took(),
+        let (used, now) = self.lease().inspect(|machine, now| {
+            let used = PermitUse {
+                tenure: now.saturating_since(machine.granted_at()),
+                hold: now.saturating_since(hold.acquired_at),
+                round_trip: machine.took(),
+            };
+            (used, now)
         });
-        self.client.permit_uses.record(&self.key.name, used);
+        self.client.recent_names.record(&self.key.name, now, |history| history.permit_use = Some(used));
     }
 
     /// Decides whether the next local waiter pauses for other processes. A wait queue serves them in order, so a
@@ -163,7 +166,8 @@ impl LeaseGuard {
         // The pause for other processes ends a streak too.
         let released = self.client.driver.env.now();
         let began = if self.next_turn == NextTurn::AfterPause { released } else { began };
-        self.client.streaks.record(&self.key.name, Streak { began, released, round_trip: self.round_trip() });
+        let streak = Streak { began, released, round_trip: self.round_trip() };
+        self.client.recent_names.record(&self.key.name, released, |history| history.streak = Some(streak));
     }
 
     /// The duration of the round that has acquired the lease.

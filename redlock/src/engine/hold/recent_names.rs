@@ -1,49 +1,103 @@
-//! Remembers a fact about each of the last few names, for their next caller. Such a fact only tunes how it waits.
+//! Remembers the recent history of each name, for its next caller. A history only tunes how that caller waits.
 
-use std::collections::VecDeque;
+use std::collections::HashMap;
 use std::sync::Mutex;
+use std::time::Duration;
+
+use foldhash::fast::RandomState;
 
 use crate::env::lock;
-use crate::id::LockName;
+use crate::id::{Instant, LockName};
+use crate::protocol::own_slots::OwnSlots;
+use crate::protocol::spare::PermitUse;
+use crate::protocol::yielding::{MAX_GAP, Streak};
 
-/// The number of names that are remembered. It is small, because each access searches the list.
-const MAX_NAMES: usize = 16;
+/// The most names that a sweep keeps. Twice as many fit between two sweeps, and their table takes about 3 MB.
+const MAX_KEPT_NAMES: usize = 5_000;
+/// Fewer names are not worth a sweep.
+const MIN_NAMES_TO_SWEEP: usize = 64;
+/// The time for which an idle semaphore is kept. A rarer caller can afford the inspection that a history would save.
+const SEMAPHORE_LIFETIME: Duration = Duration::from_secs(60);
 
-/// Names with their latest record, oldest first.
-#[derive(Debug)]
-pub(crate) struct RecentNames<T>(Mutex<VecDeque<(LockName, T)>>);
+/// The evidence that earlier callers of this client have left about one name.
+#[derive(Debug, Default)]
+pub(crate) struct NameHistory {
+    /// Until then the lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
+    pub(crate) hot_until: Instant,
+    /// Until then the lock counts as polled by many. Its waiters then poll slowly.
+    pub(crate) crowded_until: Instant,
+    /// The holds up to the latest release, if there is no wait queue.
+    pub(crate) streak: Option<Streak>,
+    /// The latest use of a permit.
+    pub(crate) permit_use: Option<PermitUse>,
+    /// Only for a semaphore whose wait queue this client has met.
+    pub(crate) own_slots: Option<OwnSlots>,
+    recorded_at: Instant,
+    /// The number of the latest record among those of all names. Their times can be equal.
+    sequence: u64,
+}
 
-impl<T> RecentNames<T> {
-    pub(crate) fn new() -> Self {
-        Self(Mutex::default())
+impl NameHistory {
+    /// The time from which no caller needs this history.
+    fn expires_at(&self) -> Instant {
+        let is_semaphore = self.permit_use.is_some() || self.own_slots.is_some();
+        let lifetime = if is_semaphore { SEMAPHORE_LIFETIME } else { MAX_GAP };
+        self.recorded_at.saturating_add(lifetime).max(self.hot_until).max(self.crowded_until)
+    }
+}
+
+/// The histories of a bounded number of names.
+#[derive(Debug, Default)]
+pub(crate) struct RecentNames(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    histories: HashMap<LockName, NameHistory, RandomState>,
+    next_sequence: u64,
+    /// The number of names that the latest sweep has kept.
+    kept: usize,
+}
+
+impl State {
+    /// The number of names at which a sweep is due. They double in between, so sweeps cost each name constant time.
+    fn sweep_at(&self) -> usize {
+        MIN_NAMES_TO_SWEEP.max(2 * self.kept)
     }
 
-    /// Replaces the record of this name. A full list forgets its oldest name.
-    pub(crate) fn record(&self, name: &LockName, fact: T) {
-        let mut names = lock(&self.0);
-        names.retain(|(other, _)| other != name);
-        if names.len() == MAX_NAMES {
-            names.pop_front();
+    /// Forgets the expired histories, and then the oldest ones beyond the limit.
+    fn sweep(&mut self, now: Instant) {
+        self.histories.retain(|_, history| now < history.expires_at());
+
+        let excess = self.histories.len().saturating_sub(MAX_KEPT_NAMES);
+        if excess > 0 {
+            let mut sequences: Vec<u64> = self.histories.values().map(|history| history.sequence).collect();
+            let (_, &mut oldest_kept, _) = sequences.select_nth_unstable(excess);
+            self.histories.retain(|_, history| history.sequence >= oldest_kept);
         }
-        names.push_back((name.clone(), fact));
+
+        self.kept = self.histories.len();
+        self.histories.shrink_to(self.sweep_at());
+    }
+}
+
+impl RecentNames {
+    /// Changes the history of this name, which is created if necessary.
+    pub(crate) fn record(&self, name: &LockName, now: Instant, change: impl FnOnce(&mut NameHistory)) {
+        let state = &mut *lock(&self.0);
+        if state.histories.len() >= state.sweep_at() {
+            state.sweep(now);
+        }
+
+        let history = state.histories.entry(name.clone()).or_default();
+        history.recorded_at = now;
+        history.sequence = state.next_sequence;
+        state.next_sequence += 1;
+        change(history);
     }
 
-    /// Changes the record of this name, if there is one.
-    pub(crate) fn update<R>(&self, name: &LockName, change: impl FnOnce(&mut T) -> R) -> Option<R> {
-        let mut names = lock(&self.0);
-        let (_, fact) = names.iter_mut().find(|(other, _)| other == name)?;
-        Some(change(fact))
-    }
-
-    pub(crate) fn contains(&self, name: &LockName) -> bool {
-        self.update(name, |_| ()).is_some()
-    }
-
-    pub(crate) fn get(&self, name: &LockName) -> Option<T>
-    where
-        T: Copy,
-    {
-        self.update(name, |fact| *fact)
+    /// Accesses the history of this name, if there is one. That does not prolong its life.
+    pub(crate) fn with<R>(&self, name: &LockName, access: impl FnOnce(&mut NameHistory) -> R) -> Option<R> {
+        lock(&self.0).histories.get_mut(name).map(access)
     }
 }
 
@@ -51,21 +105,45 @@ impl<T> RecentNames<T> {
 mod tests {
     use super::*;
 
+    const START: Instant = Instant::from_nanos(0);
+
     fn name(index: usize) -> LockName {
         LockName::new(format!("job-{index}")).unwrap()
     }
 
-    #[test]
-    fn only_recent_names_are_remembered() {
-        let recent = RecentNames::new();
-        for index in 0..MAX_NAMES {
-            recent.record(&name(index), "old");
-        }
-        recent.record(&name(0), "new");
-        recent.record(&name(MAX_NAMES), "new");
+    fn is_remembered(recent: &RecentNames, index: usize) -> bool {
+        recent.with(&name(index), |_| ()).is_some()
+    }
 
-        assert_eq!(recent.get(&name(0)), Some("new"));
-        assert_eq!(recent.get(&name(1)), None);
-        assert!((2..=MAX_NAMES).all(|index| recent.get(&name(index)).is_some()));
+    #[test]
+    fn flood_of_names_displaces_only_the_oldest() {
+        let recent = RecentNames::default();
+        let names = 5 * MAX_KEPT_NAMES + 1;
+        for index in 1..names {
+            recent.record(&name(index), START, |_| ());
+            assert!(index == 1 || is_remembered(&recent, 0));
+            recent.record(&name(0), START, |_| ());
+            assert!(lock(&recent.0).histories.len() <= 2 * MAX_KEPT_NAMES);
+        }
+
+        assert!(!is_remembered(&recent, 1));
+        assert!((names - MAX_KEPT_NAMES + 1..names).all(|index| is_remembered(&recent, index)));
+    }
+
+    #[test]
+    fn sweep_forgets_only_expired_histories() {
+        let recent = RecentNames::default();
+        let later = START.saturating_add(2 * MAX_GAP);
+        recent.record(&name(0), START, |_| ());
+        recent.record(&name(1), START, |history| history.hot_until = later);
+        recent.record(&name(2), START, |history| history.crowded_until = later);
+        recent.record(&name(3), START, |history| history.own_slots = Some(OwnSlots::default()));
+
+        for index in 4..=MIN_NAMES_TO_SWEEP {
+            recent.record(&name(index), START.saturating_add(MAX_GAP), |_| ());
+        }
+
+        assert!(!is_remembered(&recent, 0));
+        assert!((1..=MIN_NAMES_TO_SWEEP).all(|index| is_remembered(&recent, index)));
     }
 }

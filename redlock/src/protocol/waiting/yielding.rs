@@ -14,7 +14,7 @@ const MIN_STREAK: Duration = Duration::from_secs(1);
 /// A streak lasts at least this many times as long as its gap.
 const STREAK_PER_GAP: u32 = 25;
 /// The longest gap, however long the poll interval is.
-const MAX_GAP: Duration = Duration::from_millis(250);
+pub(crate) const MAX_GAP: Duration = Duration::from_millis(250);
 /// The shortest pause after a release.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// A longer round trip does not lengthen that pause.
