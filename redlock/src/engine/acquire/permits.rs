@@ -68,7 +68,7 @@ impl<'a> Acquisition<'a> {
         if self.request.permits.len() <= 1 || failure.cause != RoundFailure::Queued {
             return false;
         }
-        if self.contention() == Contention::Full {
+        if self.contention() == Contention::Full || !self.waiter.may_take_spare() {
             return false;
         }
 
@@ -205,6 +205,8 @@ impl<'a> Acquisition<'a> {
             if failure.cause == RoundFailure::Unreachable {
                 return self.on_own_failure(failure, None).map(StepResult::Next);
             }
+
+            self.waiter.on_spare_failure(failure.cause);
             Ok(keep_waiting)
         })
     }

@@ -50,7 +50,7 @@ pub(crate) enum Step {
     /// Begin an attempt at `refresh_at`.
     AwaitTurn { refresh_at: Instant },
     /// Request the [spare](super::spare) slots that were found during [`Step::AwaitTurn`], without the ticket. On failure
-    /// continue with that step.
+    /// call [`Waiter::on_spare_failure`], and continue with that step.
     TakeSpare { refresh_at: Instant },
     /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has capacity. Begin an attempt at
     /// `poll_at`.

@@ -4,6 +4,11 @@
 
 use super::{Prospect, Step, Waiter};
 use crate::id::Instant;
+use crate::protocol::RoundFailure;
+
+/// After so many split rounds for spare slots in a row, each attempt makes only one. Rivals seldom split that many. The
+/// likely cause is a node that reports a slot as free and cannot grant it, so each inspection would lead to another round.
+const MAX_SPARE_SPLITS: u8 = 3;
 
 /// The result of inspecting one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,11 +30,13 @@ pub(super) struct Slots {
     chosen: usize,
     /// One bit for each slot on which the current attempt has met a holder.
     taken: u64,
+    /// The rounds for spare slots that have ended in a split vote, in a row.
+    spare_splits: u8,
 }
 
 impl Slots {
     pub(super) fn new(count: usize) -> Self {
-        Self { count, chosen: 0, taken: 0 }
+        Self { count, chosen: 0, taken: 0, spare_splits: 0 }
     }
 
     pub(super) fn chosen(&self) -> usize {
@@ -38,6 +45,7 @@ impl Slots {
 
     pub(super) fn begin_attempt(&mut self) {
         self.taken = 0;
+        self.spare_splits = self.spare_splits.min(MAX_SPARE_SPLITS - 1);
     }
 
     fn mark_taken(&mut self) {
@@ -121,6 +129,17 @@ impl<O: Copy + Eq> Waiter<O> {
         // Every attempt has a round, whose replies distinguish an outage from a holder.
         self.slots.mark_all_taken();
         Step::Round
+    }
+
+    /// Records a failed round of [`Step::TakeSpare`].
+    pub(crate) fn on_spare_failure(&mut self, failure: RoundFailure) {
+        let splits = &mut self.slots.spare_splits;
+        *splits = if failure == RoundFailure::Split { splits.saturating_add(1) } else { 0 };
+    }
+
+    /// Whether the current attempt may make another round for a spare slot.
+    pub(crate) fn may_take_spare(&self) -> bool {
+        self.slots.spare_splits < MAX_SPARE_SPLITS
     }
 
     /// Moves to the lowest free slot, which callers that pass the queue leave alone. Callers with retries share a ticket,
