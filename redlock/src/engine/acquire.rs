@@ -234,7 +234,7 @@ impl<'a> Acquisition<'a> {
         // Waits are boxed, so that they do not enlarge the future of every free lock.
         let wait: BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
-            Step::Round if self.should_leave_queue() => return Err(self.leave_and_time_out().await),
+            Step::Round if self.should_leave_queue() => return Err(self.shed().await),
             Step::Round => return self.run_round().await,
             Step::Attempt => return self.begin_attempt().await,
             Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,

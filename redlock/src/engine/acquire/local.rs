@@ -32,7 +32,7 @@ impl Acquisition<'_> {
                 let (place, is_head) = self.client.local_queues.join(name, QueueKind::Waiters(*kind));
                 if !is_head {
                     self.has_met_others = true;
-                    place.turn().await;
+                    place.turn_within(self.request.budget(), self.env()).await;
                 }
                 place
             }
@@ -187,7 +187,7 @@ impl Acquisition<'_> {
                 // Nobody would refresh the entry in the wait queue. The next ticket has the same time of arrival.
                 self.enqueued = None;
                 self.overflow_watches = None;
-                place.turn().await;
+                place.turn_within(self.request.budget(), env).await;
             } else {
                 Box::pin(before(env, pause_end, place.changed())).await;
             }

@@ -30,13 +30,31 @@ impl<'a> Acquisition<'a> {
     pub(super) fn should_leave_queue(&self) -> bool {
         let Some(budget) = self.request.budget() else { return false };
         let Some(place) = self.place.blocking_others() else { return false };
+        if place.waiting() <= MIN_WAITERS_TO_SHED {
+            return false;
+        }
 
-        place.waiting() > MIN_WAITERS_TO_SHED && self.client.driver.dispatcher.is_too_late(budget)
+        let round = self.client.driver.dispatcher.typical_round();
+        let now = self.env().now();
+
+        // A successor was in time when it was chosen. By the same rule, its wake-up alone could make each one late.
+        if place.is_successor() {
+            return budget.deadline.saturating_since(now) <= round;
+        }
+        budget.is_too_late(round, Duration::ZERO, now)
+    }
+
+    /// Passes the turn to the first local caller that has enough time, and lets the rest of the wait limit pass.
+    pub(super) fn shed(&mut self) -> BoxFuture<'_, NotAcquired> {
+        if let Some(place) = self.place.blocking_others() {
+            place.choose_successor(self.client.driver.dispatcher.typical_round(), self.env().now());
+        }
+        self.leave_and_time_out()
     }
 
     /// Leaves all queues, and lets the rest of the wait limit pass.
     /// The call must have a wait limit. Otherwise only the closing of the client would end this wait.
-    pub(super) fn leave_and_time_out(&mut self) -> BoxFuture<'_, NotAcquired> {
+    fn leave_and_time_out(&mut self) -> BoxFuture<'_, NotAcquired> {
         Box::pin(async move {
             self.leave_queues();
 

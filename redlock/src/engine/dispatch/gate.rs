@@ -217,9 +217,9 @@ impl Dispatcher {
         }
     }
 
-    /// Whether a call has too little time left for its rounds, judged by the duration of a typical round.
-    pub(crate) fn is_too_late(&self, budget: Budget) -> bool {
-        self.state().flow.is_too_late(budget, self.env.now())
+    /// The time in which the fastest quorum typically replies. Zero in an outage.
+    pub(crate) fn typical_round(&self) -> Duration {
+        self.state().flow.typical_round()
     }
 
     /// Whether any caller has had to wait since then.

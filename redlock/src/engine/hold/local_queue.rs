@@ -8,6 +8,7 @@ mod handoff;
 mod order;
 mod readers;
 mod retries;
+mod shedding;
 mod tries;
 
 use std::collections::HashMap;
@@ -29,6 +30,7 @@ pub(crate) use handoff::{Contention, HeadView};
 use order::Order;
 pub(crate) use readers::ReaderSlot;
 use retries::SharedTicket;
+use shedding::Shedding;
 use tries::Tries;
 pub(crate) use tries::Try;
 
@@ -107,6 +109,7 @@ struct LocalQueue {
     users: usize,
     order: Order,
     rule: Rule,
+    shedding: Shedding,
     /// The first caller must inspect the queue again.
     has_changed: bool,
     /// The caller that waits for such a change.
@@ -150,6 +153,7 @@ impl State {
             users: 1,
             order: Order::default(),
             rule: Rule::of(kind),
+            shedding: Shedding::default(),
             has_changed: false,
             watcher: None,
         });

@@ -31,6 +31,9 @@ const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
 /// The number of waiting callers from which one without time for a round is shed.
 pub(crate) const MIN_WAITERS_TO_SHED: usize = 8;
+/// The wake-ups for which a call on a busy runtime must have time. Each shed head of a queue wastes one, so the reserve
+/// lasts for several turns.
+const WAKEUPS_IN_RESERVE: u32 = 16;
 
 /// The end of a request that was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +69,20 @@ pub(crate) struct Budget {
 impl Budget {
     fn for_each_lock(self) -> Duration {
         self.deadline.saturating_since(self.started) / self.locks.max(1)
+    }
+
+    /// Whether the call has too little time left, if a round takes `round`, and its task runs `lag` after each wake-up.
+    pub(crate) fn is_too_late(self, round: Duration, lag: Duration, now: Instant) -> bool {
+        // The estimate is generous: twice the typical round for each lock, and for one more.
+        let per_lock = round.saturating_mul(2).saturating_add(Duration::from_millis(1));
+        let for_rounds = per_lock.saturating_mul(self.locks.saturating_add(1));
+        let needed = for_rounds.saturating_add(lag.saturating_mul(WAKEUPS_IN_RESERVE));
+
+        // However slow the nodes are, a call is in time during the first half of one lock's share of its limit.
+        let wait_limit = self.deadline.saturating_since(self.started);
+        let max_needed = wait_limit - wait_limit / 2 / self.locks.max(1);
+
+        self.deadline.saturating_since(now) < needed.min(max_needed)
     }
 }
 
@@ -309,19 +326,11 @@ impl<T> Flow<T> {
     ///
     /// The first of a long line is always close to its deadline. If each sent its round, none would get a reply in time.
     pub(crate) fn is_too_late(&self, budget: Budget, now: Instant) -> bool {
-        // The estimate is generous: twice the typical round for each lock, and for one more.
-        let per_lock = self.typical_round().saturating_mul(2).saturating_add(Duration::from_millis(1));
-        let needed = per_lock.saturating_mul(budget.locks.saturating_add(1));
-
-        // However slow the nodes are, a call is in time during the first half of one lock's share of its limit.
-        let wait_limit = budget.deadline.saturating_since(budget.started);
-        let max_needed = wait_limit - wait_limit / 2 / budget.locks.max(1);
-
-        budget.deadline.saturating_since(now) < needed.min(max_needed)
+        budget.is_too_late(self.typical_round(), Duration::ZERO, now)
     }
 
     /// The time in which the fastest quorum typically replies. Zero in an outage.
-    fn typical_round(&self) -> Duration {
+    pub(crate) fn typical_round(&self) -> Duration {
         let round_trip = self.of_quorum(NodeFlow::is_replying, |outbox| Reverse(outbox.window.typical()));
         round_trip.map_or(Duration::ZERO, |Reverse(nanos)| Duration::from_nanos(nanos))
     }

@@ -5,20 +5,33 @@ use std::task::Waker;
 
 use smallvec::SmallVec;
 
+use crate::protocol::Budget;
+
+/// A caller that is not active.
+#[derive(Debug, Default)]
+pub(super) struct Waiting {
+    /// `None` while the caller is busy with a round.
+    pub(super) waker: Option<Waker>,
+    /// The wait limit of a caller that may be [passed](Order::pass_late).
+    pub(super) budget: Option<Budget>,
+}
+
 /// Callers are identified by rising numbers.
 #[derive(Debug, Default)]
 pub(super) struct Order {
     /// The callers that may start a round, in order.
     active: SmallVec<[u64; 2]>,
-    /// All later callers. One that is busy with a round has no waker.
-    waiting: BTreeMap<u64, Option<Waker>>,
+    /// The later callers that keep their order.
+    waiting: BTreeMap<u64, Waiting>,
+    /// The callers that were too close to their wait limits. They become active only if no other waits.
+    passed: BTreeMap<u64, Waiting>,
     /// The callers to wake after the mutex is released.
     pub(super) woken: SmallVec<[Waker; 1]>,
 }
 
 impl Order {
     pub(super) fn len(&self) -> usize {
-        self.active.len() + self.waiting.len()
+        self.active.len() + self.waiting.len() + self.passed.len()
     }
 
     pub(super) fn is_first(&self, id: u64) -> bool {
@@ -31,7 +44,7 @@ impl Order {
         if is_active {
             self.active.push(id);
         } else {
-            self.waiting.insert(id, None);
+            self.waiting.insert(id, Waiting::default());
         }
         is_active
     }
@@ -39,37 +52,103 @@ impl Order {
     /// Removes a caller. Drop the result after the mutex is released.
     pub(super) fn leave(&mut self, id: u64) -> Option<Waker> {
         self.active.retain(|other| *other != id);
-        self.waiting.remove(&id).flatten()
+        self.waiting.remove(&id).or_else(|| self.passed.remove(&id))?.waker
     }
 
     /// Makes the first `width` callers the active ones.
     pub(super) fn resize(&mut self, width: usize) {
         if self.active.len() > width {
-            self.waiting.extend(self.active.drain(width..).map(|id| (id, None)));
+            self.waiting.extend(self.active.drain(width..).map(|id| (id, Waiting::default())));
         }
 
         while self.active.len() < width
-            && let Some((id, waker)) = self.waiting.pop_first()
+            && let Some((id, next)) = self.waiting.pop_first().or_else(|| self.passed.pop_first())
         {
             self.active.push(id);
-            self.woken.extend(waker);
+            self.woken.extend(next.waker);
         }
+    }
+
+    /// The record of a caller, or `None` if it need not wait.
+    pub(super) fn waiting_mut(&mut self, id: u64) -> Option<&mut Waiting> {
+        self.waiting.get_mut(&id).or_else(|| self.passed.get_mut(&id))
     }
 
     /// The place for a caller's waker, or `None` if it need not wait.
     pub(super) fn waker_of(&mut self, id: u64) -> Option<&mut Option<Waker>> {
-        self.waiting.get_mut(&id)
+        Some(&mut self.waiting_mut(id)?.waker)
+    }
+
+    /// Lets the first waiter that is in time pass those before it, and returns it. Each waiter is passed only once.
+    pub(super) fn pass_late(&mut self, is_late: impl Fn(Budget) -> bool) -> Option<u64> {
+        loop {
+            let first = self.waiting.first_entry()?;
+            if !first.get().budget.is_some_and(&is_late) {
+                return Some(*first.key());
+            }
+
+            let (id, late) = first.remove_entry();
+            self.passed.insert(id, late);
+        }
     }
 
     /// Removes and wakes the waiters before `id`.
     pub(super) fn dismiss_before(&mut self, id: u64) {
         let later = self.waiting.split_off(&id);
         let earlier = std::mem::replace(&mut self.waiting, later);
-        self.woken.extend(earlier.into_values().flatten());
+        self.woken.extend(earlier.into_values().filter_map(|caller| caller.waker));
     }
 
     /// Removes the active callers, so that the next [`resize`](Self::resize) gives their places to others.
     pub(super) fn dismiss_active(&mut self) {
         self.active.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::id::Instant;
+
+    /// One active caller with the id 0, and waiters of which some have a wait limit.
+    fn order_of(waiters: u64, has_limit: impl Fn(u64) -> bool) -> Order {
+        let budget = Budget { started: Instant::default(), deadline: Instant::default(), locks: 1 };
+        let mut order = Order::default();
+        order.join(0, 1);
+        for id in 1..=waiters {
+            order.join(id, 1);
+            order.waiting_mut(id).unwrap().budget = has_limit(id).then_some(budget);
+        }
+        order
+    }
+
+    /// Sheds one head after the other, and returns them.
+    fn shed_all(mut order: Order, is_late: impl Fn(Budget) -> bool) -> Vec<u64> {
+        let mut heads = Vec::new();
+        while let Some(&head) = order.active.first() {
+            heads.push(head);
+            order.pass_late(&is_late);
+            order.leave(head);
+            order.resize(1);
+        }
+        heads
+    }
+
+    #[test]
+    fn late_callers_follow_those_without_a_limit() {
+        let order = order_of(6, |id| id % 3 != 0);
+        assert_eq!(shed_all(order, |_| true), [0, 3, 6, 1, 2, 4, 5]);
+    }
+
+    #[test]
+    fn each_caller_of_a_late_burst_is_examined_once() {
+        let examined = Cell::new(0);
+        let heads = shed_all(order_of(10_000, |_| true), |_| {
+            examined.set(examined.get() + 1);
+            true
+        });
+        assert_eq!((heads.len(), examined.get()), (10_001, 10_000));
     }
 }
