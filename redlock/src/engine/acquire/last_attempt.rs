@@ -62,6 +62,13 @@ impl Acquisition<'_> {
             return Finding::OwnTurn(slot);
         }
 
+        let guesses = self.soon_spare_in(&earlier);
+        if !guesses.is_empty()
+            && let Some(guess) = self.choose_untried(guesses)
+        {
+            return Finding::MayPass(guess);
+        }
+
         // A live waiter takes a free lock within the grace time.
         let pause = self.env().sleep_until(self.env().now().saturating_add(grace));
         let inspection = self.inspect_slots();

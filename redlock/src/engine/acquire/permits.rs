@@ -102,6 +102,21 @@ impl<'a> Acquisition<'a> {
         spare::slots(&states, reserved)
     }
 
+    /// The slots that are worth a round if the inspection shows no spare one. Far from the nodes, a slot would otherwise
+    /// stay idle for a round trip after each hold.
+    pub(super) fn soon_spare_in(&self, inspection: &[SlotView]) -> Vec<usize> {
+        if !self.waiter.may_guess_spare()
+            || !self.last_permit_use().is_some_and(PermitUse::outdates_inspections)
+        {
+            return Vec::new();
+        }
+
+        let states: Vec<SlotState> = inspection.iter().map(state_of).collect();
+        let mut slots = spare::slots_above_reserved(&states, self.reserved_slots(inspection));
+        slots.retain(|&slot| self.client.local_queues.holder(&self.request.names()[slot]).is_none());
+        slots
+    }
+
     /// Notes whether the semaphore is full, and returns the state of each slot.
     fn record_inspection(&self, inspection: &[SlotView]) -> Vec<SlotState> {
         let states: Vec<SlotState> = inspection.iter().map(state_of).collect();

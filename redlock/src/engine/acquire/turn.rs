@@ -121,6 +121,11 @@ impl Acquisition<'_> {
                 None if !spare.is_empty() => return Wakeup::Spare(spare),
                 None => {}
             }
+
+            let guesses = self.soon_spare_in(&inspection);
+            if !guesses.is_empty() {
+                return Wakeup::Spare(guesses);
+            }
         }
 
         tokio::select! {

@@ -10,6 +10,8 @@ use super::waiter::SlotState;
 
 /// A waiter learns that it is first, inspects the slots, and asks for one.
 const ROUND_TRIPS_PER_WAITER: u32 = 3;
+/// Up to a tenure of so many round trips, about every fourth held slot is free again when a round follows the inspection.
+const MAX_ROUND_TRIPS_TO_GUESS: u32 = 3;
 /// Longer holds leave time for too few hand-overs of one lease.
 const MAX_BRIEF_HOLD: Duration = Duration::from_millis(50);
 /// Inspecting more slots can cost a busy client far more time than a round trip.
@@ -29,6 +31,11 @@ impl PermitUse {
     pub(crate) fn is_brief(self, permits: usize) -> bool {
         self.hold < MAX_BRIEF_HOLD && (self.hold < self.round_trip || permits > MAX_CHEAP_SLOTS)
     }
+
+    /// Whether a slot that an inspection shows as taken may well be free for the next round.
+    pub(crate) fn outdates_inspections(self) -> bool {
+        self.tenure < self.round_trip.saturating_mul(MAX_ROUND_TRIPS_TO_GUESS)
+    }
 }
 
 /// The number of free slots that are left to so many other `waiters`. `tenure` is the time for which the caller expects to
@@ -44,6 +51,14 @@ pub(crate) fn reserved(waiters: usize, tenure: Option<Duration>, round_trip: Dur
 /// The free slots above the `reserved` ones.
 pub(crate) fn slots(states: &[SlotState], reserved: usize) -> Vec<usize> {
     (0..states.len()).filter(|&slot| states[slot] == SlotState::Free).skip(reserved).collect()
+}
+
+/// All slots above the `reserved` free ones, also those that are taken. Each is spare as soon as it is free.
+pub(crate) fn slots_above_reserved(states: &[SlotState], reserved: usize) -> Vec<usize> {
+    let free = slots(states, 0);
+    let Some(&highest_reserved) = free.get(reserved.saturating_sub(1)) else { return Vec::new() };
+
+    (highest_reserved + 1..states.len()).collect()
 }
 
 /// Chooses up to `count` slots from a random position on, so that callers seldom ask for the same.
@@ -70,6 +85,14 @@ mod tests {
     fn short_tenure_leaves_at_least_one_slot() {
         assert_eq!(reserved(5, Some(6 * ROUND_TRIP), ROUND_TRIP), 2);
         assert_eq!(reserved(5, Some(Duration::ZERO), Duration::ZERO), 1);
+    }
+
+    #[test]
+    fn taken_slots_count_only_above_the_reserved_ones() {
+        use SlotState::{Free, Held};
+        assert_eq!(slots_above_reserved(&[Held, Free, Held, Held], 1), [2, 3]);
+        assert!(slots_above_reserved(&[Held, Free, Held, Held], 2).is_empty());
+        assert!(slots_above_reserved(&[Held, Held], 0).is_empty());
     }
 
     #[test]

@@ -32,11 +32,13 @@ pub(super) struct Slots {
     taken: u64,
     /// The rounds for spare slots that have ended in a split vote, in a row.
     spare_splits: u8,
+    /// Whether a round for a spare slot has failed in the current attempt.
+    has_lost_spare: bool,
 }
 
 impl Slots {
     pub(super) fn new(count: usize) -> Self {
-        Self { count, chosen: 0, taken: 0, spare_splits: 0 }
+        Self { count, chosen: 0, taken: 0, spare_splits: 0, has_lost_spare: false }
     }
 
     pub(super) fn chosen(&self) -> usize {
@@ -45,6 +47,7 @@ impl Slots {
 
     pub(super) fn begin_attempt(&mut self) {
         self.taken = 0;
+        self.has_lost_spare = false;
         self.spare_splits = self.spare_splits.min(MAX_SPARE_SPLITS - 1);
     }
 
@@ -133,6 +136,8 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Records a failed round of [`Step::TakeSpare`].
     pub(crate) fn on_spare_failure(&mut self, failure: RoundFailure) {
+        self.slots.has_lost_spare = true;
+
         let splits = &mut self.slots.spare_splits;
         *splits = if failure == RoundFailure::Split { splits.saturating_add(1) } else { 0 };
     }
@@ -140,6 +145,12 @@ impl<O: Copy + Eq> Waiter<O> {
     /// Whether the current attempt may make another round for a spare slot.
     pub(crate) fn may_take_spare(&self) -> bool {
         self.slots.spare_splits < MAX_SPARE_SPLITS
+    }
+
+    /// Whether the caller may ask for a slot that was taken at the inspection. Callers without a limit of attempts can
+    /// wait for their turn instead.
+    pub(crate) fn may_guess_spare(&self) -> bool {
+        self.policy.attempts.has_limit() && !self.slots.has_lost_spare
     }
 
     /// Moves to the lowest free slot, which callers that pass the queue leave alone. Callers with retries share a ticket,

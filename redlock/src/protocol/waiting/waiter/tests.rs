@@ -179,3 +179,18 @@ fn sleep_without_a_quorum_leaves_time_for_a_last_round() {
     assert_eq!(end(None, 30_000, Some(1_500), 875), at(2_895));
     assert_eq!(end(Some(3), 30_000, None, 0), at(20));
 }
+
+#[test]
+fn only_limited_attempts_guess_a_spare_slot_and_each_once() {
+    assert!(!begin(3, 4, None).may_guess_spare());
+
+    let mut waiter = begin(3, 4, Some(3));
+    for _ in 0..2 {
+        fail(&mut waiter, "<<.", 0);
+        assert!(waiter.may_guess_spare());
+
+        waiter.on_spare_failure(RoundFailure::Held { remaining: None });
+        assert!(!waiter.may_guess_spare());
+        waiter.begin_attempt(|_| false, RANDOM);
+    }
+}
