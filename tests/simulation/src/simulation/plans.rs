@@ -89,6 +89,9 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if seed % PERIOD == 3 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Rushes);
     }
+    if seed % (4 * PERIOD) == 12 && setting.has(Feature::Semaphores) {
+        setting.features.push(Feature::Floods);
+    }
     if seed.is_multiple_of(2) && setting.servers() == 1 && setting.suffers(Trouble::Forget) {
         setting.troubles.push((20, Trouble::ForgetUnguarded));
     }

@@ -61,6 +61,7 @@ const ALL: &[&str] = &[
     "an acquire ended by shutdown",
     "a round waits for room",
     "a call overloaded",
+    "a late caller passed",
     "a node dies in a burst",
     "renewed under load",
     "a job skipped",
@@ -154,6 +155,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             }
             new if scene.saw_switch(new.process) => "acquired after a switch of fleets",
             _ if scene.has_stray() => "acquired beside a stray member",
+            new if has_passed_local_waiter(scene, new) => "a late caller passed",
             new if new.handed > 0 && new.handed == scene.setting.clients[new.client].handoff as usize => {
                 "span used up"
             }
@@ -302,6 +304,13 @@ fn has_passed_by_priority(scene: &Scene, new: &Hold) -> bool {
                 && call.wants(&new.name)
                 && is_queued(call)
         })
+}
+
+/// Whether an earlier writer of the same local queue still waits.
+fn has_passed_local_waiter(scene: &Scene, new: &Hold) -> bool {
+    let Some(target) = scene.request_of(new).queue() else { return false };
+
+    !new.is_shared && scene.waiters(new.process, target).any(|(number, _)| number < new.call)
 }
 
 /// Whether the rounds for this hold and for another waiter of its local queue were sent together.

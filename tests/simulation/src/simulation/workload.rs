@@ -4,6 +4,7 @@ mod bursts;
 mod caller;
 mod elections;
 mod features;
+mod floods;
 mod locking;
 mod periods;
 mod process;
@@ -111,6 +112,9 @@ impl Process {
         let world = &self.world;
         if world.sometimes(Feature::Rushes, 3) {
             return Box::pin(self.rush()).await;
+        }
+        if world.sometimes(Feature::Floods, 4) {
+            return Box::pin(self.flood()).await;
         }
 
         match world.dice().weighted(&world.setting.operations).expect("every setting has an operation") {

@@ -167,3 +167,25 @@ fn brief_holders_of_permits_keep_their_handovers() {
     let workload = on_redis(FAR, [Group::new(Kind::Permits(16), 1, 16, MS)]);
     assert_reaches_percent_of_ideal(&workload, 150, 85);
 }
+
+#[test]
+fn loop_over_many_names_lets_a_rival_in() {
+    let mut workload = workloads::worker_loop();
+    workload.groups[0].kind = Kind::Names(40);
+    assert_visitor_is_always_served(&workload, 4_000);
+}
+
+#[test]
+fn tenfold_load_on_a_busy_runtime_keeps_the_rate() {
+    // At 140 ms, a caller needs half of its wait limit for a round.
+    for (kind, hold, round_trip) in
+        [(Kind::Lock, 30 * MS, NEAR), (Kind::Permits(2), 120 * MS, NEAR), (Kind::Lock, 30 * MS, 140 * MS)]
+    {
+        let looping = Group::new(kind, 1, 8, hold).lag(20 * MS);
+        let peak = on_redis(round_trip, [looping]).measure(4 * SECOND, 1)[0];
+
+        let flood = Group { tasks: 400, ..looping }.rate(10 * peak.turns / 4).wait_at_most(800 * MS);
+        let overloaded = on_redis(round_trip, [flood]).measure(4 * SECOND, 1)[0];
+        assert!(overloaded.turns * 10 >= peak.turns * 8, "{overloaded:?} against {peak:?} in {flood:?}");
+    }
+}

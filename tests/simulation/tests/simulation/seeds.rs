@@ -81,14 +81,26 @@ fn calls_with_several_names_keep_all_invariants() {
 
 #[test]
 fn rushes_for_permits_keep_all_invariants() {
-    let seeds = simulation::seeds_with("mixed", &["Rushes", "WaitQueue"]);
+    assert_seeds_pass_and_reach(&["Rushes", "WaitQueue"], "permits asked for together");
+}
+
+#[test]
+fn floods_keep_all_invariants() {
+    assert_seeds_pass_and_reach(&["Floods", "WaitQueue"], "a late caller passed");
+}
+
+fn assert_seeds_pass_and_reach(switches: &[&str], situation: &str) {
+    let seeds = simulation::seeds_with("mixed", switches);
     let mut seen = BTreeSet::new();
+    let mut bad = Vec::new();
     for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(2) as usize) {
         let run = simulation::run(seed, Protections::default());
-        assert_eq!(run.outcome.complaint(), None);
         seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
+        bad.extend(run.outcome.complaint());
     }
-    assert!(seen.contains("permits asked for together"), "{seen:?}");
+
+    assert!(bad.is_empty(), "{bad:#?}");
+    assert!(seen.contains(situation), "{seen:?}");
 }
 
 #[test]

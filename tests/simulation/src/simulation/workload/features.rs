@@ -98,6 +98,8 @@ pub(crate) enum Feature {
     FailingWork,
     /// Several tasks of several clients ask for the permits of a wide semaphore at about the same time.
     Rushes,
+    /// Processes get more calls for a name than they can serve within a wait limit, or within a few retries.
+    Floods,
     /// Holders lose all connections across a renewal, and the nodes report their reconnects.
     Reconnects,
 }

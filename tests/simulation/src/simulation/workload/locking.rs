@@ -103,7 +103,7 @@ impl Process {
     }
 
     /// Waits for the start of the next period, and returns its number.
-    async fn await_period(&self) -> u64 {
+    pub(super) async fn await_period(&self) -> u64 {
         let now = self.world.sim.now().as_nanos();
         let period = now / CRON_PERIOD + 1;
         self.world.sim.sleep(Duration::from_nanos(period * CRON_PERIOD - now)).await;

@@ -249,6 +249,21 @@ fn a_long_line_keeps_its_lock_busy() {
 }
 
 #[test]
+fn one_long_hold_fails_only_the_callers_that_it_outlasts() {
+    let world = World::new(1);
+    let client = client(&world, 2 * MS, None);
+    let lock = client.locks.lock("a").wait_at_most(400 * MS);
+
+    let results = offer(&world, 150, 5 * MS, async |index| {
+        let hold = if index == 0 { 450 * MS } else { 2 * MS };
+        lock.clone().run(|_| world.sim.sleep(hold)).await
+    });
+
+    // Ten limits end during the hold, and a few more too soon after it for a round.
+    assert!(results[15..].iter().all(Result::is_ok));
+}
+
+#[test]
 fn burst_of_inspections_shares_requests() {
     let world = World::new(1);
     let (_held, client) = (world.acquire(&world.client(), "a", 10 * SECOND), client(&world, 10 * MS, None));

@@ -274,6 +274,31 @@ fn caller_backs_off_if_the_nodes_cannot_grant_a_spare_permit() {
 }
 
 #[test]
+fn waiters_are_quiet_beside_stale_keys_and_a_full_node() {
+    let world = World::new(3);
+    let former = world.client();
+    former.links[1].set_for(Op::Release, Fault::drop_request());
+    let semaphore = former.locks.semaphore("a", 4).ttl(3 * SECOND);
+    drop([(); 4].map(|()| world.within(SECOND, semaphore.acquire()).unwrap()));
+
+    // A full server replies to inspections, and grants nothing.
+    let clients = [(); 3].map(|()| world.start(world.equal_links(1), LocksBuilder::build));
+    for client in &clients {
+        client.links[0].set_for(Op::Acquire, Fault::refuse());
+    }
+    let mut calls = join_all(clients.iter().map(|client| client.locks.semaphore("a", 4).acquire()));
+    world.within(3 * SECOND, select(&mut calls, world.sim.sleep(2 * SECOND)));
+
+    for client in &clients {
+        let rounds = client.arrivals(Op::Acquire).len() / 3;
+        assert!(rounds < 20, "{rounds} rounds");
+    }
+
+    // The stale keys expire.
+    assert!(world.within(2 * SECOND, calls).iter().all(Result::is_ok));
+}
+
+#[test]
 fn near_loops_starve_no_distant_waiter() {
     for permits in [2, 4] {
         let world = World::new(3);
