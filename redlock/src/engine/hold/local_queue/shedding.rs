@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::Place;
 use crate::env::Env;
 use crate::id::Instant;
@@ -22,8 +24,9 @@ pub(super) struct Shedding {
 
 impl Place<'_> {
     /// As [`turn`](Self::turn). Later callers may pass this one once little of its `budget` is left.
-    pub(crate) async fn turn_within(&self, budget: Option<Budget>, env: &dyn Env) {
-        self.wait(|queue| {
+    pub(crate) fn turn_within<'a>(&'a self, budget: Option<Budget>, env: &'a dyn Env) -> BoxFuture<'a, ()> {
+        // The box keeps this wait out of the future of every free lock.
+        Box::pin(self.wait(move |queue| {
             if let Some(waiting) = queue.order.waiting_mut(self.id) {
                 waiting.budget = budget;
                 return Some(&mut waiting.waker);
@@ -33,8 +36,7 @@ impl Place<'_> {
                 queue.shedding.lag = env.now().saturating_since(shed_at);
             }
             None
-        })
-        .await;
+        }))
     }
 
     /// Chooses the caller that follows this one, which is about to be shed. A round takes `round`.
