@@ -74,11 +74,16 @@ jobs:
       - uses: actions/checkout@v5
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
-      - run: brew install protobuf
+      - run: brew install protobuf redis bash coreutils util-linux
       - run: cargo build --locked --all-features -p redlock-quorum -p redlock-cli
       - run: target/debug/redlock run --nodes "file://$RUNNER_TEMP/locks" job -- true
       - run: target/debug/redlock demo --in-process --plain
       - run: ./run-tests --quick -- --include-ignored
+      # The tests' scripts use setsid, and GNU's env and timeout. Tests that need Linux are not compiled here.
+      - name: Test run and elect
+        run: |
+          PATH=$(brew --prefix coreutils)/libexec/gnubin:$PATH:$(brew --prefix util-linux)/bin
+          cargo test --locked --all-features -p redlock-cli --test commands -- run:: --skip as_root
 
   # The checkout has no symbolic links, as with the defaults of Git for Windows.
   windows:

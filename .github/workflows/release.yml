@@ -3,7 +3,7 @@ name: Release
 on:
   push:
     tags: ["v[0-9]*"]
-  # A manual run builds and checks the archive, and publishes nothing.
+  # A manual run builds and checks the archives, and publishes nothing.
   workflow_dispatch:
 
 permissions:
@@ -11,7 +11,10 @@ permissions:
 
 jobs:
   build:
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     # Programs from the runner itself would need its newer glibc.
     container: rust:1.95-bookworm
     timeout-minutes: 45
@@ -25,18 +28,21 @@ jobs:
       - run: MAX_GLIBC=2.34 .ci/dist
       - uses: actions/upload-artifact@v6
         with:
-          name: dist
+          name: dist-${{ runner.arch }}
           path: target/dist
 
   check:
     needs: build
-    runs-on: ubuntu-24.04
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 20
     steps:
       - uses: actions/checkout@v5
       - uses: actions/download-artifact@v7
         with:
-          name: dist
+          name: dist-${{ runner.arch }}
           path: dist
       - run: sudo apt-get update
       - run: .ci/dist-check dist/*.tar.gz
@@ -55,13 +61,17 @@ jobs:
     steps:
       - uses: actions/download-artifact@v7
         with:
-          name: dist
+          pattern: dist-*
+          merge-multiple: true
           path: dist
-      - name: Attach the archive to the release
+      - name: Attach the archives to the release
         run: |
           if gh release view "$GITHUB_REF_NAME" >/dev/null; then
             gh release upload "$GITHUB_REF_NAME" dist/*
           else
-            tar -xzOf dist/*.tar.gz --wildcards '*/INSTALL.md' >notes.md
+            for archive in dist/*.tar.gz; do
+              printf '\n## %s\n' "${archive#dist/}"
+              tar -xzOf "$archive" --wildcards '*/INSTALL.md'
+            done >notes.md
             gh release create "$GITHUB_REF_NAME" dist/* --verify-tag --notes-file notes.md
           fi
