@@ -52,10 +52,11 @@ fn failing_scenario(
     program: &Path,
 ) -> Option<(&'static str, f64)> {
     for scenario in scenarios::all().filter(|scenario| scenario.kills.contains(&safeguard)) {
-        // A scenario that cannot finish shows nothing about the safeguard.
-        let Ok(outcome) = scenario.play("process", program, without) else { continue };
-        if !outcome.finding.is_good() {
-            return Some((scenario.name, outcome.took.as_secs_f64()));
+        match scenario.play("process", program, without) {
+            Ok(outcome) if outcome.finding.is_good() => {}
+            Ok(outcome) => return Some((scenario.name, outcome.took.as_secs_f64())),
+            // A scenario that cannot finish shows nothing about the safeguard.
+            Err(error) => eprintln!("without {safeguard}: {} did not finish: {error}", scenario.name),
         }
     }
     None
@@ -65,7 +66,7 @@ impl fmt::Display for Mutant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "without {}: ", self.safeguard)?;
         match self.simulated {
-            Some(seeds) => write!(f, "the simulation fails at seed {}", seeds - 1)?,
+            Some(seed) => write!(f, "the simulation fails at seed {seed}")?,
             None => write!(f, "no failure in the simulation")?,
         }
 
@@ -89,4 +90,15 @@ pub fn to_markdown(mutants: &[Mutant]) -> String {
         let _ = writeln!(text, "| `{safeguard}` | {simulated} | {on_servers} |");
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn result_names_the_failing_seed() {
+        let mutant = Mutant { safeguard: "quorum", simulated: Some(0), on_servers: None };
+        assert_eq!(mutant.to_string(), "without quorum: the simulation fails at seed 0");
+    }
 }

@@ -41,6 +41,12 @@ pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
 }
 
 fn unknown_kind(kind: &str) -> FleetError {
+    // A URL without its scheme may have a password before the address.
+    let kind = match kind.rsplit_once('@') {
+        Some((_, address)) => format!("***@{address}"),
+        None => kind.to_owned(),
+    };
+
     let kinds = KINDS.map(|(name, _)| name).join(", ");
     let detail = format!(
         "there is no fleet `{kind}`; expected one of {kinds}, or URLs such as \

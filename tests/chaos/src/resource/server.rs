@@ -108,6 +108,9 @@ impl Connection {
         let thread = thread::Builder::new().name("resource".to_owned()).spawn(move || {
             // A malformed request or a killed client ends only this thread.
             let _ = serve(&stream, &shared);
+
+            // The second handle would keep the connection open, and the client would wait for a reply.
+            let _ = stream.shutdown(Shutdown::Both);
         })?;
 
         Ok(Self { stream: second_handle, thread })

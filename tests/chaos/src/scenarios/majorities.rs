@@ -4,6 +4,7 @@ use futures::executor::block_on;
 use futures::future::join;
 use redlock::{AcquireError, BuildError, Locks};
 use redlock_testkit::network::Direction;
+use redlock_testkit::support::{LIMIT, try_eventually};
 
 use super::fixture::{NAME, build_client};
 use super::{Finding, Fixture, Result, Scenario, bad, bad_if, run_with_timeout, scenario};
@@ -117,8 +118,8 @@ fn majority_down(fixture: &Fixture) -> Result {
     }
 
     // The TTL outlasts this wait, so only a release can remove the key.
-    let cleaned_up = fixture.eventually("nothing is left", || Ok(!fixture.has_lock(2)?));
-    bad_if(cleaned_up.is_err(), "a node keeps a lock that nobody holds")
+    let is_released = try_eventually(LIMIT, || fixture.has_lock(2).map(|has_lock| !has_lock))?;
+    bad_if(!is_released, "a node keeps a lock that nobody holds")
 }
 
 fn two_addresses(fixture: &Fixture) -> Result {

@@ -1,7 +1,11 @@
 //! Tests of the resource without locks.
 
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+
 use redlock_chaos::history::RunEvent;
 use redlock_chaos::resource::{Resource, ResourceClient, SetKind};
+use redlock_testkit::support::LIMIT;
 
 #[test]
 fn clients_share_the_sets_until_shutdown() {
@@ -24,4 +28,15 @@ fn clients_share_the_sets_until_shutdown() {
     drop(resource);
     assert!(one.read(SetKind::Fenced, "a", Some(3)).is_err());
     assert!(directory.path().read_dir().unwrap().next().is_none(), "no socket is left");
+}
+
+#[test]
+fn malformed_request_closes_the_connection() {
+    let directory = tempfile::tempdir().unwrap();
+    let resource = Resource::start(directory.path()).unwrap();
+    let mut stream = UnixStream::connect(resource.path()).unwrap();
+    stream.set_read_timeout(Some(LIMIT)).unwrap();
+
+    stream.write_all(b"no request\n").unwrap();
+    assert_eq!(stream.read(&mut [0]).unwrap(), 0);
 }

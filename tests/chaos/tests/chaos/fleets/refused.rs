@@ -15,6 +15,12 @@ fn unknown_fleet_lists_the_known_ones() {
 }
 
 #[test]
+fn url_without_a_scheme_is_refused_without_its_password() {
+    let text = refused("user:secret@127.0.0.1:1,:secret@127.0.0.1:2", 3);
+    assert!(text.contains("127.0.0.1:2") && !text.contains("secret"), "{text}");
+}
+
+#[test]
 fn a_fleet_of_no_nodes_is_refused() {
     assert!(refused("process", 0).contains("expected one at least"));
 }
