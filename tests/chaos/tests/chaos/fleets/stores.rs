@@ -109,7 +109,7 @@ fn zookeeper_lists_only_lock_znodes() {
 fn directory_supports_only_client_faults() {
     let fleet = FileFleet::start(1).unwrap();
     locks_and_leaves_nothing(&fleet, 1);
-    assert_eq!(possible(&fleet), [FaultKind::ClientKill, FaultKind::ClientPause]);
+    assert_eq!(possible(&fleet), [FaultKind::ClientKill, FaultKind::ClientPause, FaultKind::ClientStop]);
     let error = check(&fleet, &[FaultKind::Partition]).unwrap_err();
     assert!(error.contains("`file`") && error.contains("client-kill"), "{error}");
     refuses(&fleet, Action::Kill);
