@@ -66,6 +66,7 @@ impl Listener {
         loop {
             while let Some(line) = self.channel.next_line() {
                 let Some((signal, sender)) = parse(&line) else { continue };
+                let sender = if system::is_terminal_program(sender) { KERNEL } else { sender };
                 if let Some(accepted) = self.filter.accept(signal, sender) {
                     return Some(accepted);
                 }

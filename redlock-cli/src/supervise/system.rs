@@ -13,6 +13,9 @@ mod linux;
 #[cfg(not(linux_side))]
 mod portable;
 
+use nix::unistd::{Pid, getsid};
+
+use super::foreground;
 #[cfg(linux_side)]
 pub(crate) use linux::*;
 #[cfg(not(linux_side))]
@@ -25,8 +28,45 @@ pub(super) const SHOWS_HANDLERS: bool = cfg!(linux_side);
 /// Whether [`die_with_parent`] has an effect.
 pub(super) const KILLS_WITH_PARENT: bool = cfg!(linux_side);
 
+/// Whether the sender of a signal stands for the terminal.
+///
+/// Linux names no sender for a key. macOS names the process that has written the key to the terminal, such as a
+/// terminal emulator or sshd. That process is outside of the terminal's session.
+pub(super) fn is_terminal_program(sender: i32) -> bool {
+    cfg!(target_os = "macos") && foreground::has_terminal() && is_in_other_session(sender)
+}
+
+/// A process that has exited is in no session.
+fn is_in_other_session(pid: i32) -> bool {
+    let Ok(session) = getsid(Some(Pid::from_raw(pid))) else { return false };
+    getsid(None) != Ok(session)
+}
+
 #[cfg(test)]
 mod tests {
+    use std::io::Read as _;
+    use std::process::{self, Command, Stdio};
+
+    use super::is_in_other_session;
+
+    #[test]
+    fn only_a_live_process_is_in_another_session() {
+        assert!(!is_in_other_session(process::id().cast_signed()));
+
+        let mut child = Command::new("setsid")
+            .args(["sh", "-c", "echo; read line"])
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+        assert!(is_in_other_session(child.id().cast_signed()));
+
+        // The wait closes the child's stdin.
+        child.wait().unwrap();
+        assert!(!is_in_other_session(child.id().cast_signed()));
+    }
+
     /// The tests of the Linux side would vanish silently with it.
     #[test]
     fn linux_is_portable_only_on_request() {
