@@ -96,13 +96,13 @@ impl Job {
                 return Ok(supervisor.finish());
             }
 
-            supervisor.advance();
+            supervisor.advance(has_processes);
             if watch.is_some() && supervisor.stop.stage() != Stage::Running {
                 watch = None;
                 supervisor.keeper.send(&ToFront::Stopping);
             }
 
-            let pause = supervisor.pause();
+            let pause = if has_processes { supervisor.pause() } else { POLL_INTERVAL };
             let may_warn = supervisor.reason == EndReason::Normal && supervisor.stop.stage() != Stage::Killed;
 
             // The events of the lease come first, so that no flood of signals can delay them.
@@ -118,11 +118,11 @@ impl Job {
                         supervisor.kill_all(EndReason::LockLost(reason));
                     }
                 }
-                () = lease.at_risk(margins.kill), if awaits_kill_margin => {
+                () = lease.at_risk(margins.kill), if has_processes && awaits_kill_margin => {
                     awaits_kill_margin = false;
                     supervisor.kill_before_expiry();
                 }
-                () = lease.at_risk(margins.terminate()), if may_warn => {
+                () = lease.at_risk(margins.terminate()), if has_processes && may_warn => {
                     let warning = "the lock could not be renewed; stopping the command before the lock expires";
                     supervisor.stop_before_expiry(None, warning);
                     supervisor.report_renewal_error();
@@ -310,15 +310,19 @@ impl<'a, L: Lease> Supervisor<'a, L> {
     }
 
     /// Does what is due by now.
-    fn advance(&mut self) {
+    fn advance(&mut self, has_processes: bool) {
         // The front kills everything at this deadline, in case this process hangs.
         if self.lease.is_valid() && self.unkillable.is_empty() {
             let deadline = self.lease.valid_until().saturating_sub(self.margins.front_kill());
             self.keeper.set_until(deadline);
         }
 
-        self.enforce_max_time();
-        self.advance_stop();
+        // A command that has ended in time must reach no limit while its last reports arrive.
+        if has_processes {
+            self.enforce_max_time();
+            self.advance_stop();
+        }
+
         self.explain_wait();
         self.advance_terminal();
         self.advance_orphaned_group();

@@ -178,3 +178,18 @@ while True: print(signal.Signals(signal.sigwait(signals)).name)";
         assert_eq!(job.front.line(), "SIGURG");
     }
 }
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn timely_exit_beside_a_suspended_front_is_no_kill() {
+    let limits = ["--max-time", "1", "--grace", "0.75"];
+    let mut job = SharedJob::start("run", &[&limits[..], &["a", "sh", "-c", "echo $$; read go"]].concat());
+    let command = job.front.number();
+    job.front.signal(Signal::STOP);
+
+    assert_none_runs(&[command], job.sandbox.run(&[]));
+    job.front.signal(Signal::CONT);
+
+    let ran = job.front.finish().exits(124);
+    assert!(!ran.stderr.contains("killing it"), "{}", ran.stderr);
+}
