@@ -242,6 +242,7 @@ impl<'a> Checklist<'a> {
     fn prepare(&mut self, trial: Trial) -> Flow {
         match trial {
             Trial::QuorumLoss => {}
+            Trial::Kind(FaultKind::ClientStop | FaultKind::ClientKill) => self.wait_for_second_turn(),
             Trial::Kind(FaultKind::ClientPause) => self.player.wait_for_long_hold(),
             Trial::Kind(FaultKind::LateRelease) => {
                 // Only a new holder may release its lock soon.
@@ -261,6 +262,24 @@ impl<'a> Checklist<'a> {
         self.wait_for_hold()
     }
 
+    /// Waits until a client has locked twice. A lock that gets stuck earlier looks like that of a periodic job.
+    fn wait_for_second_turn(&self) {
+        if !self.clients.reports_holds() {
+            return;
+        }
+
+        let executor = &self.player.executor;
+        let clients = executor.injector.network.clients();
+        executor.wait_until(self.evidence_timeout(), || {
+            self.clients.hold_count() > clients || self.player.steps.is_long_hold_open()
+        });
+    }
+
+    /// The longest pause between two faults in which the program only collects holds.
+    fn evidence_timeout(&self) -> Duration {
+        self.plan.ttl.min(self.plan.length / 6)
+    }
+
     /// Gives a wrong client the time to show its bug, before the next fault hides or excuses it.
     fn observe_aftermath(&self, trial: Trial) {
         let executor = &self.player.executor;
@@ -268,8 +287,7 @@ impl<'a> Checklist<'a> {
 
         // A restart stays in effect for a while. Most later faults block the lock, and give few handovers.
         if trial == Trial::Kind(FaultKind::Kill) && self.clients.reports_holds() {
-            let timeout = self.plan.ttl.min(self.plan.length / 6);
-            executor.wait_until(timeout, || {
+            executor.wait_until(self.evidence_timeout(), || {
                 !self.monitor.needs_evidence() || self.player.steps.is_long_hold_open()
             });
         }

@@ -175,6 +175,11 @@ pub trait ClientControl: Send + Sync {
         Vec::new()
     }
 
+    /// Whether an open hold has reported a further line since its `enter`.
+    fn has_confirmed_hold(&self) -> bool {
+        false
+    }
+
     /// Whether any hold has ended with `leave`.
     fn reports_releases(&self) -> bool {
         false

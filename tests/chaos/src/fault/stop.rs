@@ -46,8 +46,15 @@ fn find_holder(executor: &Executor<'_>, timeout: Duration) -> Option<Holder> {
     let started = Instant::now();
     executor.wait_for(timeout, || clients.working_holders().pop())?;
 
+    // A leader that dies before its first heartbeat leaves a hold without a duration, which is no handover.
+    let holds = clients.hold_count();
+    executor.wait_until(SHORT_FAULT.min(timeout), || {
+        clients.has_confirmed_hold() || clients.hold_count() > holds
+    });
+
     let fresh = WORKING_AGE..3 * WORKING_AGE;
-    let preferred = executor.wait_for(SHORT_FAULT / 4, || {
+    let next_hold_timeout = if clients.reports_releases() { SHORT_FAULT / 4 } else { Duration::ZERO };
+    let preferred = executor.wait_for(next_hold_timeout, || {
         clients.working_holders().into_iter().find(|holder| fresh.contains(&holder.age()))
     });
 

@@ -255,6 +255,11 @@ impl ClientControl for Copies {
         working.map(|(_, holder)| holder.clone()).collect()
     }
 
+    fn has_confirmed_hold(&self) -> bool {
+        let reports = locked(&self.server.reports);
+        reports.holders.keys().any(|&index| reports.holds[index].has_duration())
+    }
+
     fn reports_releases(&self) -> bool {
         locked(&self.server.reports).has_releases
     }

@@ -93,6 +93,10 @@ impl ReportedHold {
         self.last_line = at;
     }
 
+    pub(super) const fn has_duration(&self) -> bool {
+        self.last_line > self.entered
+    }
+
     pub(super) fn is_delayed(&self, at: u64) -> bool {
         self.delay.is_some_and(|(_, until)| at < until)
     }

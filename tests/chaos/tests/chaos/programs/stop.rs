@@ -5,13 +5,14 @@ use super::run::{Run, built, status};
 const OPTIONS: &str = "--nodes 1 --faults client-stop --for 3m --fail-fast";
 
 #[track_caller]
-fn assert_passes(script: &str) {
+fn assert_passes(script: &str) -> serde_json::Value {
     built("redlock");
     let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
     let options = format!("{OPTIONS} --until-handovers 3");
 
     let result = Run::start(&options, &["sh", "-c", script], &[("CLIENT", client)]).expect(0, "passed");
     assert!(result["faults"]["client-stop"].as_u64() > Some(0));
+    result
 }
 
 #[test]
@@ -38,5 +39,8 @@ fn run_and_elect_pass() {
 #[test]
 #[ignore = "second tier: needs real time"]
 fn shell_wrapper_causes_no_false_alarm() {
-    assert_passes("redlock elect job -- redlock-chaos hold job -- sleep 1000; echo done");
+    let result = assert_passes("redlock elect job -- redlock-chaos hold job -- sleep 1000; echo done");
+
+    // Nearly every stop of a leader gives a handover.
+    assert!(result["faults"]["client-stop"].as_u64() <= Some(6), "{result}");
 }
