@@ -3,6 +3,8 @@
 #[cfg(linux_side)] // The portable side refuses the option.
 mod safety;
 
+use std::os::unix::process::CommandExt as _;
+
 use crate::support::{Sandbox, finish, wrapped};
 
 #[test]
@@ -12,7 +14,9 @@ fn option_and_variable_select_the_group_or_are_refused() {
         let run = |options: &[&str], value: &str| {
             let mut command = sandbox.redlock(subcommand, options);
             command.args(["a", "bash", "-c", "kill -0 -- -$$ && echo own || echo shared"]);
-            finish(command.env("REDLOCK_FOREGROUND", value))
+
+            // The test runner's group may lie outside of this PID namespace.
+            finish(command.env("REDLOCK_FOREGROUND", value).process_group(0))
         };
 
         run(&[], "false").exits(0).prints("own");
