@@ -29,7 +29,8 @@ fn instructions_work_with_compose_in_containers() {
 
 #[test]
 fn servers_of_the_readme_survive_a_restart() {
-    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::<3>::new());
+    let folder = tempfile::tempdir().unwrap();
+    let ports = Ports::<3>::new();
     let run = |script: &str| finish(shell(&ports.insert(script), folder.path())).exits(0);
     let servers = page::block("../README.md", "docker compose up");
     let (with_docker, servers) = servers.split_once("\n# or\n").unwrap();
