@@ -88,9 +88,13 @@ impl Membership {
             && other.member_ids.contains(&self.member_id)
     }
 
-    /// Whether these are two members, although one claims to be alone.
-    pub(super) fn contradicts(&self, other: &Self) -> bool {
-        self.member_id != other.member_id && (self.member_ids.len() == 1 || other.member_ids.len() == 1)
+    /// Whether these are two members, although one claims to be alone. A cluster may have grown since its founder said so.
+    pub(super) fn contradicts(&self, earlier: &Self) -> bool {
+        if self.member_id == earlier.member_id || self.member_ids.contains(&earlier.member_id) {
+            return false;
+        }
+
+        self.member_ids.len() == 1 || earlier.member_ids.len() == 1
     }
 }
 
@@ -178,11 +182,13 @@ mod tests {
     }
 
     #[test]
-    fn single_member_contradicts_every_other() {
+    fn single_member_contradicts_every_other_but_a_later_one_that_lists_it() {
         let single = member(1, &[1]);
-        let other = member(2, &[1, 2]);
+        let joined = member(2, &[1, 2]);
+        let stranger = member(2, &[2, 3]);
 
-        assert!(single.contradicts(&other) && other.contradicts(&single));
+        assert!(single.contradicts(&joined) && !joined.contradicts(&single));
+        assert!(single.contradicts(&stranger) && stranger.contradicts(&single));
         assert!(!single.contradicts(&single));
     }
 

@@ -46,7 +46,7 @@ impl Comparison<'_> {
         let mut tests = FuturesUnordered::new();
         let mut is_refuted = false;
         for (index, other) in others {
-            is_refuted |= other.cluster == assumed && other.membership.contradicts(self.membership);
+            is_refuted |= other.cluster == assumed && self.membership.contradicts(&other.membership);
 
             // An address without a connection is compared when it gets one.
             let Some(route) = self.addresses[index].route() else { continue };

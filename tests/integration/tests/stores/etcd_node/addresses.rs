@@ -161,6 +161,30 @@ fn reinstalled_member_is_left_out_until_it_rejoins() {
 }
 
 #[test]
+fn client_that_knew_the_founder_alone_fails_over_to_a_later_member() {
+    // The reinstalled member replies as the founder did before the cluster grew.
+    let [_founder, second, alone] = start_grown_cluster();
+    let closing_server = fake_server(drop).to_string();
+    let network = gateways(&[address(&alone), closing_server.clone()]);
+    let node = node_at(&network.reached_at(0));
+    lock_once(&node, "a", 1);
+
+    network.proxy(0, 0).lead_to(&closing_server);
+    network.proxy(0, 0).reset();
+    eventually("the founder is gone", || acquire(&node, "b", 1, 60_000).is_err());
+    replace(network.proxy(0, 1), &second);
+    assert_finds_holder(&node);
+
+    // If it is still alone when it returns, it is another cluster.
+    replace(network.proxy(0, 0), &alone);
+    eventually("the conflict is found", || {
+        let vote = acquire(&node, "held", 2, 60_000);
+        assert!(!is_granted(&vote), "a second holder");
+        vote.is_err_and(|error| error.kind == NodeErrorKind::Foreign)
+    });
+}
+
+#[test]
 fn reply_of_another_cluster_on_an_open_connection_does_not_count() {
     let [cluster, stray] = [1, 1].map(start_unsynced);
     hold(&cluster);
