@@ -16,6 +16,7 @@ use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::task::{sleep, within};
+use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
@@ -40,8 +41,18 @@ impl From<Failure> for ConnectError {
     }
 }
 
+/// Falls back on the last credentials if their provider fails or times out. Each broken connection needs a new login, and
+/// the password of existing znodes does not expire.
 pub(super) async fn credentials(shared: &ZooKeeperState) -> Result<Option<Credentials>, Failure> {
-    shared.dialer.credentials(&shared.config.access.login, &shared.address).await
+    let fetched = shared.dialer.credentials(&shared.config.access.login, &shared.address).await;
+
+    let mut last = lock(&shared.last_credentials);
+    match fetched {
+        Ok(credentials) => *last = credentials,
+        Err(failure) if last.is_none() => return Err(failure),
+        Err(_) => {}
+    }
+    Ok(last.clone())
 }
 
 /// The silence after which the client leaves a member. Without another one to turn to, the member gets the node timeout.

@@ -16,6 +16,7 @@ use super::queue::WokenWaiters;
 use super::session::Session;
 use super::sweep::UsedNames;
 use crate::backend::common::addresses::StrayLog;
+use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::failure::Failure;
@@ -38,6 +39,7 @@ pub(super) struct ZooKeeperState {
     pub(super) used: UsedNames,
     pub(super) state: Connectivity<Session>,
     pub(super) strays: StrayLog,
+    pub(super) last_credentials: Mutex<Option<Credentials>>,
     history: Mutex<History>,
     clock: Mutex<Option<ClockReading>>,
     /// The bound of all fencing counters, as last read or written. 0: not read yet.
@@ -59,6 +61,7 @@ impl ZooKeeperState {
             used: UsedNames::default(),
             state: Connectivity::new(),
             strays: StrayLog::default(),
+            last_credentials: Mutex::default(),
             history: Mutex::default(),
             clock: Mutex::default(),
             top: AtomicU64::new(0),

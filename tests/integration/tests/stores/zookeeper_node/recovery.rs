@@ -1,9 +1,10 @@
 //! A running client returns as fast as a new one, and keeps its locks.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::sleep;
 
-use redlock::Locks;
 use redlock::node::RefusalReason;
+use redlock::{Credentials, Locks};
 use redlock_testkit::asking::refusal;
 use redlock_testkit::network::{Direction, Proxy};
 use redlock_testkit::support::LIMIT;
@@ -62,6 +63,32 @@ fn old_session_serves_if_it_has_the_last_connection() {
     for _ in 0..4 {
         network.proxy(0, 0).reset();
         eventually("the lock is extended", || is_granted(&extend(&node, "a", 1, 50_000)));
+    }
+}
+
+#[test]
+fn holder_reconnects_while_its_credentials_provider_fails() {
+    static IS_DOWN: AtomicBool = AtomicBool::new(false);
+    let provider = |_| async {
+        if IS_DOWN.load(Ordering::SeqCst) {
+            return Err("the vault is down");
+        }
+        Ok(Credentials::new("hunter2").username("locker"))
+    };
+
+    let server = ZooKeeperEnsemble::start(1).unwrap();
+    let network = gateways(&[&server]);
+    let url = format!("zookeeper://{}", network.proxy(0, 0).reached_at());
+    let builder = Locks::builder().nodes([url]).connect_timeout(LIMIT).credentials_provider(provider);
+    let locks = block_on(builder.node_timeout(millis(5_000)).build()).unwrap();
+    let guard = block_on(locks.lock("a").ttl(millis(30_000)).acquire()).unwrap();
+
+    IS_DOWN.store(true, Ordering::SeqCst);
+    network.proxy(0, 0).reset();
+
+    // The first request may still use the old connection.
+    for _ in 0..2 {
+        eventually("the lock is extended", || block_on(guard.extend()).is_ok());
     }
 }
 
