@@ -21,6 +21,8 @@ pub(crate) mod credentials;
 #[cfg(feature = "_tls")]
 pub(crate) mod crypto;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+pub(crate) mod diagnosis;
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod dial;
 pub(crate) mod dispatch;
 pub(crate) mod endpoint;

@@ -35,7 +35,7 @@ pub use config::{MemcachedConfig, MemcachedConfigError, TlsFiles};
 
 use shard::Shard;
 
-use crate::backend::common::addresses::diagnosis;
+use crate::backend::common::diagnosis;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::findings;
 use crate::backend::common::task::Task;
@@ -360,7 +360,7 @@ impl Node for MemcachedNode {
 
             let mut merged = examinations.into_iter().reduce(merge_examinations).unwrap_or_default();
             merged.findings = findings::merge(&of_servers);
-            merged.address_check = Some(diagnosis(&self.env, &self, |node| {
+            merged.address_check = Some(diagnosis::on_io_thread(&self.env, &self, |node, _| {
                 Box::pin(async move { addresses::check_all(&node.shards).await })
             }));
             merged.with_failed_members(absent)

@@ -2,18 +2,16 @@
 
 use std::fmt::Display;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
 use futures::future::BoxFuture;
-use tokio::sync::oneshot;
 
 use super::dial::Dialer;
 use super::endpoint::Endpoint;
 use super::failure::Failure;
-use super::task::Task;
 use crate::compact::join_all;
-use crate::env::{Env, lock};
-use crate::node::{Diagnosis, FindingKind, NodeErrorKind, Severity};
+use crate::env::lock;
+use crate::node::{FindingKind, NodeErrorKind, Severity};
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity, group_by_store};
 use crate::telemetry::events;
@@ -85,32 +83,6 @@ impl StrayLog {
 /// Opens a new connection to one resolved address of a server, and reads the identity of its store. The result is
 /// `None` if that fails or times out.
 pub(crate) type Identify<'a, T> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Sync + 'a;
-
-/// Wraps a check for `Examination::address_check`. It runs on the I/O thread, because the caller may have no runtime in
-/// which a connection can be opened.
-pub(crate) fn diagnosis<S: Send + Sync + 'static>(
-    env: &Arc<dyn Env>,
-    state: &Arc<S>,
-    check: fn(Arc<S>) -> BoxFuture<'static, Vec<FindingKind>>,
-) -> Diagnosis {
-    // An examination that the caller keeps must not keep the node and its threads.
-    let env = Arc::downgrade(env);
-    let state = Arc::downgrade(state);
-
-    Diagnosis::new(move |_| match env.upgrade().zip(state.upgrade()) {
-        Some((env, state)) => Box::pin(run_on_io_thread(env, check(state))),
-        None => Box::pin(async { Vec::new() }),
-    })
-}
-
-async fn run_on_io_thread(
-    env: Arc<dyn Env>,
-    check: BoxFuture<'static, Vec<FindingKind>>,
-) -> Vec<FindingKind> {
-    let (sender, findings) = oneshot::channel();
-    let _task = Task::start(&*env, async move { drop(sender.send(check.await)) });
-    findings.await.unwrap_or_default()
-}
 
 /// Checks for an operator that these addresses lead to one store, with several connections to each.
 pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'a>(

@@ -10,7 +10,8 @@ use super::identity::unless_denied;
 use super::keys::TOP;
 use super::state::EtcdState;
 use super::txn;
-use crate::backend::common::addresses::{STRAY_ADVICE, diagnosis};
+use crate::backend::common::addresses::STRAY_ADVICE;
+use crate::backend::common::diagnosis;
 use crate::backend::common::version_numbers;
 use crate::compact::join_all;
 use crate::id::Instant;
@@ -73,7 +74,9 @@ impl EtcdState {
         let mut examination = Examination {
             absent_members,
             expiring: dialer.expiring_certificates(),
-            address_check: Some(diagnosis(&self.env, &self, |state| Box::pin(state.check_addresses()))),
+            address_check: Some(diagnosis::on_io_thread(&self.env, &self, |state, _| {
+                Box::pin(state.check_addresses())
+            })),
             ..Examination::new(findings)
         };
 

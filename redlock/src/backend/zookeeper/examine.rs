@@ -11,6 +11,7 @@ use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::addresses;
 use crate::backend::common::credentials::Credentials;
+use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
 use crate::node::{Examination, FindingKind, NodeError, Severity, is_this_machine};
@@ -39,7 +40,7 @@ pub(super) async fn examine(
     examination.clock = shared.clock();
     examination.round_trips = round_trips;
     examination.address_check =
-        Some(addresses::diagnosis(&shared.env, shared, |shared| Box::pin(compare_addresses(shared))));
+        Some(diagnosis::on_io_thread(&shared.env, shared, |shared, _| Box::pin(compare_addresses(shared))));
 
     // A member that hangs must not delay the start of a client that locks.
     if shared.config.for_reader {

@@ -11,6 +11,7 @@ use super::map::Slots;
 use super::members::Members;
 use super::state::ClusterState;
 use crate::backend::common::addresses::{self, StrayLog, Wording};
+use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::node::{Diagnosis, FindingKind, NodeErrorKind};
@@ -176,7 +177,7 @@ fn send(state: &ClusterState, seed: usize, addresses: Vec<SocketAddr>) -> BoxFut
 
 /// The operator's check of the seeds.
 pub(super) fn address_check(state: &Arc<ClusterState>) -> Diagnosis {
-    addresses::diagnosis(&state.env, state, |state| Box::pin(async move { compare_all(&state).await }))
+    diagnosis::on_io_thread(&state.env, state, |state, _| Box::pin(async move { compare_all(&state).await }))
 }
 
 async fn compare_all(state: &ClusterState) -> Vec<FindingKind> {

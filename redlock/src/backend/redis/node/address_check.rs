@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::backend::common::addresses::{self, Wording};
+use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::redis::session::server_reads::read_server;
 use crate::backend::redis::session::state::NodeState;
@@ -24,7 +25,7 @@ impl StoreIdentity for RunId {
 }
 
 pub(crate) fn of_master(state: &Arc<NodeState>) -> Diagnosis {
-    addresses::diagnosis(&state.env, state, |state| {
+    diagnosis::on_io_thread(&state.env, state, |state, _| {
         Box::pin(async move { compare_connections(&state).await })
     })
 }

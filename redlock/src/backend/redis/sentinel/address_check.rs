@@ -8,6 +8,7 @@ use super::agreement::WORDING;
 use super::diagnosis::warning;
 use super::{claims, query_one};
 use crate::backend::common::addresses;
+use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
@@ -35,7 +36,9 @@ impl StoreIdentity for Sample {
 }
 
 pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
-    addresses::diagnosis(&state.env, state, |state| Box::pin(async move { compare_sentinels(&state).await }))
+    diagnosis::on_io_thread(&state.env, state, |state, _| {
+        Box::pin(async move { compare_sentinels(&state).await })
+    })
 }
 
 async fn compare_sentinels(state: &NodeState) -> Vec<FindingKind> {

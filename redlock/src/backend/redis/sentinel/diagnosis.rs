@@ -1,31 +1,19 @@
 //! Tests for an operator whether a planned failover is protected. It takes the steps of a renewal, without a write.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use futures::future::join;
-use tokio::sync::oneshot;
 
 use super::warnings::Cause;
 use super::{acks, confirm, suspects};
-use crate::backend::common::task::Task;
+use crate::backend::common::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Ttl;
 use crate::node::{Diagnosis, FindingKind, Severity};
 
 pub(crate) fn diagnosis(state: &Arc<NodeState>) -> Diagnosis {
-    let state = Arc::downgrade(state);
-    Diagnosis::new(move |ttl| Box::pin(run_on_io_thread(Weak::clone(&state), ttl)))
-}
-
-/// The caller may have no runtime in which a connection can be opened.
-async fn run_on_io_thread(state: Weak<NodeState>, ttl: Ttl) -> Vec<FindingKind> {
-    let Some(state) = state.upgrade() else { return Vec::new() };
-    let env = Arc::clone(&state.env);
-
-    let (sender, findings) = oneshot::channel();
-    let _task = Task::start(&*env, async move { drop(sender.send(diagnose(&state, ttl).await)) });
-    findings.await.unwrap_or_default()
+    on_io_thread(&state.env, state, |state, ttl| Box::pin(async move { diagnose(&state, ttl).await }))
 }
 
 async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {

@@ -1,0 +1,35 @@
+//! Wraps the checks of an `Examination` that run only when an operator asks for them.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+use tokio::sync::oneshot;
+
+use super::task::Task;
+use crate::env::Env;
+use crate::id::Ttl;
+use crate::node::{Diagnosis, FindingKind};
+
+type Check = BoxFuture<'static, Vec<FindingKind>>;
+
+/// The check runs on the I/O thread, because the caller may have no runtime in which a connection can be opened.
+pub(crate) fn on_io_thread<S: Send + Sync + 'static>(
+    env: &Arc<dyn Env>,
+    state: &Arc<S>,
+    check: fn(Arc<S>, Ttl) -> Check,
+) -> Diagnosis {
+    // An examination that the caller keeps must not keep the node and its threads.
+    let env = Arc::downgrade(env);
+    let state = Arc::downgrade(state);
+
+    Diagnosis::new(move |ttl| match env.upgrade().zip(state.upgrade()) {
+        Some((env, state)) => Box::pin(run(env, check(state, ttl))),
+        None => Box::pin(async { Vec::new() }),
+    })
+}
+
+async fn run(env: Arc<dyn Env>, check: Check) -> Vec<FindingKind> {
+    let (sender, findings) = oneshot::channel();
+    let _task = Task::start(&*env, async move { drop(sender.send(check.await)) });
+    findings.await.unwrap_or_default()
+}
