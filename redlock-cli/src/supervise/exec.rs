@@ -20,7 +20,8 @@ const NOT_FOUND: u8 = 127;
 pub(crate) struct Args {
     keeper: i32,
     /// Stdin is a socket. The keeper sends the real one when it has set up job control.
-    #[arg(long)]
+    // Outside Linux, a waiting keeper of 0.2.4 starts this version after an upgrade, and uses the alias.
+    #[arg(long, alias = "on-terminal")]
     await_stdin: bool,
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command_line: Vec<OsString>,
