@@ -48,7 +48,7 @@ impl ByName {
             && now.saturating_since(at) < MAX_DELAY
         {
             self.report = None;
-            return Some(Received { target: Target::Front, ..received });
+            return Some(Received { target: Target::ByName, ..received });
         }
 
         self.copies = self.copies.with(signal);

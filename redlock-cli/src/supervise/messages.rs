@@ -31,12 +31,14 @@ pub(super) enum Target {
     CallerGroup,
     /// The whole process group of the command: by the terminal, or by anybody with `--foreground`.
     CommandGroup,
+    /// The processes of redlock, as by `pkill`. This corrects the latest report of [`Self::CommandGroup`].
+    ByName,
 }
 
 impl Target {
     fn name(self) -> &'static str {
         match self {
-            Self::Front => "front",
+            Self::Front | Self::ByName => "front",
             Self::CallerGroup => "caller",
             Self::CommandGroup => "command",
         }

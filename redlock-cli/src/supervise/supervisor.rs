@@ -198,6 +198,8 @@ struct Supervisor<'a, L> {
     steps: Vec<Process>,
     /// The processes that have got SIGTERM.
     terminated: Vec<Process>,
+    /// The lengths of `service` and `terminated` before the latest signal to the command's group.
+    lengths_before_report: (usize, usize),
     /// The signal of the latest request to stop.
     stop_signal: Option<Signal>,
     /// Whether the job has got SIGTSTP, and no SIGCONT since.
@@ -243,6 +245,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
             service: Vec::new(),
             steps: Vec::new(),
             terminated: Vec::new(),
+            lengths_before_report: (0, 0),
             stop_signal: None,
             is_suspending: false,
             has_sent_suspension: false,

@@ -31,6 +31,7 @@ impl<L: Lease> Supervisor<'_, L> {
         if is_for_group {
             self.group_signals = self.group_signals.with(signal);
         }
+        self.undo_mistaken_report(target);
         self.record(received, meaning);
 
         if is_for_group && signal == Signal::INT && self.was_in_time(target) {
@@ -59,6 +60,19 @@ impl<L: Lease> Supervisor<'_, L> {
         }
     }
 
+    /// A signal by name can first look like one to the group. The stop must not wait for members that never got it.
+    fn undo_mistaken_report(&mut self, target: Target) {
+        match target {
+            Target::CommandGroup => self.lengths_before_report = (self.service.len(), self.terminated.len()),
+            Target::ByName => {
+                let (service, terminated) = self.lengths_before_report;
+                self.service.truncate(service);
+                self.terminated.truncate(terminated);
+            }
+            Target::Front | Target::CallerGroup => {}
+        }
+    }
+
     /// Whether the command still ran when a signal to this group came.
     fn was_in_time(&self, target: Target) -> bool {
         if target != Target::CommandGroup {
@@ -73,7 +87,7 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Whether every process in the command's group is to have the signal.
     fn is_for_group(&self, received: Received) -> bool {
         match received.target {
-            Target::Front => false,
+            Target::Front | Target::ByName => false,
             // A service stops its workers in its own order, also after `kill %1`.
             Target::CallerGroup => self.keeper.workload() == Workload::Job || is_key(received),
             Target::CommandGroup => true,
@@ -258,7 +272,8 @@ impl<L: Lease> Supervisor<'_, L> {
 
 /// Whether the signal is that of Ctrl-C or Ctrl-\, to a whole group on a terminal.
 fn is_key(received: Received) -> bool {
-    received.target != Target::Front && matches!(received.signal, Signal::INT | Signal::QUIT)
+    let is_to_group = matches!(received.target, Target::CallerGroup | Target::CommandGroup);
+    is_to_group && matches!(received.signal, Signal::INT | Signal::QUIT)
 }
 
 /// The processes whose parent is not in the tree: the command, and orphans.

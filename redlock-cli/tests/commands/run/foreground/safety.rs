@@ -180,6 +180,29 @@ while True: print(signal.Signals(signal.sigwait(signals)).name)";
 }
 
 #[test]
+fn signal_by_name_ends_a_worker_that_the_command_leaves() {
+    let service = "import os, signal, subprocess
+signal.signal(signal.SIGTERM, lambda *_: os._exit(0))
+signal.signal(signal.SIGURG, lambda *_: os.write(1, b'SIGURG\\n'))
+worker = subprocess.Popen(['sleep', '1000'])
+print(worker.pid)
+worker.wait()";
+    let mut job = SharedJob::start("run", &["--grace", "0.2", "a", "python3", "-uSc", service]);
+    let worker = job.front.number();
+    let front = job.front.pid();
+    let keeper = keeper(front);
+
+    // The second signal shows that the front's report has come before the keeper's copy.
+    send(children(front)[0], Signal::TERM);
+    send(front, Signal::TERM);
+    send(front, Signal::URG);
+    assert_eq!(job.front.line(), "SIGURG");
+    send(keeper, Signal::TERM);
+
+    assert_none_runs(&[worker], job.sandbox.run(&[]));
+}
+
+#[test]
 #[ignore = "second tier: needs real time"]
 fn timely_exit_beside_a_suspended_front_is_no_kill() {
     let limits = ["--max-time", "1", "--grace", "0.75"];
