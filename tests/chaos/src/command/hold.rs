@@ -68,9 +68,14 @@ fn wait_with_heartbeats(mut child: Child, reporter: &mut Reporter) -> io::Result
     thread::Builder::new().spawn(move || sender.send(child.wait()))?;
 
     loop {
-        match exited.recv_timeout(HEARTBEAT_INTERVAL) {
-            Ok(status) => return status,
-            Err(_) => reporter.report("alive")?,
+        if let Ok(status) = exited.recv_timeout(HEARTBEAT_INTERVAL) {
+            return status;
+        }
+
+        if let Err(error) = reporter.report("alive") {
+            // The caller releases its lock when this process exits, so the work must end first.
+            drop(exited.recv());
+            return Err(error);
         }
     }
 }

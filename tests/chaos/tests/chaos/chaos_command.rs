@@ -1,6 +1,8 @@
 //! Runs the `redlock-chaos` binary, and checks its exit codes, its report and its cleanup.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -266,4 +268,22 @@ fn a_run_that_is_killed_leaves_no_client_behind() {
 fn is_worker(pid: Pid) -> bool {
     let path = format!("/proc/{}/cmdline", pid.as_raw_nonzero());
     fs::read(path).is_ok_and(|line| line.split(|&byte| byte == 0).any(|word| word == b"worker"))
+}
+
+#[test]
+fn hold_outlasts_its_work_after_a_failed_heartbeat() {
+    let folder = tempfile::tempdir().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let work = "until [ -e closed ]; do sleep 0.01; done; sleep 0.2; touch done";
+    let mut hold = chaos(&["hold", "job", "--", "sh", "-c", work], folder.path());
+    let mut hold = hold.env("CHAOS_REPORT", listener.local_addr().unwrap().to_string()).spawn().unwrap();
+
+    let (mut stream, _) = listener.accept().unwrap();
+    stream.write_all(b"ok\n").unwrap();
+    let heartbeat = BufReader::new(stream).lines().nth(1).unwrap().unwrap();
+    fs::write(folder.path().join("closed"), "").unwrap();
+
+    assert_eq!(hold.wait().unwrap().code(), Some(2));
+    assert_eq!(heartbeat, "alive");
+    assert!(folder.path().join("done").exists());
 }
