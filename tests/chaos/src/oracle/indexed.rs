@@ -158,6 +158,7 @@ impl Fault<'_> {
         self.kind.parse().is_ok_and(FaultKind::signals_client)
     }
 
+    /// A failed pause counts too: it may have stopped some processes, or only its repair may have failed.
     fn paused_client(&self) -> bool {
         self.effect != Effect::Evaded && self.kind.parse().is_ok_and(FaultKind::pauses_client)
     }

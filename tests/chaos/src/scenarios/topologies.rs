@@ -84,7 +84,11 @@ fn stale_sentinel(protections: Protections) -> Result {
         return Ok(Finding::Good);
     }
 
-    bad_if(followed == run_id(&stale)?, "a client locks at a master that one of three sentinels alone names")
+    if followed == run_id(&stale)? {
+        return bad("a client locks at a master that one of three sentinels alone names");
+    }
+
+    Err("the client follows neither the master nor the stale server".into())
 }
 
 fn promoted_replica(protections: Protections) -> Result {
