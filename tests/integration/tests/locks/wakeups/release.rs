@@ -87,24 +87,26 @@ fn a_waiter_that_gives_up_leaves_nothing_behind() {
 fn renewal_triggers_no_attempt_by_waiters() {
     let fleet = RedisFleet::start(3).unwrap();
     let holder = connect(&fleet);
+    let rival = client(&fleet);
     let held = block_on(holder.lock("a").ttl(Duration::from_secs(1)).acquire()).unwrap();
     let waiter = waiter(&client(&fleet));
     eventually_watched(&fleet);
-    // Each renewal prolongs the key, and prolongs or stores its counter.
-    let renewals = |server| (calls(server, "pexpire") + calls(server, "set")) / 2;
-    fleet.iter().for_each(reset_calls);
-    eventually("it was renewed again", || fleet.iter().all(|server| renewals(server) >= 5));
-    for server in &fleet {
-        // Renewals and attempts read the clock once, unlike the script that watches a key.
-        // No script may run between these readings.
-        eventually("nothing runs for a moment", || {
-            let scripts = calls(server, "evalsha");
-            let (votes, renewals) = (calls(server, "time"), renewals(server));
-            let is_quiet = scripts == calls(server, "evalsha");
-            assert!(!is_quiet || votes == renewals, "{votes} votes, {renewals} renewals");
-            is_quiet
-        });
-    }
+
+    let await_prolonged_keys = |count| {
+        fleet.iter().for_each(reset_calls);
+        eventually("it was renewed", || fleet.iter().all(|server| calls(server, "pexpire") >= count));
+    };
+    let attempts = || fleet.iter().map(|server| calls(server, "set")).sum::<u64>();
+
+    // The first renewal may store the counter. Each later one prolongs two keys, and runs no `SET`.
+    await_prolonged_keys(1);
+    await_prolonged_keys(10);
+    assert_eq!(attempts(), 0);
+
+    // An attempt would have shown.
+    assert!(block_on(rival.lock("a").try_acquire()).unwrap().is_none());
+    assert!(attempts() > 0);
+
     block_on(held.release()).unwrap();
     drop(waiter.join().unwrap());
 }
