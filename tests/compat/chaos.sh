@@ -44,7 +44,7 @@ check "options of soak" offers soak --for
 # Values are parsed before --version is reached.
 faults=kill,pause,outage,amnesia,power,flush,promote,replica,backup,full,clock,slew,partition,delay,reset
 faults+=,stall,late-grant,late-release,switchover
-for option in --faults={$faults,reply-lost,client-kill,client-pause,all} --scope={minority,mixed,majority} \
+for option in --faults={$faults,reply-lost,client-kill,client-pause,client-stop,all} --scope={minority,mixed,majority} \
     --fleet={process,docker,memcached,etcd,zookeeper,file,sentinel} --without=quarantine; do
     check "$option" ends 0 "$option" --version
 done
@@ -65,6 +65,7 @@ check "the rules of a pass" json '
     ["mutual_exclusion", "token_order", "liveness", "data_check"] - [.rules[] | select(.status == "passed").rule] == []
     and all(.rules[]; [.violations, .exercised, .evidence | type] == ["number", "number", "string"])'
 check "the idle locks of a pass" json '.idle_locks == []'
+check "the limits of a pass" json 'has("left_out") and has("advice")'
 check "the report" grep -qi '<html' report.html
 check "the history" jq -es 'length > 1' history.jsonl
 
