@@ -23,7 +23,7 @@ pub(crate) enum Tone {
 pub(crate) struct Colours(bool);
 
 impl Colours {
-    #[cfg(test)]
+    #[cfg(all(test, feature = "demo"))]
     pub(crate) const NONE: Self = Self(false);
 
     pub(crate) fn of(out: &impl IsTerminal) -> Self {
