@@ -14,7 +14,7 @@
 //! | [`core`](self::core) | The state of one `Locks`, and its shutdown |
 //! | [`query`] | Reads who holds a lock |
 //! | [`period`] | Reads and writes the records of `once_per` |
-//! | [`hold`] | Leases: their rounds, renewal, hand-over and release |
+//! | [`hold`] | Leases: their rounds, renewal, handoff and release |
 //! | [`fleet`] | The nodes: whether they may vote, their markers and their clocks |
 //! | [`dispatch`] | Flow control: when a request is sent |
 //! | [`settings`], [`deadline`] | Defaults, and a helper for timeouts |

@@ -140,7 +140,7 @@ impl Election {
         Self {
             locks: locks.clone(),
             name: LockName::new(name),
-            // No hand-over within this process: the nodes would continue to name the previous candidate as
+            // No handoff within this process: the nodes would continue to name the previous candidate as
             // leader.
             lock: locks.lock(name).handoff(0).for_campaigns(),
             stop_margin: None,

@@ -32,7 +32,7 @@
 //! | After a revocation, or with a takeover delay, lost keys stay until the drop | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::leader_killed`, `scenarios::revoked_while_working` |
 //! | The keys stay for the minimum hold time | `LeaseMachine::end_hold` | `at_least` | `scenarios::job_runs_twice` |
 //! | Keys that are left to expire are never released | `LeaseMachine::let_expire` | | `no_event_releases_keys_left_to_expire` |
-//! | A hand-over ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over`, `scenarios::handed_over_for_ever` |
+//! | A handoff ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over`, `scenarios::handed_over_for_ever` |
 //! | The next hold begins with half of its TTL | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
 //! | A reader's lease is never handed over | `Terms::handovers` | | `within::sharing` |
 //! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |

@@ -62,7 +62,7 @@ impl Lease {
         is_shared: bool,
         now: Instant,
     ) -> (Self, u64) {
-        // The first holder takes one token, and each hand-over takes another.
+        // The first holder takes one token, and each handoff takes another.
         let handoff = if span > 1 { Some(span - 1) } else { None };
         let is_fenced = span > 0;
         let terms = Terms {

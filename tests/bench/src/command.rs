@@ -40,7 +40,7 @@ enum What {
     Throughput(throughput::Effort),
     /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside rslock and etcd
     Production(production::Effort),
-    /// Many tasks of one process that want one lock, for each limit of hand-overs
+    /// Many tasks of one process that want one lock, for each limit of handoffs
     OneKey(one_key::Effort),
     /// More calls than can be served, beside a leader and a quiet lock
     Overload(overload::Effort),

@@ -21,7 +21,7 @@ pub struct Effort {
     /// Ignored; accepted for compatibility
     #[arg(long, hide = true)]
     pub waiters: Option<u32>,
-    /// Hand-overs before other processes get their turn
+    /// Handoffs before other processes get their turn
     #[arg(long, value_delimiter = ',', default_value = "128,64")]
     pub handoffs: Vec<u32>,
 }

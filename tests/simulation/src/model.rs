@@ -22,7 +22,7 @@
 //!   the data loss**, and tokens would repeat.
 //! - A release goes to each node once, and arrives at any time or never. The property tests of the session show
 //!   that it is repeated until nothing is left.
-//! - Delivery and hand-over are one step each, except in bounds with `lifecycle`. Only these set leases aside.
+//! - Delivery and handoff are one step each, except in bounds with `lifecycle`. Only these set leases aside.
 //! - Minimum hold times, takeover delays and renewal limits are left to the machine's unit tests.
 //! - A tombstone replaces a writer's key, and lasts only as long as that key would have.
 //! - No key is deleted by itself, which the protocol's assumptions exclude.

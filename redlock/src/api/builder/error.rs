@@ -56,7 +56,7 @@ pub enum BuildError {
         /// Its value.
         value: Duration,
     },
-    /// The limit of hand-overs would keep other processes out for too long.
+    /// The limit of handoffs would keep other processes out for too long.
     #[error("handoff = {handoff} is too large; it must be at most {most}, or 0 for none")]
     HandoffTooLarge {
         /// The setting.

@@ -118,7 +118,7 @@ impl Lock {
         Ok(Acquisition::new(core, request))
     }
 
-    /// The number of hand-overs in a row that this lock allows. `None` if it allows none.
+    /// The number of handoffs in a row that this lock allows. `None` if it allows none.
     fn handoff_limit(&self, core: &ClientState) -> Option<u32> {
         // A period record has a token as its version, and the next token must come from the nodes.
         if self.once_per.is_some() {

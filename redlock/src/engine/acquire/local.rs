@@ -67,7 +67,7 @@ impl Acquisition<'_> {
     /// Whether the head may ignore the pause for other processes.
     ///
     /// A process that wants fewer permits than there are leaves some to them. But brief holders gain from the pause,
-    /// because no round holds up their hand-overs meanwhile.
+    /// because no round holds up their handoffs meanwhile.
     fn may_skip_pause(&self, head: &Place<'_>) -> bool {
         let wanted = self.slots_held_here() + head.waiting();
         self.client.has_wait_queue && wanted < self.request.permits.len() && !self.prefers_handovers()

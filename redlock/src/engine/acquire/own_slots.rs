@@ -43,7 +43,7 @@ impl Acquisition<'_> {
         self.search.own_slot = Some(own.slot);
 
         // Only a round with the ticket also requests permits for the followers, the local waiters behind this one.
-        // A client without hand-overs wants the strictest order.
+        // A client without handoffs wants the strictest order.
         let is_spare = own.spare_until.is_some_and(|until| self.env().now() < until);
         if is_spare && self.followers() == 0 && self.request.options.terms.handoff.is_some() {
             self.search.spare_until = own.spare_until;

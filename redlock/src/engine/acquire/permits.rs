@@ -77,7 +77,7 @@ impl<'a> Acquisition<'a> {
         !expects_handover
     }
 
-    /// Whether holds are so brief that a hand-over serves the next local waiter sooner than a round for another permit.
+    /// Whether holds are so brief that a handoff serves the next local waiter sooner than a round for another permit.
     pub(super) fn prefers_handovers(&self) -> bool {
         let terms = &self.request.options.terms;
         // A holder that ends within its minimum hold time hands nothing over.

@@ -102,7 +102,7 @@ impl LeaseGuard {
 
         match hold.offer() {
             Outcome::Done => client.local_queues.offer(self),
-            // The lease has used up its hand-overs, or the time for them.
+            // The lease has used up its handoffs, or the time for them.
             Outcome::Yield => {
                 self.next_turn = self.turn_after_yield();
                 Err(self)
@@ -111,7 +111,7 @@ impl LeaseGuard {
         }
     }
 
-    /// Records how long the permit was used. Later callers choose between hand-overs and more permits by that.
+    /// Records how long the permit was used. Later callers choose between handoffs and more permits by that.
     fn record_permit_use(&self, hold: &Hold) {
         let (used, now) = self.lease().inspect(|machine, now| {
             let used = PermitUse {

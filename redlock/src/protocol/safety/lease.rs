@@ -24,7 +24,7 @@ use crate::protocol::LostReason;
 pub(crate) use event::{Actions, Change, Event, Outcome};
 pub(crate) use rounds::{Acquire, Extension, Length};
 
-/// The maximum number of hand-overs of one lease.
+/// The maximum number of handoffs of one lease.
 ///
 /// Each acquisition advances the fencing counter by this many microseconds.
 /// With a larger number, a name that is constantly acquired would push its counter ever further ahead of the time.
@@ -43,7 +43,7 @@ pub(crate) struct Terms {
     /// The minimum time that nodes keep the key, even after a release.
     pub(crate) at_least: Option<Duration>,
     pub(crate) renew_limit: Option<Duration>,
-    /// The number of further holders in this process; `None` for no hand-over.
+    /// The number of further holders in this process; `None` for no handoff.
     pub(crate) handoff: Option<u32>,
     pub(crate) is_shared: bool,
     pub(crate) is_fenced: bool,
@@ -125,7 +125,7 @@ pub(crate) struct LeaseMachine {
     token: Option<FencingToken>,
     /// The last token of the span. A quorum stores it.
     top: Option<FencingToken>,
-    /// The number of holds that may follow; `None` for no hand-over.
+    /// The number of holds that may follow; `None` for no handoff.
     handovers: Option<u32>,
     /// The last validity of each hold that was handed over. The length is the number of the current hold.
     former: Vec<Instant>,

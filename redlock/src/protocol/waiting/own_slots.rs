@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::id::Instant;
 
-/// Hand-overs keep a permit from other processes just as long.
+/// Handoffs keep a permit from other processes just as long.
 pub(crate) const SPARE_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

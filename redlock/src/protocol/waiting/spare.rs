@@ -12,7 +12,7 @@ use super::waiter::SlotState;
 const ROUND_TRIPS_PER_WAITER: u32 = 3;
 /// Up to a tenure of so many round trips, about every fourth held slot is free again when a round follows the inspection.
 const MAX_ROUND_TRIPS_TO_GUESS: u32 = 3;
-/// Longer holds leave time for too few hand-overs of one lease.
+/// Longer holds leave time for too few handoffs of one lease.
 const MAX_BRIEF_HOLD: Duration = Duration::from_millis(50);
 /// Inspecting more slots can cost a busy client far more time than a round trip.
 const MAX_CHEAP_SLOTS: usize = 16;
@@ -20,14 +20,14 @@ const MAX_CHEAP_SLOTS: usize = 16;
 /// A client's latest use of a permit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PermitUse {
-    /// The time since the grant, with all hand-overs.
+    /// The time since the grant, with all handoffs.
     pub(crate) tenure: Duration,
     pub(crate) hold: Duration,
     pub(crate) round_trip: Duration,
 }
 
 impl PermitUse {
-    /// Whether a hand-over would serve the next local waiter sooner than another of so many `permits`.
+    /// Whether a handoff would serve the next local waiter sooner than another of so many `permits`.
     pub(crate) fn is_brief(self, permits: usize) -> bool {
         self.hold < MAX_BRIEF_HOLD && (self.hold < self.round_trip || permits > MAX_CHEAP_SLOTS)
     }

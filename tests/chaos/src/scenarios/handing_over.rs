@@ -15,7 +15,7 @@ use super::{Fixture, Result, Scenario, bad, bad_if, scenario};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("handed-over", handed_over)
-        .about("a guard stays valid after a hand-over, or shares its token with the next holder")
+        .about("a guard stays valid after a handoff, or shares its token with the next holder")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
         .patient()
         .kills(&["handoff_hold", "handoff_token"]),

@@ -7,7 +7,7 @@ use super::{Group, Kind, Store, Wait, Workload};
 pub const NEAR: Duration = millis(2);
 pub const FAR: Duration = millis(40);
 pub const SHORT_HOLD: Duration = millis(20);
-/// Too long for a hand-over within a process.
+/// Too long for a handoff within a process.
 pub const LONG_HOLD: Duration = millis(120);
 
 const fn millis(millis: u64) -> Duration {

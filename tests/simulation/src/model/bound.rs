@@ -39,7 +39,7 @@ pub struct Bound {
     pub readers: u8,
     /// The number of tombstones that an operator may write.
     pub revocations: u8,
-    /// Whether delivery and hand-over take several steps, and a shutdown may come between them.
+    /// Whether delivery and handoff take several steps, and a shutdown may come between them.
     pub lifecycle: bool,
     /// The last moment.
     pub horizon: Time,
@@ -123,7 +123,7 @@ pub const BOUNDS: &[Bound] = &[
     Bound { name: "counters", about: "a node forgets, with tokens", span: 1, flushes: 1, ..BRIEF },
     Bound {
         name: "lifecycle",
-        about: "delivery, hand-over, cancellation and shutdown of two clients at one moment",
+        about: "delivery, handoff, cancellation and shutdown of two clients at one moment",
         span: 2,
         lifecycle: true,
         horizon: 0,
@@ -131,7 +131,7 @@ pub const BOUNDS: &[Bound] = &[
     },
     Bound {
         name: "succession",
-        about: "hand-over in one process, with time, an extension and a revocation",
+        about: "handoff in one process, with time, an extension and a revocation",
         clients: 1,
         span: 2,
         extensions: 1,

@@ -87,7 +87,7 @@ impl Lease {
     /// Replaces the text of the waiter that has acquired this lease for another one. Returns whether it has changed.
     fn describe_first_holder(&self, options: &HoldOptions) -> bool {
         let mut inner = self.inner();
-        // A hand-over should need no request. So a later holder's text waits for the next extension.
+        // A handoff should need no request. So a later holder's text waits for the next extension.
         if inner.machine.hold() > 0 || inner.info.text == options.info.text {
             return false;
         }
@@ -114,7 +114,7 @@ impl Hold {
 
     /// The error of the latest extension, if that has failed.
     pub(crate) fn renewal_error(&self) -> Option<ExtendError> {
-        // A failure after a hand-over concerns the next holder. A forked child must not take the mutex.
+        // A failure after a handoff concerns the next holder. A forked child must not take the mutex.
         if matches!(self.state(), LockState::Released | LockState::Lost(LostReason::Forked)) {
             return None;
         }
@@ -134,7 +134,7 @@ impl Hold {
             self.state().held()?;
             let result = self.lease.extend(length, RequestKind::FollowUp).await;
 
-            // After a hand-over, the new validity belongs to the next holder.
+            // After a handoff, the new validity belongs to the next holder.
             self.state().held()?;
             result
         })
@@ -179,7 +179,7 @@ impl Hold {
         }
     }
 
-    /// Completes when the hold has ended; level-triggered. Returns `None` after a release or a hand-over.
+    /// Completes when the hold has ended; level-triggered. Returns `None` after a release or a handoff.
     pub(crate) fn lost(&self) -> BoxFuture<'_, Option<LostReason>> {
         Box::pin(async move { self.lease.lost(Some(self.number)).await })
     }

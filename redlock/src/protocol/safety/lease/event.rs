@@ -48,7 +48,7 @@ pub(crate) enum Event {
     LetExpire,
     /// The acquisition has failed after all, so no caller gets the lease.
     Abandon,
-    /// The client shuts down. Hand-overs end, and a lease that no caller has is released.
+    /// The client shuts down. Handoffs end, and a lease that no caller has is released.
     Shutdown,
 }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use super::{LeaseMachine, Outcome, Renewal, State, Terms};
 use crate::id::{FencingToken, Instant};
 
-/// Hand-overs end this long after the grant. By then a round trip matters little, and other processes have waited
+/// Handoffs end this long after the grant. By then a round trip matters little, and other processes have waited
 /// long enough.
 const MAX_HANDOVER_AGE: Duration = Duration::from_millis(100);
 
 impl Terms {
-    /// The number of hand-overs that these terms allow. `None` if the lease stays with one holder.
+    /// The number of handoffs that these terms allow. `None` if the lease stays with one holder.
     pub(super) fn handovers(&self) -> Option<u32> {
         // A writer must not get a reader's entry, and nobody may get in during a minimum hold time.
         if self.is_shared || self.at_least.is_some() {
@@ -31,7 +31,7 @@ impl LeaseMachine {
         self.top = top;
         self.token = top;
 
-        // Without fencing or without hand-overs, there is no span.
+        // Without fencing or without handoffs, there is no span.
         let Some(top) = top else { return };
         let Some(handovers) = self.handovers else { return };
 
@@ -96,7 +96,7 @@ impl LeaseMachine {
 
     /// Whether the keys on the nodes give a holder with these terms all that it asks for, apart from the TTL.
     fn can_serve(&self, wanted: Terms) -> bool {
-        // The first hold needs no hand-over if the lease was acquired on these very terms.
+        // The first hold needs no handoff if the lease was acquired on these very terms.
         if self.former.is_empty() && wanted == self.terms {
             return true;
         }
@@ -110,7 +110,7 @@ impl LeaseMachine {
             return false;
         }
 
-        // The waiter must allow hand-overs itself. The expiry of the keys includes the present takeover delay.
+        // The waiter must allow handoffs itself. The expiry of the keys includes the present takeover delay.
         wanted.handovers().is_some() && wanted.takeover_delay == self.terms.takeover_delay
     }
 

@@ -12,7 +12,7 @@ use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
 /// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
 
-/// The number of hand-overs if the safeguard `handoff_bound` is switched off.
+/// The number of handoffs if the safeguard `handoff_bound` is switched off.
 const UNBOUNDED_HANDOVERS: u32 = 1 << 20;
 
 /// The request that every node gets in the first round.
@@ -85,7 +85,7 @@ impl LeaseMachine {
         let (ttl, times) = lease.round_times(terms.ttl, deadline, drift, now);
         let round = lease.session.acquire(&times, terms.is_fenced);
 
-        // The first hold and each hand-over need a token of their own.
+        // The first hold and each handoff need a token of their own.
         let span = u64::from(handovers.unwrap_or(0)) + 1;
         (lease, Acquire { round, ttl, deadline, span })
     }

@@ -1,4 +1,4 @@
-//! The order in which waiters are served, and the limits of a hand-over within a process.
+//! The order in which waiters are served, and the limits of a handoff within a process.
 
 use std::cmp::Ordering;
 use std::time::Duration;

@@ -134,7 +134,7 @@ fn handoff_limits_give_another_process_its_turn() {
 }
 
 const ROUND_TRIP: Duration = Duration::from_millis(40);
-/// Too long for a hand-over without the nodes.
+/// Too long for a handoff without the nodes.
 const LONG_HOLD: Duration = Duration::from_millis(120);
 
 fn distant(world: &World, settings: impl FnOnce(LocksBuilder) -> LocksBuilder) -> Client {

@@ -131,7 +131,7 @@ pub(super) fn replies_are_misplaced(stage: &Stage) {
 /// A lock passes between two tasks of one client.
 pub(super) fn a_lock_is_handed_over(stage: &Stage) {
     let fleet = fleet(3);
-    // The lock never gets too old for a hand-over.
+    // The lock never gets too old for a handoff.
     let locks =
         stage.build(support::builder(&fleet).protections(Protections::without("handoff_bound").unwrap()));
     let lock = locks.lock(stage.name("handed over"));
