@@ -89,8 +89,6 @@ fn renewal_triggers_no_attempt_by_waiters() {
     let holder = connect(&fleet);
     let rival = client(&fleet);
     let held = block_on(holder.lock("a").ttl(Duration::from_secs(1)).acquire()).unwrap();
-    let waiter = waiter(&client(&fleet));
-    eventually_watched(&fleet);
 
     let await_prolonged_keys = |count| {
         fleet.iter().for_each(reset_calls);
@@ -100,6 +98,9 @@ fn renewal_triggers_no_attempt_by_waiters() {
 
     // The first renewal may store the counter. Each later one prolongs two keys, and runs no `SET`.
     await_prolonged_keys(1);
+
+    let waiter = waiter(&client(&fleet));
+    eventually_watched(&fleet);
     await_prolonged_keys(10);
     assert_eq!(attempts(), 0);
 
