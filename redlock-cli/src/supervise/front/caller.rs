@@ -62,14 +62,15 @@ impl Front {
         Target::CallerGroup
     }
 
-    /// Replies to the keeper once every signal to the group that could end a command was passed on.
-    pub(super) fn confirm_flush(&mut self) {
-        if !self.is_flushing {
-            return;
-        }
-
+    /// Whether the group has got a signal that could end a command, and this process has yet to pass it on.
+    fn has_pending_fatal_signal(&mut self) -> bool {
         let pending = self.witness.pending();
-        if rule::HANDLED.iter().any(|&(_, signal)| rule::is_fatal(signal) && pending.contains(signal)) {
+        rule::HANDLED.iter().any(|&(_, signal)| rule::is_fatal(signal) && pending.contains(signal))
+    }
+
+    /// Replies to the keeper once every such signal was passed on.
+    pub(super) fn confirm_flush(&mut self) {
+        if !self.is_flushing || self.has_pending_fatal_signal() {
             return;
         }
 
@@ -78,10 +79,17 @@ impl Front {
     }
 
     pub(super) fn report_closed_terminal(&mut self) {
-        if !self.has_reported_close && self.has_hung_up() {
-            self.has_reported_close = true;
-            self.channel.send(&ToKeeper::TerminalClosed.to_string());
+        if self.has_reported_close || !self.has_hung_up() {
+            return;
         }
+
+        // The keeper must get an earlier key first. Otherwise it assumes that the job is meant to outlive the terminal.
+        if self.has_pending_fatal_signal() {
+            return;
+        }
+
+        self.has_reported_close = true;
+        self.channel.send(&ToKeeper::TerminalClosed.to_string());
     }
 
     fn has_hung_up(&self) -> bool {

@@ -64,6 +64,13 @@ fn closed_terminal_frees_the_lock() {
 }
 
 #[test]
+fn slow_front_reports_ctrl_c_before_the_closed_terminal() {
+    let line = "WRAPPER=\"${WRAPPER% a} --grace 0.1 a\" \
+                delay_front locked sh -c 'echo $$ >command; exec xargs -a /dev/null survives'";
+    screen("bash", RUN, line, &[SUCCESS]);
+}
+
+#[test]
 fn ctrl_z_is_ignored_without_a_shell() {
     let line = "exec sh -c 'trap - TSTP; locked work a; echo went on; read line'";
     for wrapper in [RUN, ELECT] {

@@ -80,10 +80,24 @@ for keys, awaited in (sys.argv[2] + chr(10), b\"runs\"), (chr(ord(sys.argv[1]) -
     while awaited not in screen: screen += os.read(terminal, 999)
 os.close(terminal)
 os.wait()" "$@"'
+# Keeps the front stopped while Ctrl-C ends the command and the terminal closes. The session's leader stays, so no job gets SIGHUP.
+program delay_front 'exec python3 -Sc "import os, pty, signal, subprocess, sys
+pid, terminal = pty.fork()
+if pid == 0:
+    for caught in signal.SIGINT, signal.SIGHUP: signal.signal(caught, lambda *_: None)
+    sys.exit(subprocess.call(sys.argv[1:]))
+screen = bytes()
+while b\"runs\" not in screen: screen += os.read(terminal, 999)
+os.system(\"kill -STOP \$(cat pid); stopped \$(cat pid)\")
+os.write(terminal, bytes([3]))
+os.system(\"while [ -e /proc/\$(cat command) ]; do sleep 0.01; done\")
+os.close(terminal)
+os.system(\"kill -CONT \$(cat pid)\")
+os.wait()" "$@"'
 echo 'for host in a b; do locked work $host; done' >deploy
 printf 'all: a b\na b:\n\tlocked work $@\n' >Makefile
 echo a b >hosts
-chmod +x locked work ask stopped rollback reloads pause foreground inner impatient remote restoring nobody late_rollback survives abandon
+chmod +x locked work ask stopped rollback reloads pause foreground inner impatient remote restoring nobody late_rollback survives abandon delay_front
 mkfifo food cue"#;
 
 /// Typed text is not echoed, because the echo may come before or after the output.
