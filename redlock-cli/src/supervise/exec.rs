@@ -62,3 +62,21 @@ fn prepare(args: &Args) -> io::Result<()> {
 
     foreground::unblock_sigttou()
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+
+    use super::Args;
+
+    #[test]
+    fn arguments_from_a_keeper_of_0_2_4_are_accepted() {
+        let parser = Args::augment_args(clap::Command::new("exec-command"));
+        let words = ["exec-command", "--on-terminal", "7", "--", "ls", "-l"];
+        let args = Args::from_arg_matches(&parser.try_get_matches_from(words).unwrap()).unwrap();
+
+        assert!(args.await_stdin);
+        assert_eq!(args.keeper, 7);
+        assert_eq!(args.command_line, ["ls", "-l"]);
+    }
+}

@@ -31,7 +31,12 @@ impl<L: Lease> Supervisor<'_, L> {
         if is_for_group {
             self.group_signals = self.group_signals.with(signal);
         }
-        self.undo_mistaken_report(target);
+
+        match target {
+            Target::CommandGroup => self.lengths_before_report = (self.service.len(), self.terminated.len()),
+            Target::ByName => self.undo_mistaken_report(),
+            Target::Front | Target::CallerGroup => {}
+        }
         self.record(received, meaning);
 
         if is_for_group && signal == Signal::INT && self.was_in_time(target) {
@@ -61,16 +66,10 @@ impl<L: Lease> Supervisor<'_, L> {
     }
 
     /// A signal by name can first look like one to the group. The stop must not wait for members that never got it.
-    fn undo_mistaken_report(&mut self, target: Target) {
-        match target {
-            Target::CommandGroup => self.lengths_before_report = (self.service.len(), self.terminated.len()),
-            Target::ByName => {
-                let (service, terminated) = self.lengths_before_report;
-                self.service.truncate(service);
-                self.terminated.truncate(terminated);
-            }
-            Target::Front | Target::CallerGroup => {}
-        }
+    fn undo_mistaken_report(&mut self) {
+        let (service, terminated) = self.lengths_before_report;
+        self.service.truncate(service);
+        self.terminated.truncate(terminated);
     }
 
     /// Whether the command still ran when a signal to this group came.
