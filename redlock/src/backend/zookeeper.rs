@@ -11,7 +11,6 @@ mod examine;
 mod failure;
 mod four_letter_words;
 mod heartbeats;
-mod history;
 mod identity;
 mod keeper;
 mod leases;

@@ -9,18 +9,20 @@ use super::session::Session;
 use super::socket::Socket;
 use crate::id::Instant;
 use crate::protections::Protections;
+use crate::protocol::safety::addresses::last_seen::{LastSeen, Retention};
 use crate::protocol::safety::addresses::{Agreement, Evidence};
 
 pub(super) struct Survey {
     pub(super) addresses: Vec<Address>,
     pub(super) agreement: Agreement,
+    last_seen: LastSeen<Cluster>,
 }
 
 #[derive(Clone)]
 pub(super) struct Address {
     pub(super) member: Arc<Member>,
     pub(super) query: Query,
-    /// The latest reply. It outlasts its server, so that an outage of the majority promotes no stray.
+    /// The latest reply. Later replies are compared with it, also after its server has failed.
     pub(super) reply: Option<Identified>,
     /// The socket for which the reply is valid.
     pub(super) socket: Option<Arc<Socket>>,
@@ -79,21 +81,25 @@ impl Address {
 impl Survey {
     pub(super) fn new(members: &[Arc<Member>]) -> Self {
         let unknown = |member| Address { member, query: Query::Unsent, reply: None, socket: None };
-        Self { addresses: members.iter().cloned().map(unknown).collect(), agreement: Agreement::Unknown }
+        Self {
+            addresses: members.iter().cloned().map(unknown).collect(),
+            agreement: Agreement::Unknown,
+            last_seen: LastSeen::new(members.len(), Retention::Always),
+        }
     }
 
     /// Updates the agreement after a change of the addresses.
     pub(super) fn decide(&mut self, protections: Protections) {
         let evidence: Vec<_> = self.addresses.iter().map(|address| self.evidence(address)).collect();
-        self.agreement = Agreement::of(&evidence, protections);
+        self.agreement = Agreement::of(&self.last_seen.complete(evidence), protections);
     }
 
     fn evidence(&self, address: &Address) -> Evidence<Cluster> {
         match (&address.query, &address.reply) {
             (Query::Awaited, _) if self.is_listed(&address.member) => Evidence::Listed,
             (Query::Awaited, _) => Evidence::Pending,
+            (Query::Failed(..), _) | (_, None) => Evidence::Missing,
             (_, Some(reply)) => Evidence::Store(reply.cluster),
-            (_, None) => Evidence::Missing,
         }
     }
 

@@ -11,6 +11,7 @@ use super::session::found;
 use crate::backend::common::addresses::Wording;
 use crate::backend::common::endpoint::Endpoint;
 use crate::protocol::safety::addresses::StoreIdentity;
+use crate::protocol::safety::addresses::history::StoredId;
 
 pub(super) const WORDING: Wording = Wording {
     stores: "ZooKeeper ensembles or standalone servers",
@@ -75,6 +76,12 @@ impl StoreIdentity for EnsembleIdentity {
             return id == other_id && self.layout.may_match(&other.layout);
         }
         id == other_id
+    }
+}
+
+impl StoredId for EnsembleIdentity {
+    fn stored_id(&self) -> Option<&String> {
+        self.id.as_ref()
     }
 }
 

@@ -8,7 +8,6 @@ use futures::future::join;
 use zookeeper_client::{Acls, MultiWriteResult};
 
 use super::config::ZooKeeperConfig;
-use super::history::History;
 use super::leases::Leases;
 use super::opening::number;
 use super::paths::Tree;
@@ -25,6 +24,7 @@ use crate::env::{Env, lock};
 use crate::id::Instant;
 use crate::node::{ClockReading, Effect, Identity, NodeError, NodeErrorKind};
 use crate::protections::Protections;
+use crate::protocol::safety::addresses::history::History;
 
 pub(super) struct ZooKeeperState {
     pub(super) address: Arc<str>,

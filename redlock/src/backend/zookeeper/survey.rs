@@ -13,7 +13,6 @@ use futures::stream::FuturesUnordered;
 use super::candidate::{Candidate, Opener};
 use super::connect::{self, ConnectError, RETRY_INTERVAL};
 use super::four_letter_words;
-use super::history::Ensemble;
 use super::identity::{EnsembleIdentity, WORDING};
 use super::opening::activate;
 use super::session::Session;
@@ -23,6 +22,7 @@ use crate::backend::common::task::{sleep, until};
 use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
+use crate::protocol::safety::addresses::history::Ensemble;
 use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
 
 /// The wait for an address that looks like a member, from the first reply. A second ensemble can be on the same hosts.

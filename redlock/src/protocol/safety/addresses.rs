@@ -6,6 +6,13 @@
 //! Two clients with one list cannot find a majority for different stores. So a majority overrules the other addresses.
 //! Without a majority, a store counts only while no address contradicts it. A client must start although members are
 //! down, so it cannot detect a second store that does not reply.
+//!
+//! The submodules remember where each address has led, so that a running client does not turn to a stray when the
+//! others fail.
+
+pub(crate) mod history;
+pub(crate) mod last_seen;
+pub(crate) mod overruled;
 
 use crate::protections::Protections;
 

@@ -1,15 +1,18 @@
-//! Remembers where each address has led, so that a running client does not turn to a stray when the others fail.
-//!
-//! Markers end with their sessions, so replies of different surveys cannot be compared directly. This is pure.
+//! The memory for ZooKeeper. Markers end with their sessions, so replies of different surveys cannot be compared directly.
 
 use std::collections::{HashMap, HashSet};
 
-use super::identity::EnsembleIdentity;
-use crate::protocol::safety::addresses::{Evidence, StoreIdentity, group_by_store};
+use super::{Evidence, StoreIdentity, group_by_store};
+
+/// An identity with a part that outlasts its survey.
+pub(crate) trait StoredId: StoreIdentity {
+    /// The id that the store keeps, if it has one yet. A copy of the store has the same.
+    fn stored_id(&self) -> Option<&String>;
+}
 
 /// An ensemble in one comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Ensemble {
+pub(crate) enum Ensemble {
     /// One of those that reply, by its first address.
     Replying(usize),
     /// None of those that reply.
@@ -24,14 +27,14 @@ impl StoreIdentity for Ensemble {
 
 /// The latest replies of the configured addresses, by their indexes.
 #[derive(Debug, Default)]
-pub(super) struct History {
+pub(crate) struct History {
     ids: HashMap<usize, String>,
     /// The pairs that led to different ensembles when both last replied. Only this reveals a copy, which has the same id.
     apart: HashSet<(usize, usize)>,
 }
 
 impl History {
-    pub(super) fn record(&mut self, replies: &[Evidence<EnsembleIdentity>]) {
+    pub(crate) fn record(&mut self, replies: &[Evidence<impl StoredId>]) {
         let groups = group_by_store(replies);
         for group in &groups {
             for &address in group {
@@ -48,9 +51,9 @@ impl History {
     }
 
     /// The evidence of these replies, in which each failed address counts as it last replied.
-    pub(super) fn complete(&self, replies: &[Evidence<EnsembleIdentity>]) -> Vec<Evidence<Ensemble>> {
+    pub(crate) fn complete(&self, replies: &[Evidence<impl StoredId>]) -> Vec<Evidence<Ensemble>> {
         // An outstanding reply is better evidence than an old one.
-        let is_any_pending = replies.contains(&Evidence::Pending);
+        let is_any_pending = replies.iter().any(|reply| matches!(reply, Evidence::Pending));
 
         let mut evidence = Vec::new();
         for (address, reply) in replies.iter().enumerate() {
@@ -73,7 +76,7 @@ impl History {
     }
 
     /// The ensemble to which a silent address has last led. `None`: that is unknown, or no address replies.
-    pub(super) fn recall(&self, silent: usize, replies: &[Evidence<EnsembleIdentity>]) -> Option<Ensemble> {
+    pub(crate) fn recall(&self, silent: usize, replies: &[Evidence<impl StoredId>]) -> Option<Ensemble> {
         let mut possible = group_by_store(replies);
         if possible.is_empty() {
             return None;
@@ -93,29 +96,45 @@ impl History {
     }
 }
 
-fn id_of<'a>(group: &[usize], replies: &'a [Evidence<EnsembleIdentity>]) -> Option<&'a String> {
+fn id_of<'a>(group: &[usize], replies: &'a [Evidence<impl StoredId>]) -> Option<&'a String> {
     group.iter().find_map(|&address| match &replies[address] {
-        Evidence::Store(identity) => identity.id.as_ref(),
+        Evidence::Store(identity) => identity.stored_id(),
         _ => None,
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::identity::Layout;
     use super::Ensemble::{Replying, Silent};
     use super::Evidence::{Missing, Pending, Store};
     use super::*;
 
-    fn reply(id: Option<&str>, marker: usize) -> Evidence<EnsembleIdentity> {
-        Store(EnsembleIdentity { id: id.map(str::to_owned), layout: Layout::Unknown, markers: vec![marker] })
+    struct Reply {
+        id: Option<String>,
+        marker: usize,
     }
 
-    fn member() -> Evidence<EnsembleIdentity> {
+    impl StoreIdentity for Reply {
+        fn is_same_store(&self, other: &Self) -> bool {
+            self.marker == other.marker
+        }
+    }
+
+    impl StoredId for Reply {
+        fn stored_id(&self) -> Option<&String> {
+            self.id.as_ref()
+        }
+    }
+
+    fn reply(id: Option<&str>, marker: usize) -> Evidence<Reply> {
+        Store(Reply { id: id.map(str::to_owned), marker })
+    }
+
+    fn member() -> Evidence<Reply> {
         reply(Some("x"), 0)
     }
 
-    fn after(replies: &[Evidence<EnsembleIdentity>]) -> History {
+    fn after(replies: &[Evidence<Reply>]) -> History {
         let mut history = History::default();
         history.record(replies);
         history

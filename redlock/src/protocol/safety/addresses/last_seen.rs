@@ -1,0 +1,88 @@
+//! The memory for identities that stay comparable over time, as those of etcd and of a Redis Cluster do.
+
+use super::{Evidence, StoreIdentity, group_by_store};
+
+/// The time for which a failed address counts as it last replied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Retention {
+    /// A client follows a replaced store only once a majority of the addresses leads there.
+    Always,
+    /// In a list that has agreed, a failed address counts for nothing. So one reply can lead to a replaced store.
+    WhileDivided,
+}
+
+/// The store that each address has shown last.
+#[derive(Debug)]
+pub(crate) struct LastSeen<T> {
+    stores: Vec<Option<T>>,
+    retention: Retention,
+    /// Whether the addresses have contradicted each other, and have not all agreed since.
+    is_divided: bool,
+}
+
+impl<T: StoreIdentity + Clone> LastSeen<T> {
+    pub(crate) fn new(addresses: usize, retention: Retention) -> Self {
+        Self { stores: vec![None; addresses], retention, is_divided: false }
+    }
+
+    /// Records the current evidence of all addresses, and completes it from the earlier replies.
+    pub(crate) fn complete(&mut self, mut evidence: Vec<Evidence<T>>) -> Vec<Evidence<T>> {
+        let recalls_failed = self.is_divided || self.retention == Retention::Always;
+        for (current, last) in evidence.iter_mut().zip(&mut self.stores) {
+            match current {
+                Evidence::Store(store) => *last = Some(store.clone()),
+                // A stray must not win because the others are down.
+                Evidence::Missing if recalls_failed => {
+                    *current = last.clone().map_or(Evidence::Missing, Evidence::Store);
+                }
+                // A stray may still list its former peers.
+                Evidence::Listed if self.is_divided => *current = Evidence::Pending,
+                _ => {}
+            }
+        }
+
+        let is_any_pending = evidence.iter().any(|address| matches!(address, Evidence::Pending));
+        if group_by_store(&evidence).len() > 1 {
+            self.is_divided = true;
+        } else if !is_any_pending {
+            self.is_divided = false;
+        }
+        evidence
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Evidence::{Listed, Missing, Pending, Store};
+    use super::*;
+
+    fn after(retention: Retention, stores: [&'static str; 2]) -> LastSeen<&'static str> {
+        let mut memory = LastSeen::new(2, retention);
+        memory.complete(stores.map(Store).to_vec());
+        memory
+    }
+
+    #[test]
+    fn retention_decides_whether_a_failed_member_outlasts_agreement() {
+        for (retention, failed) in [(Retention::Always, Store("a")), (Retention::WhileDivided, Missing)] {
+            let mut memory = after(retention, ["a", "a"]);
+            assert_eq!(memory.complete(vec![Missing, Store("x")]), [failed, Store("x")]);
+        }
+    }
+
+    #[test]
+    fn first_evidence_is_unchanged() {
+        let evidence = vec![Missing, Listed, Pending, Store("a")];
+        assert_eq!(LastSeen::new(4, Retention::Always).complete(evidence.clone()), evidence);
+    }
+
+    #[test]
+    fn division_lasts_until_all_addresses_agree() {
+        let mut memory = after(Retention::WhileDivided, ["a", "x"]);
+        assert_eq!(memory.complete(vec![Listed, Store("x")]), [Pending, Store("x")]);
+        assert_eq!(memory.complete(vec![Missing, Store("x")]), [Store("a"), Store("x")]);
+
+        memory.complete(vec![Store("a"), Store("a")]);
+        assert_eq!(memory.complete(vec![Listed, Missing]), [Listed, Missing]);
+    }
+}

@@ -1,0 +1,62 @@
+//! The memory for sentinels. A failover changes their master, so an old reply must not count against a new one.
+
+/// The sentinels that a majority has overruled, each with its master. They stay out while that majority is silent.
+#[derive(Debug)]
+pub(crate) struct Overruled<M> {
+    strays: Vec<(usize, M)>,
+}
+
+impl<M> Default for Overruled<M> {
+    fn default() -> Self {
+        Self { strays: Vec::new() }
+    }
+}
+
+impl<M: PartialEq> Overruled<M> {
+    /// Records the strays of a comparison. Sentinels without a claim in it keep their entries.
+    pub(crate) fn record<C>(&mut self, claims: &[Option<C>], strays: Vec<(usize, M)>) {
+        self.strays.retain(|(sentinel, _)| claims[*sentinel].is_none());
+        self.strays.extend(strays);
+    }
+
+    /// Readmits the sentinels of a master that a majority names by now.
+    pub(crate) fn readmit(&mut self, agreed: &M) {
+        self.strays.retain(|(_, master)| master != agreed);
+    }
+
+    /// Whether this reply must be left out.
+    pub(crate) fn contains(&self, sentinel: usize, master: &M) -> bool {
+        self.strays.iter().any(|(stray, its_master)| *stray == sentinel && its_master == master)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn two_strays() -> Overruled<char> {
+        let mut overruled = Overruled::default();
+        overruled.record(&[Some(()); 2], vec![(0, 'x'), (1, 'y')]);
+        overruled
+    }
+
+    #[test]
+    fn stray_is_left_out_only_with_its_overruled_master() {
+        assert!(two_strays().contains(0, &'x'));
+        assert!(!two_strays().contains(0, &'y'));
+    }
+
+    #[test]
+    fn comparison_clears_only_its_participants() {
+        let mut overruled = two_strays();
+        overruled.record(&[Some(()), None], Vec::new());
+        assert_eq!(overruled.strays, [(1, 'y')]);
+    }
+
+    #[test]
+    fn majority_readmits_only_its_own_master() {
+        let mut overruled = two_strays();
+        overruled.readmit(&'x');
+        assert_eq!(overruled.strays, [(1, 'y')]);
+    }
+}
