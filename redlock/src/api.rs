@@ -15,3 +15,4 @@ pub mod preflight;
 pub(crate) mod process_default;
 pub(crate) mod revoke;
 pub(crate) mod semaphore;
+pub(crate) mod working;

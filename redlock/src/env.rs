@@ -7,7 +7,9 @@
 
 mod clock;
 mod host;
+mod log_thread;
 mod mutex;
+mod panics;
 mod process;
 mod real;
 mod runtime;
@@ -23,7 +25,9 @@ use futures::future::BoxFuture;
 use crate::id::{Instant, OwnerToken, debug_as_message};
 
 pub(crate) use host::host_name;
+pub(crate) use log_thread::LogThread;
 pub(crate) use mutex::lock;
+pub(crate) use panics::catch_panic;
 pub(crate) use process::Process;
 #[cfg(feature = "redis")]
 pub(crate) use real::callers_runtime;

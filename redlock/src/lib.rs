@@ -35,6 +35,8 @@
 //!   [`Held::is_valid`] right before a side effect to make this unlikely. Only the protected resource can rule
 //!   it out: send it the [fencing token](FencingToken) with every read and every write. It must store the
 //!   token each time, and refuse smaller ones. The manual has [recipes][fencing].
+//! * **Spawned work is not cancelled.** A loss drops the future of the work, but its threads and tasks go on. Give
+//!   them a [work token](Working), and let them check [`Held::is_valid`].
 //! * **A node that lost its data grants no new locks for [`LocksBuilder::max_ttl`].** It may have forgotten
 //!   a lock that is still held. If you switch off this [restart guard](LocksBuilder::restart_guard), run the
 //!   nodes with `appendonly yes` and `appendfsync always`, or keep a crashed node out for longer than the
@@ -70,6 +72,7 @@
 //! | [`Semaphore`], [`Permit`] | A lock that a few clients hold at the same time, and one of these holds. |
 //! | [`LockGuard`] | A lock that is held. It renews itself; dropping it releases the lock. |
 //! | [`Held`] | A view of a held lock that can be cloned and shared: how long it is valid, and when it is lost. |
+//! | [`Working`] | A token that keeps a lock while work runs in another thread or task. |
 //! | [`Election`] | A candidate for leadership under a name: [`keep_running`](Election::keep_running), [`campaign`](Election::campaign), [`observe`](Election::observe). |
 //! | [`LockView`] | Who holds a lock according to the nodes, from [`Locks::look`]. [`Holder`] has its host, pid and description. |
 //! | [`preflight`] | Checks of the nodes before locks rely on them: once when `Locks` is built, and by [`Locks::preflight`]. |
@@ -80,9 +83,24 @@
 //! # Runtime
 //! Each `Locks` has two threads of its own, one for I/O and one for timers. So locks are renewed, watched and
 //! released even while the caller's runtime is busy or gone. Any executor can poll the futures.
-//! Up to 64 helper threads look up names and read files. Once started, they stay too.
+//! Up to 64 helper threads look up names, read files and run callbacks. Once started, they stay too.
+//! All clients of a process share one thread for the log.
 //!
 //! Threads do not survive a `fork()`: build `Locks` after it, in each process.
+//!
+//! # Your code on the library's threads
+//! | code | if it panics | if it blocks |
+//! |---|---|---|
+//! | `tracing` subscriber | The line is dropped, and counted. | Lines wait, and then are dropped. Calls wait for 200 ms, once. See [the limits](#observability). |
+//! | [credentials provider](LocksBuilder::credentials_provider) | The login is repeated. | Only logins wait. A node has at most two blocked calls. |
+//! | [password](LocksBuilder::password_file) and [TLS](TlsFiles) files | | Their last content is used after a second, until that read returns. A start needs their first read. |
+//! | [overrun hook](Election::on_overrun) | Nothing else happens. | It occupies a helper thread. |
+//! | `metrics` recorder | The value is lost. | **It must not:** renewals stop. |
+//! | [your own store](node::Node) | The request fails, with an unknown effect. | **It must not:** renewals stop. |
+//! | a task on [`Locks::env`] | The task ends. | **It must not:** renewals stop. |
+//!
+//! Any other panic of a background task makes [`Election::health`] and [`Locks::readiness`] fail permanently.
+//! With `panic = "abort"`, each panic ends the process. Your panic hook runs in place, and must not block.
 //!
 //! # Cancellation and drop
 //! Every future can be dropped at any await point:
@@ -101,6 +119,8 @@
 //! | [`LockGuard`] | The lock is no longer held. It is released in the background, without blocking. |
 //! | futures and guards of an [`Election`] | See the table on its page. |
 //! | the last [`Locks`] and guard | Threads and connections end once every pending release is done or its lock has expired. |
+//!
+//! A [work token](Working) defers each of these releases until its work has ended.
 //!
 //! When the process exits, its background work ends too. A lock that was not released by then expires with
 //! its TTL. To wait for releases, call [`Locks::shutdown`], or let the last drop wait
@@ -144,9 +164,18 @@
 //! begin with `redlock::`. Events at INFO and above mark a change of state (a node is down, a lock is lost)
 //! and are not repeated for every attempt. Every acquisition is a DEBUG span.
 //!
+//! The subscriber gets these events, and those of the stores' clients, on the thread `redlock-log`. That thread enters
+//! the caller's current span. Calls wait up to 200 ms for their lines, the notice of a loss 5 ms, and the exit of the
+//! process 1 s. These parts still run in place, and must not block:
+//!
+//! * The subscriber's filters, and its handling of spans. Above DEBUG, only ZooKeeper's client opens spans. Those are
+//!   closed on the log thread.
+//! * A logger of the crate `log` that does not forward to `tracing`.
+//! * All logging, if every client has [its own environment](LocksBuilder::env).
+//!
 //! With feature `metrics` the library also records metrics through the [`metrics`](https://docs.rs/metrics)
 //! facade. Install the recorder **before** [`LocksBuilder::build`], which registers all metrics; a recorder
-//! that is installed later receives nothing.
+//! that is installed later receives nothing. **The recorder must not block.**
 //!
 //! Owner tokens, passwords and URLs never appear. Names of locks appear only in events and spans, never in
 //! metrics. The manual lists all [events, spans and metrics][monitoring].
@@ -219,6 +248,7 @@ pub use api::node_set::{NodeChange, NodeSetChange, NodeSetError};
 pub use api::process_default::{close_default, default_locks, lock, set_default};
 pub use api::revoke::RevokeError;
 pub use api::semaphore::{Permit, Semaphore};
+pub use api::working::Working;
 pub use api::{blocking, preflight};
 pub use backend::common::credentials::Credentials;
 pub use backend::common::tls_files::TlsFiles;

@@ -15,6 +15,7 @@ pub(crate) mod events;
 mod facade;
 mod link;
 mod lock_log;
+pub(crate) mod log;
 mod meters;
 mod names;
 #[cfg(not(feature = "metrics"))]

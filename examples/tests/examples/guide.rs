@@ -12,6 +12,7 @@ mod on_redis;
 mod paused_time;
 mod readme;
 mod shards;
+mod spawned_work;
 mod without_server;
 
 const SOURCES: &str = concat!(
@@ -23,6 +24,7 @@ const SOURCES: &str = concat!(
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
     include_str!("guide/shards.rs"),
+    include_str!("guide/spawned_work.rs"),
     include_str!("guide/without_server.rs"),
     include_str!("guide/readme.rs"),
 );

@@ -10,6 +10,7 @@ mod max_ttl;
 mod mixed_schemes;
 mod node_config;
 mod node_set;
+mod user_node;
 
 use std::fmt;
 use std::sync::Arc;

@@ -11,6 +11,7 @@ mod health;
 mod heartbeat;
 mod leadership;
 mod observe;
+mod overrun;
 mod priority;
 mod record;
 mod run;
@@ -18,6 +19,7 @@ mod runner;
 mod state;
 mod term;
 mod view;
+mod working;
 
 use std::fmt;
 use std::sync::Arc;
@@ -25,7 +27,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::telemetry::{CampaignFailure, ElectionMeters, events};
+use crate::telemetry::{CampaignFailure, ElectionMeters, events, log};
 use crate::{AcquireError, FencingToken, InvalidName, Lock, LockGuard, LockName, Locks};
 
 pub use candidate::Candidate;
@@ -33,15 +35,16 @@ pub use error::{CampaignError, ProclaimError};
 pub use health::Health;
 pub use leadership::Leadership;
 pub use observe::{LeaderError, Observation, Observer};
-pub use state::Overrun;
+pub use overrun::Overrun;
 pub use term::{LeadershipState, StopReason, Term};
 pub use view::{Disconnected, Leader};
 
 pub(crate) use record::describe_candidate;
 
 use eligibility::{Candidacy, Eligibility};
+use overrun::OnOverrun;
 use record::CandidateText;
-use state::{ElectionState, OnOverrun};
+use state::ElectionState;
 
 /// About how often an observer queries the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -78,7 +81,7 @@ enum Announcement {
 /// machine) may continue after another one has taken over, and finish what it was about to do. Only the
 /// resource that it acts on can refuse that, by the epoch.
 ///
-/// A leader that cannot reach a majority of the nodes stops before the next one begins. Its validity counts
+/// A leader that cannot reach a majority of the nodes is told to stop before the next one begins. Its validity counts
 /// from before it asked the nodes, on a clock that includes suspend time, less an allowance for drift. All
 /// candidates should use the same TTL and takeover delay. Different values are safe, too.
 ///
@@ -91,6 +94,8 @@ enum Announcement {
 /// | [`resign`](Leadership::resign) | The leadership has ended. The resignation goes on in the background, and can be requested again. |
 /// | [`proclaim`](Term::proclaim) | Some nodes may show the new value; all of them do after the next renewal. |
 /// | [`Term`], [`Observer`], an [`Election`] that does not campaign | Nothing. |
+///
+/// A [work token](Term::working) defers the resignation until its work has ended.
 ///
 /// # Nodes of different kinds
 /// An election works on every kind of node, and on mixed ones. They differ in how fast changes are noticed,
@@ -180,7 +185,7 @@ impl Election {
     }
 
     /// The longest time that [`campaign`](Election::campaign) waits for the leadership. No limit by default.
-    /// Time in which the candidate is not eligible or is stuck does not count. [`run`](Election::run) starts a
+    /// Time in which the candidate is not eligible, is stuck or has a work token does not count. [`run`](Election::run) starts a
     /// new campaign after the limit.
     pub fn wait_at_most(mut self, limit: Duration) -> Self {
         self.lock = self.lock.wait_at_most(limit);
@@ -205,6 +210,8 @@ impl Election {
     ///
     /// The timeout of [`Locks::shutdown`] does not extend it. If work that awaits [`Term::stop_requested`] is dropped,
     /// the warning "clean-up of leader was cancelled" names the limit.
+    ///
+    /// A leadership whose [work token](Term::working) outlasts the grace is left to expire.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self
@@ -238,22 +245,25 @@ impl Election {
         self
     }
 
-    /// Calls `hook` if the validity of a lost leadership has ended, and its [`Leadership`] still exists. The
-    /// work then continues although another leader may have begun. This happens if dropping the work was not
-    /// possible, for example because it blocks its worker thread.
+    /// Calls `hook` if the validity of a lost leadership has ended, and its work has not. Another leader may have
+    /// begun by then.
     ///
-    /// The hook runs on a thread of the library, however busy the program is, and at most once for a
-    /// leadership. It must not block.
+    /// Work counts as running while its [`Leadership`] exists, while it blocks the thread that polls it, and while a
+    /// [work token](Term::working) lives. **A spawned thread or task without a token is not seen.**
+    ///
+    /// The hook runs on a helper thread of the library, however busy the program is, and at most once for a
+    /// leadership. A hook that blocks or panics stops no renewal. It waits up to 50 ms for the log.
     pub fn on_overrun(mut self, hook: impl Fn(&Overrun) + Send + Sync + 'static) -> Self {
-        self.on_overrun = Some(OnOverrun::new(hook));
+        self.on_overrun = Some(OnOverrun::Call(Arc::new(hook)));
         self
     }
 
     /// Aborts the process ([`std::process::abort`]) if the work outlives its leadership, see
     /// [`on_overrun`](Election::on_overrun). Use it for work that may block and must never run beside that of
     /// the next leader.
-    pub fn abort_on_overrun(self) -> Self {
-        self.on_overrun(|_| std::process::abort())
+    pub fn abort_on_overrun(mut self) -> Self {
+        self.on_overrun = Some(OnOverrun::Abort);
+        self
     }
 
     /// The identity of this candidate.
@@ -366,12 +376,12 @@ impl Election {
                 }
 
                 // The work of an earlier term must end or resume before this candidate leads again.
-                if let Some(heartbeat) = self.shared.stuck() {
+                if self.shared.has_earlier_work() {
                     tokio::select! {
                         biased;
                         _ = self.eligibility.until_not_eligible() => continue,
                         () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
-                        () = heartbeat.not_stuck() => {}
+                        () = self.shared.earlier_work_ended() => {}
                     }
                 }
 
@@ -393,7 +403,7 @@ impl Election {
     }
 
     /// Tries once, without waiting for another leader. `None` if somebody else leads, or if this candidate is
-    /// not eligible or is [stuck](Election::heartbeat_timeout).
+    /// not eligible, is [stuck](Election::heartbeat_timeout), or still has a [work token](Term::working).
     ///
     /// Cancel safe, as [`campaign`](Election::campaign).
     ///
@@ -415,7 +425,7 @@ impl Election {
             match self.eligibility.get() {
                 Candidacy::Retired => return Err(CampaignError::Retired),
                 Candidacy::Ineligible => return Ok(None),
-                Candidacy::Eligible if self.shared.stuck().is_some() => return Ok(None),
+                Candidacy::Eligible if self.shared.has_earlier_work() => return Ok(None),
                 Candidacy::Eligible => {}
             }
 
@@ -468,7 +478,7 @@ impl Election {
                 events::won_too_late(guard.name(), epoch);
                 return Ok(None);
             }
-            if !self.is_eligible() || self.shared.stuck().is_some() {
+            if !self.is_eligible() || self.shared.has_earlier_work() {
                 return Ok(None);
             }
 
@@ -483,6 +493,11 @@ impl Election {
 
             // This comes last, so that the clone for the announcement does not count as running work.
             term.in_use = term.heartbeat.as_ref().map(|heartbeat| heartbeat.in_use());
+
+            // The watchdog runs by now. The wait must leave the work most of the time until its first heartbeat.
+            let time_left = self.heartbeat_timeout.unwrap_or(ttl).min(guard.remaining());
+            log::flush_within(time_left / 10);
+
             Ok(Some(Leadership::new(term, guard)))
         })
     }
@@ -497,6 +512,7 @@ impl Election {
             eligibility: self.eligibility.clone(),
             shutdown: self.locks.watch_shutdown(),
             stop_margin,
+            grace: self.grace,
             shared: Arc::clone(&self.shared),
             ending: Arc::default(),
             revision: Arc::default(),

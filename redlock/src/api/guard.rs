@@ -241,6 +241,8 @@ impl fmt::Debug for Held {
 /// A dropped future drops its guard too, and web servers drop a handler when its caller hangs up. Move the guard into
 /// a spawned task if the work must reach its end. If its outcome is unknown, call [`let_expire`](LockGuard::let_expire).
 ///
+/// A [work token](crate::Working) defers each way to release until its work has ended.
+///
 /// Bind the guard to a name: `let _ = lock.acquire().await?` drops it, and releases the lock, at once. A
 /// guard that is leaked ([`std::mem::forget`]) is renewed until the process ends, or until the limit of
 /// [`Lock::renew_at_most`](crate::Lock::renew_at_most).
@@ -261,19 +263,21 @@ pub struct LockGuard {
 enum Ownership {
     /// The guard has yet to release the lease, or the release is not confirmed.
     Owned(Box<LeaseGuard>),
-    /// The lease was released or handed over.
+    /// The lease was released, handed over, or left to its work tokens.
     Released,
     /// The release has found that the lock was lost.
     NotHeld,
 }
 
 impl Ownership {
-    /// Hands the lease over to the next waiter if possible.
+    /// Hands the lease over to its work tokens or to the next waiter, if possible.
     fn hand_over(&mut self, hold: &Hold) {
         let previous = std::mem::replace(self, Self::Released);
 
         *self = match previous {
             Self::Owned(lease) => match lease.hand_over(hold) {
+                // Work tokens also take a lease that is lost.
+                Ok(()) if matches!(hold.state(), LockState::Lost(_)) => Self::NotHeld,
                 Ok(()) => Self::Released,
                 Err(kept) => Self::Owned(kept),
             },
@@ -404,7 +408,8 @@ impl LockGuard {
     /// After [`ReleaseError::Unconfirmed`] the lock was most likely held to the end.
     ///
     /// If the lock is handed to another waiter in this process, this returns `Ok` at once. The lock is
-    /// released on the nodes when the last of those holders releases it.
+    /// released on the nodes when the last of those holders releases it. The same applies while a
+    /// [work token](crate::Working) lives.
     ///
     /// Takes one round trip, at most [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     ///
@@ -471,10 +476,10 @@ impl LockGuard {
     /// open until the expiry, even if the `Locks` is dropped. If the process exits earlier, the store decides.
     /// ZooKeeper then keeps the lock until the session times out, which is after the validity.
     pub fn let_expire(mut self) {
-        for ownership in self.leases.drain(..) {
+        for (ownership, hold) in self.leases.drain(..).zip(&self.held.holds) {
             // A lease that was handed over belongs to its next holder.
             if let Ownership::Owned(lease) = ownership {
-                lease.let_expire();
+                lease.let_expire(hold);
             }
         }
     }

@@ -27,6 +27,7 @@ mod several;
 mod tests;
 mod two_groups;
 
+use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,7 +65,7 @@ pub(crate) use several::into_collection;
 /// ```
 ///
 /// A lock is not reentrant: a task that holds it and acquires it again waits for ever.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 #[must_use = "a lock does nothing until it is acquired"]
 #[doc(alias = "mutex")]
 pub struct Lock {
@@ -488,9 +489,11 @@ impl Lock {
     /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, the future of the
     /// work is dropped, which cancels it at its current await point.
     ///
-    /// `work` receives a view of the held lock, to pass on or to check before a side effect. Tasks that the
-    /// work has spawned are not cancelled: let them watch [`Held::lost`]. If the work panics, the lock is
-    /// released.
+    /// `work` receives a view of the held lock, to pass on or to check before a side effect. If the work panics,
+    /// the lock is released.
+    ///
+    /// **Threads and tasks that the work has spawned are not cancelled,** not even if it awaits them. Give each a
+    /// token from [`Held::working`], which keeps the lock, and let it check [`Held::is_valid`].
     ///
     /// Returns once a majority of the nodes has confirmed the release. A failed release is no error here.
     ///
@@ -534,6 +537,22 @@ impl Lock {
             set(second);
         }
         self
+    }
+}
+
+impl fmt::Debug for Lock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name: &dyn fmt::Debug = match &self.name {
+            Ok(name) => name,
+            Err(invalid) => invalid,
+        };
+
+        f.debug_struct("Lock")
+            .field("name", name)
+            .field("kind", &self.kind)
+            .field("ttl", &self.ttl)
+            .field("wait_limit", &self.wait_limit)
+            .finish_non_exhaustive()
     }
 }
 

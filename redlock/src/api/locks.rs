@@ -277,6 +277,7 @@ impl Locks {
     /// Open guards are still renewed while this waits. Guards that are open when it returns are no longer
     /// renewed. They stay valid until their `valid_until`, then report the loss, and their locks expire on
     /// the nodes. A lock is never released while its guard is open, because the holder may still be acting.
+    /// A [work token](crate::Working) counts as an open guard.
     ///
     /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
     /// [`Election::run`](crate::Election::run) returns when their work has ended.
@@ -352,7 +353,7 @@ impl fmt::Debug for Locks {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownReport {
-    /// Guards that were not dropped. Their locks expire on the nodes.
+    /// Locks whose guard or [work token](crate::Working) was not dropped. They expire on the nodes.
     pub open_guards: usize,
     /// Releases that a quorum, or a node that is up, has yet to confirm. They go on in the background, and the
     /// locks expire at the latest with their TTL.

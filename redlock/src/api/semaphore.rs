@@ -103,7 +103,8 @@ impl Semaphore {
         async move { Ok(trying.await?.map(Permit::new)) }
     }
 
-    /// Runs `work` under a permit, as [`Lock::run`]. The number is the slot.
+    /// Runs `work` under a permit, as [`Lock::run`]. The work gets two arguments, as in `|held, slot|`: a view of the
+    /// permit, and its [slot](Permit::slot).
     ///
     /// # Errors
     /// As [`Lock::run`].

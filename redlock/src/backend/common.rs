@@ -32,6 +32,7 @@ pub(crate) mod findings;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod fixture;
 pub(crate) mod handshake;
+pub(crate) mod helper_threads;
 pub(crate) mod login;
 pub(crate) mod main_key;
 pub(crate) mod marker_change;

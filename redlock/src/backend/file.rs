@@ -81,7 +81,6 @@ use root::Root;
 use table::Found;
 
 /// A directory as a node. See the [module](self).
-#[derive(Debug)]
 pub struct FileNode {
     address: Arc<str>,
     prefix: String,
@@ -94,6 +93,12 @@ pub struct FileNode {
     watchers: Arc<Watchers<LockName, ()>>,
     #[cfg(target_os = "linux")]
     notifier: std::sync::Mutex<Option<notify::Notifier>>,
+}
+
+impl std::fmt::Debug for FileNode {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("FileNode").field("address", &self.address).finish_non_exhaustive()
+    }
 }
 
 /// The number of turns, which names share.

@@ -17,9 +17,9 @@ use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
+use crate::telemetry::log;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
-#[derive(Debug)]
 pub(crate) struct ClientState {
     pub(crate) driver: Arc<Driver>,
     pub(crate) settings: Settings,
@@ -92,6 +92,7 @@ impl ClientState {
                 self.driver.all_settled().await;
             };
             before(env, Some(env.now().saturating_add(timeout)), drained).await;
+            log::flush();
         })
     }
 
@@ -130,5 +131,6 @@ impl Drop for ClientState {
 
         // The process may exit next, so pending releases get some time.
         self.driver.linger(self.settings.linger);
+        log::flush();
     }
 }

@@ -13,3 +13,4 @@ pub(crate) mod open_leases;
 pub(crate) mod recent_names;
 pub(crate) mod renewal;
 pub(crate) mod wait_queue;
+pub(crate) mod work;

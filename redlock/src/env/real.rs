@@ -1,4 +1,4 @@
-//! The real environment, with threads for I/O, timers and blocking work.
+//! The real environment, with threads for I/O, timers, the log and blocking work.
 
 use std::cell::Cell;
 use std::fmt;
@@ -25,10 +25,14 @@ thread_local! {
     static IS_LIBRARY_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
+pub(super) fn is_library_thread() -> bool {
+    IS_LIBRARY_THREAD.get()
+}
+
 /// The tokio runtime of this thread, unless the thread belongs to the library.
 #[cfg(feature = "redis")]
 pub(crate) fn callers_runtime() -> Option<Handle> {
-    if IS_LIBRARY_THREAD.get() { None } else { Handle::try_current().ok() }
+    if is_library_thread() { None } else { Handle::try_current().ok() }
 }
 
 /// fred's decoder recurses on nested replies, with about 15 KB a level in a debug build. Unused stack takes no memory.
@@ -69,6 +73,11 @@ impl RealEnv {
         env.jitter.store(random_number(&env), Ordering::Relaxed);
         Ok(env)
     }
+
+    /// Calls `hook` on the I/O thread: before all later tasks, and whenever that thread wakes up.
+    pub(crate) fn on_each_wakeup(&self, hook: fn()) {
+        self.spawn(Box::pin(async move { runtime::set_wakeup_hook(hook) }));
+    }
 }
 
 /// Blocks the thread until a future of the library has completed. Also works inside an async runtime.
@@ -107,7 +116,7 @@ pub(crate) fn is_in_async_task() -> bool {
 /// Blocks the thread until `env` has completed a task, but at most for `timeout` of real time. Does nothing
 /// on the library's own threads, which would wait for themselves.
 pub(crate) fn wait_for(env: &dyn Env, timeout: Duration, task: impl Future<Output = ()> + Send + 'static) {
-    if IS_LIBRARY_THREAD.get() {
+    if is_library_thread() {
         return;
     }
 

@@ -3,6 +3,7 @@
 //! The runtime keeps a helper thread from its start. If no further one can start, tokio queues blocking work for
 //! that thread. This also covers fred, which uses `spawn_blocking` for every connection.
 
+use std::cell::Cell;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
@@ -12,10 +13,21 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
+use super::LogThread;
 use super::real::start_thread;
 
 /// Helper threads start on demand and stay, so their number is limited. It allows one for each node.
 const MAX_HELPERS: usize = 64;
+
+thread_local! {
+    static WAKEUP_HOOK: Cell<fn()> = const { Cell::new(|| ()) };
+}
+
+/// Calls `hook` now, and whenever the runtime of this thread wakes up.
+pub(super) fn set_wakeup_hook(hook: fn()) {
+    WAKEUP_HOOK.set(hook);
+    hook();
+}
 
 /// Runs a runtime on the I/O thread until the sender of `stopped` is dropped.
 pub(super) fn start(stopped: oneshot::Receiver<()>) -> io::Result<Handle> {
@@ -30,7 +42,12 @@ pub(super) fn start(stopped: oneshot::Receiver<()>) -> io::Result<Handle> {
     // Empty work starts the first helper thread.
     drop(spawn_blocking(&handle, || ())?);
 
-    start_thread("redlock-io", move || runtime.run(stopped))?;
+    // Tasks log until they are dropped, so the log thread must outlast the runtime.
+    let log = LogThread::start()?;
+    start_thread("redlock-io", move || {
+        runtime.run(stopped);
+        drop(log);
+    })?;
     Ok(handle)
 }
 
@@ -39,6 +56,7 @@ fn build() -> io::Result<Runtime> {
     Builder::new_current_thread()
         .enable_all()
         .thread_name("redlock-helper")
+        .on_thread_unpark(|| WAKEUP_HOOK.get()())
         .max_blocking_threads(MAX_HELPERS)
         .thread_keep_alive(Duration::from_secs(u32::MAX.into()))
         .build()

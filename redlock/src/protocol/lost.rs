@@ -38,8 +38,9 @@ pub enum LostReason {
     )]
     MaxTtlLowered,
     /// Renewal ended because a leader sent no heartbeat within
-    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout).
-    #[error("its work sent no heartbeat in time")]
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). Or its
+    /// [work token](crate::Term::working) has outlasted the grace.
+    #[error("its work sent no heartbeat in time, or has outlasted its grace")]
     Stalled,
     /// Nodes belong to another fleet than the one that granted the lock, so somebody else may hold it there. `init`
     /// has run, the addresses lead to other servers, or the list of nodes mixes two fleets.

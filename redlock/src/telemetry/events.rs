@@ -6,201 +6,225 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use tracing::{debug, error, info, warn};
-
+use super::log::{LOSS_WAIT, event};
 use super::rounded;
 use super::target::{ELECTION, LOCK, LOCKS, NODE, SETTINGS};
 use crate::id::{FencingToken, LockName};
 use crate::node::NodeError;
 use crate::protocol::LostReason;
 
+/// These events precede a step that must not wait for the log. Their caller flushes the log after that step.
+const AFTER_ACTING: Duration = Duration::ZERO;
+
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
 pub(super) fn node_down(node: &str, reason: &str) {
-    warn!(target: NODE, node, reason, "node is down");
+    event!(WARN, NODE, node, reason, "node is down");
 }
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
 pub(super) fn node_up_again(node: &str) {
-    info!(target: NODE, node, "node is up again");
+    event!(INFO, NODE, node, "node is up again");
 }
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
 pub(crate) fn connection_attempt_failed(node: &str, reason: &str) {
-    debug!(target: NODE, node, reason, "connection attempt failed");
+    event!(DEBUG, NODE, node, reason, "connection attempt failed");
 }
 
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) fn stray_address(node: &str, reason: &str, advice: &str) {
-    warn!(target: NODE, node, reason, advice, "an address leads to another store");
+    event!(WARN, NODE, name: "stray_address", node, reason, advice, "an address leads to another store");
 }
 
 #[cfg(feature = "redis")]
 pub(crate) fn wakeups_unavailable(node: &str, reason: &str) {
-    debug!(target: NODE, node, reason, "node sends no release notifications");
+    event!(DEBUG, NODE, node, reason, "node sends no release notifications");
 }
 
 #[cfg(feature = "redis")]
 pub(crate) fn wakeups_refused(node: &str, reason: &str) {
-    warn!(target: NODE, node, reason, "node refuses release notifications; waiters poll, in no order");
+    event!(WARN, NODE, node, reason, "node refuses release notifications; waiters poll, in no order");
 }
 
 #[cfg(feature = "redis")]
 pub(crate) fn wakeups_mismatched(node: &str, reason: &str) {
-    warn!(target: NODE, node, reason, "connection for release notifications got a wrong reply");
+    event!(WARN, NODE, node, reason, "connection for release notifications got a wrong reply");
 }
 
 #[cfg(feature = "redis")]
 pub(crate) fn slots_unknown(node: &str, reason: &str) {
-    debug!(target: NODE, node, reason, "slots of Cluster are not known");
+    event!(DEBUG, NODE, node, reason, "slots of Cluster are not known");
 }
 
 #[cfg(feature = "memcached")]
 pub(crate) fn sharded_unguarded(node: &str) {
-    warn!(target: NODE, node, "node is several servers, which the restart guard does not cover");
+    event!(WARN, NODE, node, "node is several servers, which the restart guard does not cover");
 }
 
 #[cfg(feature = "redis")]
 pub(crate) fn failover_unprotected(node: &str, reason: &str, advice: &str) {
-    warn!(target: NODE, node, reason, advice, "a planned failover can give a lock a second holder");
+    event!(WARN, NODE, name: "failover_unprotected", node, reason, advice, "a planned failover can give a lock a second holder");
 }
 
 #[cfg(feature = "redis")]
 pub(crate) fn failover_protected_again(node: &str) {
-    info!(target: NODE, node, "a planned failover is protected again");
+    event!(INFO, NODE, name: "failover_protected", node, "a planned failover is protected again");
 }
 
 #[cfg(feature = "redis")]
 pub(crate) fn cluster_unguarded(node: &str) {
-    warn!(target: NODE, node, "node is a Cluster, which the restart guard does not cover");
+    event!(WARN, NODE, node, "node is a Cluster, which the restart guard does not cover");
 }
 
 pub(crate) fn setting_ignored(setting: &str, reason: &str, advice: &str) {
-    warn!(target: LOCKS, setting, reason, advice, "setting has no effect");
+    event!(WARN, LOCKS, setting, reason, advice, "setting has no effect");
 }
 
 pub(super) fn settings_conflict(reason: &str, advice: &str) {
-    warn!(target: SETTINGS, reason, advice, "settings conflict");
+    event!(WARN, SETTINGS, name: "settings_conflict", reason, advice, "settings conflict");
 }
 
 /// `nodes` lists the nodes that the finding concerns. It is empty if it concerns all of them together.
 pub(crate) fn preflight_warning(nodes: &str, finding: &str, advice: &str) {
     let nodes = if nodes.is_empty() { "all" } else { nodes };
-    warn!(target: LOCKS, nodes, finding, advice, "preflight warns");
+    event!(WARN, LOCKS, nodes, finding, advice, "preflight warns");
 }
 
 pub(crate) fn node_quarantined(node: &str, lasts: Duration) {
-    warn!(target: NODE, node, lasts = ?rounded(lasts), "node is in quarantine because it is new, restarted or flushed");
+    event!(WARN, NODE, node, lasts = ?rounded(lasts), "node is in quarantine because it is new, restarted or flushed");
 }
 
 pub(super) fn node_refuses(node: &str, reason: &str) {
-    warn!(target: NODE, node, reason, "node refuses locks");
+    event!(WARN, NODE, node, reason, "node refuses locks");
 }
 
 pub(super) fn node_accepts_again(node: &str) {
-    info!(target: NODE, node, "node accepts locks again");
+    event!(INFO, NODE, node, "node accepts locks again");
 }
 
 pub(super) fn node_unsafe(node: &str, finding: &str, advice: &str) {
-    warn!(target: NODE, node, finding, advice, "node has become unsafe, and its votes still count");
+    event!(WARN, NODE, node, finding, advice, "node has become unsafe, and its votes still count");
 }
 
 pub(super) fn node_safe_again(node: &str) {
-    info!(target: NODE, node, "node is safe again");
+    event!(INFO, NODE, node, "node is safe again");
 }
 
 pub(crate) fn node_lags(node: &str) {
-    warn!(target: NODE, node, "node cannot keep up and skips requests");
+    event!(WARN, NODE, node, "node cannot keep up and skips requests");
 }
 
 pub(crate) fn node_admitted(node: &str) {
-    info!(target: NODE, node, "node is out of quarantine");
+    event!(INFO, NODE, node, "node is out of quarantine");
 }
 
 pub(crate) fn node_admitted_provisionally(node: &str) {
-    info!(target: NODE, node, "node is out of quarantine while other nodes are unreachable");
+    event!(INFO, NODE, node, "node is out of quarantine while other nodes are unreachable");
 }
 
 pub(crate) fn node_foreign(node: &str, reason: impl Display) {
-    error!(target: NODE, node, reason = &*reason.to_string(), "node cannot be used");
+    event!(ERROR, NODE, node, reason = &*reason.to_string(), "node cannot be used");
 }
 
 /// `by` is the distance by which the clock has moved.
 pub(crate) fn node_clock_moved(node: &str, by: impl Display) {
-    warn!(target: NODE, node, by = &*by.to_string(), "clock of node has moved");
+    event!(WARN, NODE, node, by = &*by.to_string(), "clock of node has moved");
 }
 
 pub(crate) fn node_probe_failed(error: &NodeError) {
-    debug!(target: NODE, node = &*error.node, reason = error.detail, "node probe failed");
+    event!(DEBUG, NODE, node = &*error.node, reason = error.detail, "node probe failed");
 }
 
 pub(crate) fn marker_not_changed(error: &NodeError) {
-    debug!(target: NODE, node = &*error.node, reason = error.detail, "marker of node was not changed");
+    event!(DEBUG, NODE, node = &*error.node, reason = error.detail, "marker of node was not changed");
 }
 
 pub(crate) fn own_clock_moved() {
-    error!(target: LOCKS, "own clock has moved against those of a quorum of nodes; all locks are given up");
+    event!(ERROR, LOCKS, "own clock has moved against those of a quorum of nodes; all locks are given up");
 }
 
 pub(crate) fn blocks_a_runtime() {
-    warn!(target: LOCKS, "a blocking call in an async task holds up all other tasks of its thread; call the async API, or use spawn_blocking");
+    event!(
+        WARN,
+        LOCKS,
+        "a blocking call in an async task holds up all other tasks of its thread; call the async API, or use spawn_blocking"
+    );
 }
 
 pub(crate) fn shutdown_incomplete(open_guards: usize, unsettled: usize) {
-    warn!(target: LOCKS, open_guards, unsettled, "shutdown has run out of time");
+    event!(WARN, LOCKS, open_guards, unsettled, "shutdown has run out of time");
 }
 
-pub(crate) fn timer_failed(reason: &dyn Display) {
-    error!(target: LOCKS, reason = &*reason.to_string(), "timer cannot be set; lost locks may be reported late");
+/// Only the log thread reports this, so it needs no relay.
+pub(super) fn lines_dropped(lines: u64) {
+    tracing::warn!(target: LOCKS, lines, "log lines were dropped, because the subscriber was too slow or has panicked");
+}
+
+/// The caller holds the mutex of the timers, so it must not wait.
+pub(super) fn timer_failed(reason: &dyn Display) {
+    event!(ERROR, LOCKS, wait: Duration::ZERO, reason = &*reason.to_string(), "timer cannot be set; lost locks may be reported late");
 }
 
 /// `reason` explains which nodes are the problem, why, and until when.
 pub(crate) fn waits_for_nodes(lock: &LockName, waited: Duration, reason: impl Display) {
-    info!(target: LOCK, lock = &*lock.to_string(), waited = ?rounded(waited), reason = &*reason.to_string(), "acquisition waits for nodes");
+    event!(INFO, LOCK, lock = &*lock.to_string(), waited = ?rounded(waited), reason = &*reason.to_string(), "acquisition waits for nodes");
 }
 
 pub(crate) fn waits_for_own_process(lock: &LockName, waited: Duration, held_for: Duration) {
-    warn!(target: LOCK, lock = &*lock.to_string(), waited = ?rounded(waited), held_for = ?rounded(held_for), "acquisition waits for a lock that this process holds itself");
+    event!(WARN, LOCK, lock = &*lock.to_string(), waited = ?rounded(waited), held_for = ?rounded(held_for), "acquisition waits for a lock that this process holds itself");
 }
 
 /// `remaining` is the validity that is left.
 pub(crate) fn lock_suspect(lock: &LockName, remaining: Duration, nodes: impl Display) {
-    warn!(target: LOCK, lock = &*lock.to_string(), remaining = ?rounded(remaining), nodes = &*nodes.to_string(), "renewal fails; lock is held until its validity ends");
+    event!(WARN, LOCK, lock = &*lock.to_string(), remaining = ?rounded(remaining), nodes = &*nodes.to_string(), "renewal fails; lock is held until its validity ends");
 }
 
 pub(crate) fn lock_healthy(lock: &LockName) {
-    info!(target: LOCK, lock = &*lock.to_string(), "renewal succeeds again");
+    event!(INFO, LOCK, lock = &*lock.to_string(), "renewal succeeds again");
 }
 
 pub(super) fn ended_without_round(lock: &LockName, outcome: &str, waited: Duration) {
-    debug!(target: LOCK, lock = &*lock.to_string(), outcome, waited = ?rounded(waited), "acquisition has ended without a round of its own");
+    event!(DEBUG, LOCK, lock = &*lock.to_string(), outcome, waited = ?rounded(waited), "acquisition has ended without a round of its own");
 }
 
 pub(crate) fn lock_lost(lock: &LockName, reason: LostReason) {
-    warn!(target: LOCK, lock = &*lock.to_string(), reason = &*reason.to_string(), "lock is lost");
+    event!(WARN, LOCK, wait: LOSS_WAIT, lock = &*lock.to_string(), reason = &*reason.to_string(), "lock is lost");
 }
 
 pub(crate) fn lock_not_held(lock: &LockName, reason: LostReason) {
-    warn!(target: LOCK, lock = &*lock.to_string(), reason = &*reason.to_string(), "lock was not held any more when it was released");
+    event!(
+        WARN,
+        LOCK,
+        lock = &*lock.to_string(),
+        reason = &*reason.to_string(),
+        "lock was not held any more when it was released"
+    );
 }
 
 pub(crate) fn release_unconfirmed(lock: &LockName, nodes: impl Display) {
-    info!(target: LOCK, lock = &*lock.to_string(), nodes = &*nodes.to_string(), "release is not confirmed; it goes on in the background");
+    event!(
+        INFO,
+        LOCK,
+        lock = &*lock.to_string(),
+        nodes = &*nodes.to_string(),
+        "release is not confirmed; it goes on in the background"
+    );
 }
 
 pub(super) fn more_locks_affected(event: &str) {
-    warn!(target: LOCK, event, "more locks are affected; only DEBUG names them for up to a minute");
+    event!(WARN, LOCK, wait: LOSS_WAIT, event, "more locks are affected; only DEBUG names them for up to a minute");
 }
 
 pub(super) fn lock_affected(lock: &LockName, event: &str) {
-    debug!(target: LOCK, lock = &*lock.to_string(), event, "lock is affected too");
+    event!(DEBUG, LOCK, wait: LOSS_WAIT, lock = &*lock.to_string(), event, "lock is affected too");
 }
 
 pub(crate) fn leads(election: &LockName, epoch: FencingToken, candidate: impl Display) {
-    info!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), candidate = &*candidate.to_string(), "candidate leads");
+    event!(INFO, ELECTION, wait: AFTER_ACTING, election = &*election.to_string(), epoch = epoch.get(), candidate = &*candidate.to_string(), "candidate leads");
 }
 
 pub(crate) fn leads_no_more(election: &LockName, epoch: FencingToken) {
-    info!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "leader has resigned");
+    event!(INFO, ELECTION, election = &*election.to_string(), epoch = epoch.get(), "leader has resigned");
 }
 
 pub(crate) fn leadership_given_up(election: &LockName, epoch: FencingToken) {
@@ -208,29 +232,52 @@ pub(crate) fn leadership_given_up(election: &LockName, epoch: FencingToken) {
 }
 
 pub(crate) fn leadership_lost(election: &LockName, epoch: FencingToken, reason: &dyn Display) {
-    warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), reason = &*reason.to_string(), "leadership is lost");
+    event!(
+        WARN,
+        ELECTION,
+        election = &*election.to_string(),
+        epoch = epoch.get(),
+        reason = &*reason.to_string(),
+        "leadership is lost"
+    );
 }
 
 pub(crate) fn won_too_late(election: &LockName, epoch: FencingToken) {
-    warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "election was won too late; campaigning again");
+    event!(
+        WARN,
+        ELECTION,
+        election = &*election.to_string(),
+        epoch = epoch.get(),
+        "election was won too late; campaigning again"
+    );
 }
 
 pub(crate) fn clean_up_cancelled(election: &LockName, epoch: FencingToken, reason: &str, advice: &str) {
-    warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), reason, advice, "clean-up of leader was cancelled");
+    event!(WARN, ELECTION, wait: AFTER_ACTING, election = &*election.to_string(), epoch = epoch.get(), reason, advice, "clean-up of leader was cancelled");
 }
 
 pub(crate) fn work_stalled(election: &LockName, epoch: FencingToken, timeout: Duration) {
-    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), timeout = ?rounded(timeout), "work of leader has stalled; leadership is not renewed any more");
+    event!(ERROR, ELECTION, election = &*election.to_string(), epoch = epoch.get(), timeout = ?rounded(timeout), "work of leader has stalled; leadership is not renewed any more");
+}
+
+pub(crate) fn work_outlasts_grace(election: &LockName, epoch: FencingToken, grace: Duration) {
+    event!(WARN, ELECTION, election = &*election.to_string(), epoch = epoch.get(), grace = ?rounded(grace), "work of leader has outlasted its grace; leadership is not renewed any more");
 }
 
 pub(crate) fn work_failed(election: &LockName, epoch: FencingToken, reason: &str) {
-    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), reason, "work of leader has failed");
+    event!(ERROR, ELECTION, wait: AFTER_ACTING, election = &*election.to_string(), epoch = epoch.get(), reason, "work of leader has failed");
 }
 
 pub(crate) fn work_panicked(election: &LockName, epoch: FencingToken) {
-    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "work of leader has panicked");
+    event!(ERROR, ELECTION, wait: AFTER_ACTING, election = &*election.to_string(), epoch = epoch.get(), "work of leader has panicked");
 }
 
 pub(crate) fn work_overruns(election: &LockName, epoch: FencingToken) {
-    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "work of leader has not ended with its leadership");
+    event!(
+        ERROR,
+        ELECTION,
+        election = &*election.to_string(),
+        epoch = epoch.get(),
+        "work of leader has not ended with its leadership"
+    );
 }

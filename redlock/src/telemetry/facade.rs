@@ -1,7 +1,8 @@
-//! Registers metrics with the recorder of the `metrics` crate.
+//! Registers metrics with the recorder of the `metrics` crate. A panic of the recorder loses only its value or metric.
 
-pub(super) use metrics::{Counter, Gauge, Histogram};
-use metrics::{Key, Label, Level, Metadata, Unit, with_recorder};
+use metrics::{IntoF64, Key, Label, Level, Metadata, Recorder, Unit};
+
+use crate::env::catch_panic;
 
 /// One metric. The number of its label values is limited: they are fixed words, addresses of nodes, or names
 /// of elections.
@@ -53,14 +54,56 @@ impl Metric {
     }
 
     pub(super) fn counter<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Counter {
-        with_recorder(|recorder| recorder.register_counter(&self.key(labels), &METADATA))
+        let handle = with_recorder(|recorder| recorder.register_counter(&self.key(labels), &METADATA));
+        Counter(handle.unwrap_or_else(metrics::Counter::noop))
     }
 
     pub(super) fn gauge<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Gauge {
-        with_recorder(|recorder| recorder.register_gauge(&self.key(labels), &METADATA))
+        let handle = with_recorder(|recorder| recorder.register_gauge(&self.key(labels), &METADATA));
+        Gauge(handle.unwrap_or_else(metrics::Gauge::noop))
     }
 
     pub(super) fn histogram<const N: usize>(&self, labels: [(&'static str, &str); N]) -> Histogram {
-        with_recorder(|recorder| recorder.register_histogram(&self.key(labels), &METADATA))
+        let handle = with_recorder(|recorder| recorder.register_histogram(&self.key(labels), &METADATA));
+        Histogram(handle.unwrap_or_else(metrics::Histogram::noop))
+    }
+}
+
+fn with_recorder<T>(call: impl FnOnce(&dyn Recorder) -> T) -> Option<T> {
+    catch_panic(|| metrics::with_recorder(call))
+}
+
+#[derive(Debug)]
+pub(super) struct Counter(metrics::Counter);
+
+impl Counter {
+    pub(super) fn increment(&self, value: u64) {
+        catch_panic(|| self.0.increment(value));
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Gauge(metrics::Gauge);
+
+impl Gauge {
+    pub(super) fn increment(&self, value: u32) {
+        catch_panic(|| self.0.increment(value));
+    }
+
+    pub(super) fn decrement(&self, value: u32) {
+        catch_panic(|| self.0.decrement(value));
+    }
+
+    pub(super) fn set(&self, value: f64) {
+        catch_panic(|| self.0.set(value));
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Histogram(metrics::Histogram);
+
+impl Histogram {
+    pub(super) fn record(&self, value: impl IntoF64) {
+        catch_panic(|| self.0.record(value));
     }
 }

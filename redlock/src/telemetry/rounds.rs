@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use tracing::Level;
 use tracing::level_filters::{LevelFilter, STATIC_MAX_LEVEL};
-use tracing::{Level, debug};
 
 use super::durations::rounded;
+use super::log::event;
 use super::target::ROUND;
 use crate::id::LockName;
 
@@ -27,8 +28,9 @@ pub(crate) fn log(
     took: Duration,
     nodes: &dyn Fn() -> String,
 ) {
-    debug!(
-        target: ROUND,
+    event!(
+        DEBUG,
+        ROUND,
         lock = lock.map_or_else(|| "*".to_owned(), LockName::to_string),
         operation,
         verdict,

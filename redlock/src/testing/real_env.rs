@@ -3,13 +3,13 @@
 use std::io;
 use std::sync::Arc;
 
-use crate::env::{Env, RealEnv};
-use crate::telemetry::events;
+use crate::env::Env;
+use crate::telemetry::log;
 
 /// Starts a real environment with its threads. They end after its last task.
 ///
 /// # Errors
 /// If no more threads or timers can be created.
 pub fn real_env() -> io::Result<Arc<dyn Env>> {
-    Ok(Arc::new(RealEnv::start(events::timer_failed)?))
+    Ok(Arc::new(log::start_env()?))
 }

@@ -39,8 +39,8 @@ impl LocksBuilder {
     }
 
     /// As [`password`](LocksBuilder::password), from a file with one line. The file is read for each new
-    /// connection, so the password can change while the program runs. While the file is missing or empty,
-    /// the last password is used.
+    /// connection, so the password can change while the program runs. While the file is missing or empty, or
+    /// a read takes over a second, the last password is used.
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.login.password = Some(Password::File(PasswordFile::new(path)));
         self
@@ -50,9 +50,11 @@ impl LocksBuilder {
     /// short-lived tokens, such as those of AWS IAM or Microsoft Entra.
     ///
     /// `provider` gets the server's address, `host:port`. If it states [how long](Credentials::valid_for) a
-    /// token is valid, connections to Redis log in again before that. The provider runs on the library's
-    /// tokio runtime, which also renews the locks, so **it must not block**. Failures are retried. Their text
-    /// appears in errors and logs, so it must not contain a secret.
+    /// token is valid, connections to Redis log in again before that. Failures and panics are retried. The text of a
+    /// failure appears in errors and logs, so it must not contain a secret.
+    ///
+    /// The provider runs on a helper thread, within the library's tokio runtime. If it blocks, only logins wait.
+    /// A task that it spawns shares the thread that renews the locks, and must not block.
     ///
     /// ```no_run
     /// # async fn sign_token(_: &str) -> std::io::Result<String> { Ok(String::new()) }

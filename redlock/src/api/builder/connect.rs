@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::max_ttl::warn_of_long_quarantine;
+use super::user_node::UserNode;
 use super::{BuildError, LocksBuilder, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
@@ -17,12 +18,12 @@ use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
 use crate::engine::fleet::voting::vetting;
 use crate::engine::fleet::{Driver, Probed, start, status_log};
 use crate::engine::settings::Settings;
-use crate::env::{Env, RealEnv, Supervisor};
+use crate::env::{Env, Supervisor};
 use crate::id::Ttl;
 use crate::node::{Identity, Node, NodeError};
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::protocol::{DriftFactor, Quorum};
-use crate::telemetry::{describe_metrics, events};
+use crate::telemetry::{describe_metrics, log};
 
 /// Which nodes a start waits for.
 #[derive(Clone, Copy)]
@@ -115,8 +116,7 @@ impl LocksBuilder {
             return Ok(Arc::clone(env));
         }
 
-        let env =
-            RealEnv::start(events::timer_failed).map_err(|error| BuildError::Threads(Arc::new(error)))?;
+        let env = log::start_env().map_err(|error| BuildError::Threads(Arc::new(error)))?;
         Ok(Arc::new(env))
     }
 
@@ -126,6 +126,7 @@ impl LocksBuilder {
         wanted: WaitFor,
     ) -> BoxFuture<'_, Result<(Arc<Driver>, Settings), BuildError>> {
         Box::pin(async move {
+            let _flush = log::FlushOnDrop;
             let settings = self.validated_settings()?;
             let quorum = self.quorum_of(self.nodes.len())?;
 
@@ -267,7 +268,7 @@ impl LocksBuilder {
         for (index, source) in self.nodes.iter().enumerate() {
             let config = match source {
                 Source::Ready(node) => {
-                    nodes.push(Arc::clone(node));
+                    nodes.push(UserNode::wrap(node, env));
                     continue;
                 }
                 Source::Url(url) => self.config_of_url(url).map_err(|error| error.at_node(index))?,

@@ -31,7 +31,7 @@ pub enum Health {
         since: Duration,
     },
     /// Unhealthy: it leads and little of the validity is left, but no renewal was attempted. Renewal is
-    /// stuck.
+    /// stuck, or has ended because a [work token](crate::Term::working) has outlasted the grace.
     RenewalWedged {
         /// How much of the validity is left.
         remaining: Duration,
@@ -137,6 +137,7 @@ impl Election {
     /// * `run` has ended with `Break`, and the candidate has neither retired nor campaigned since. It stays
     ///   [healthy](Election::health), because a program may want to lead only once.
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
+    /// * A [work token](crate::Term::working) has outlived its leadership.
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
         if let Err(error) = self.refuse_if_forked() {
@@ -145,6 +146,11 @@ impl Election {
         if let Some(heartbeat) = self.shared.stuck() {
             let timeout = heartbeat.timeout;
             return Some(format!("the work of the leader has sent no heartbeat within {timeout:?}"));
+        }
+        if self.shared.has_overdue_token() {
+            return Some(
+                "the work of a lost leadership still runs: its work token was not dropped".to_owned(),
+            );
         }
         if let Some((_, why)) = self.obstacle() {
             return Some(why);

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use super::activity::Interruption;
 use super::term::{LeadershipState, Term};
-use crate::telemetry::events;
+use crate::telemetry::{events, log};
 use crate::{LockGuard, ReleaseError};
 
 /// A leadership that is renewed until it is resigned or dropped. Its state is available through the methods
@@ -20,11 +20,13 @@ use crate::{LockGuard, ReleaseError};
 pub struct Leadership {
     term: Term,
     guard: LockGuard,
+    /// This field is the last, so the release begins before the wait for the log.
+    _flush: log::FlushOnDrop,
 }
 
 impl Leadership {
     pub(super) fn new(term: Term, guard: LockGuard) -> Self {
-        Self { term, guard }
+        Self { term, guard, _flush: log::FlushOnDrop }
     }
 
     /// A view of the leadership, to share with the code that works for the leader.
@@ -34,7 +36,7 @@ impl Leadership {
 
     /// Resigns. The leadership ends with the first poll, so call it when the leader's work has ended. Returns
     /// once a majority of nodes has confirmed, so that the next leader can begin. The other nodes follow in
-    /// the background.
+    /// the background. While a [work token](Term::working) lives, it returns at once, and the last token resigns.
     ///
     /// After [`ReleaseError::Unconfirmed`] the resignation goes on in the background. To know when the next
     /// leader can begin, call it again: it asks the nodes again that have not replied.

@@ -74,10 +74,10 @@ impl Election {
     ///   as long as when renewals fail, and at most the [`grace`](Election::grace).
     /// * **The leadership is lost**: the future of the work is dropped at once.
     ///
-    /// Dropping the future cancels the work at its current `await`. It does not stop tasks that the work has
-    /// spawned, or work that blocks its thread; see [`abort_on_overrun`](Election::abort_on_overrun). Check
-    /// [`Term::remaining`] before a side effect, and pass [`Term::epoch`] to resources that can refuse an
-    /// older one.
+    /// Dropping the future cancels the work at its current `await`. It does not stop work that blocks its thread, or
+    /// threads and tasks that the work has spawned. Give each of those a token from [`Term::working`]. Only
+    /// [`abort_on_overrun`](Election::abort_on_overrun) can stop such work after a loss. Check [`Term::remaining`]
+    /// before a side effect, and pass [`Term::epoch`] to resources that can refuse an older one.
     ///
     /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown. While no
     /// quorum of nodes replies, it continues to campaign. It also does while the nodes refuse this

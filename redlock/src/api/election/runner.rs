@@ -102,7 +102,6 @@ impl<'a> Runner<'a> {
     pub(super) fn deadline<'b>(&'b mut self, leadership: &'b mut Leadership) -> BoxFuture<'b, Cutoff> {
         Box::pin(async move {
             let Election { locks, grace, .. } = self.election;
-            let env = locks.env();
             let protections = locks.protections();
 
             let reason = leadership.must_stop().await;
@@ -133,7 +132,7 @@ impl<'a> Runner<'a> {
                 if matches!(reason, StopReason::AtRisk | StopReason::Lost(_) | StopReason::Resigned) {
                     leadership.step_down_requested().await;
                 }
-                env.sleep_until(env.now().saturating_add(grace)).await;
+                leadership.grace_passed(grace).await;
                 grace
             };
 

@@ -10,35 +10,21 @@ use super::activity::Activity;
 use super::ending::Ending;
 use super::health::Health;
 use super::heartbeat::Heartbeat;
+use super::overrun::{OnOverrun, Overrun};
 use super::term::Term;
 use crate::env::{Env, lock};
 use crate::telemetry::{ElectionMeters, TermEnd, events};
-use crate::{FencingToken, Held, Instant, LockName, LostReason};
+use crate::{FencingToken, Held, Instant};
 
 /// How long the work may take to be dropped if a leadership is lost before the end of its validity.
 const SUDDEN_LOSS_GRACE: Duration = Duration::from_millis(100);
 
-/// A leadership was lost and its validity has ended, but its work has not: see
-/// [`Election::on_overrun`](crate::Election::on_overrun).
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Overrun {
-    /// The election.
-    pub name: LockName,
-    /// The leadership's epoch.
-    pub epoch: FencingToken,
-    /// Why it was lost.
-    pub reason: LostReason,
-}
-
-/// The hook that is called for an overrun.
+/// The latest term of a candidate.
 #[derive(Clone)]
-pub(super) struct OnOverrun(Arc<dyn Fn(&Overrun) + Send + Sync>);
-
-impl OnOverrun {
-    pub(super) fn new(hook: impl Fn(&Overrun) + Send + Sync + 'static) -> Self {
-        Self(Arc::new(hook))
-    }
+struct Latest {
+    held: Held,
+    /// Whether its [`Leadership`](crate::Leadership) exists.
+    has_leadership: bool,
 }
 
 /// State that all clones of an election share with their leaderships.
@@ -47,8 +33,7 @@ pub(crate) struct ElectionState {
     pub(super) activity: Activity,
     /// The heartbeats of the latest leadership, if it expects any.
     heartbeat: Mutex<Option<Arc<Heartbeat>>>,
-    /// The leadership whose [`Leadership`](crate::Leadership) exists.
-    current: Mutex<Option<Held>>,
+    latest: Mutex<Option<Latest>>,
     /// The error of the latest campaign, if it lasts until somebody changes a setting.
     refusal: Mutex<Option<String>>,
     /// Whether the candidate has begun a term, and has not ended it in good order. Its priority does not apply then.
@@ -61,7 +46,7 @@ impl ElectionState {
             meters,
             activity: Activity::new(),
             heartbeat: Mutex::new(None),
-            current: Mutex::new(None),
+            latest: Mutex::new(None),
             refusal: Mutex::new(None),
             is_demoted: AtomicBool::new(false),
         })
@@ -71,8 +56,34 @@ impl ElectionState {
         lock(&self.refusal)
     }
 
-    fn current(&self) -> MutexGuard<'_, Option<Held>> {
-        lock(&self.current)
+    fn latest(&self) -> Option<Latest> {
+        lock(&self.latest).clone()
+    }
+
+    /// The latest term, while its [`Leadership`](crate::Leadership) or one of its work tokens exists.
+    fn current(&self) -> Option<Held> {
+        let Latest { held, has_leadership } = self.latest()?;
+        (has_leadership || held.has_work()).then_some(held)
+    }
+
+    /// Whether a work token has outlived the validity of its term.
+    pub(super) fn has_overdue_token(&self) -> bool {
+        self.latest().is_some_and(|Latest { held, .. }| held.has_work() && !held.is_valid())
+    }
+
+    /// Whether the work of the latest term is stuck, or has a token. The candidate must not win then.
+    pub(super) fn has_earlier_work(&self) -> bool {
+        self.stuck().is_some() || self.latest().is_some_and(|latest| latest.held.has_work())
+    }
+
+    /// Completes when that work has ended, or has no token and is not stuck any more.
+    pub(super) async fn earlier_work_ended(&self) {
+        if let Some(latest) = self.latest() {
+            latest.held.work_ended().await;
+        }
+        if let Some(heartbeat) = self.stuck() {
+            heartbeat.not_stuck().await;
+        }
     }
 
     fn heartbeat(&self) -> MutexGuard<'_, Option<Arc<Heartbeat>>> {
@@ -106,7 +117,7 @@ impl ElectionState {
     }
 
     pub(super) fn health(&self, now: Instant) -> Health {
-        let held = self.current().clone();
+        let held = self.current();
         let heartbeat = self.heartbeat().clone();
 
         // A stall counts while the work is stuck, or while its term lasts.
@@ -122,7 +133,7 @@ impl ElectionState {
 
     /// Reports a new leadership, and watches it until its end.
     pub(super) fn began(self: &Arc<Self>, term: &Term, env: &Arc<dyn Env>, on_overrun: Option<OnOverrun>) {
-        *self.current() = Some(term.held.clone());
+        *lock(&self.latest) = Some(Latest { held: term.held.clone(), has_leadership: true });
         self.heartbeat().clone_from(&term.heartbeat);
 
         // Only an end in good order restores the priority.
@@ -147,12 +158,16 @@ impl ElectionState {
 
     /// The [`Leadership`](crate::Leadership) was dropped.
     pub(super) fn ended(&self, term: &Term) {
-        self.current().take_if(|held| held.fencing_token() == Some(term.epoch));
+        if let Some(latest) = &mut *lock(&self.latest)
+            && latest.held.fencing_token() == Some(term.epoch)
+        {
+            latest.has_leadership = false;
+        }
     }
 
-    /// Whether the [`Leadership`](crate::Leadership) of this epoch still exists.
-    fn has_leadership(&self, epoch: FencingToken) -> bool {
-        self.current().as_ref().is_some_and(|held| held.fencing_token() == Some(epoch))
+    /// Whether the work of this epoch still runs.
+    fn is_working(&self, epoch: FencingToken) -> bool {
+        self.current().is_some_and(|held| held.fencing_token() == Some(epoch))
     }
 
     /// Ends the renewal after a stall. Nothing is released: the work may rely on the validity that it has read.
@@ -190,15 +205,15 @@ impl ElectionState {
 
         // A leader that has released its lock has stopped in time.
         let Some(reason) = lost else { return };
-        let Some(OnOverrun(hook)) = on_overrun else { return };
+        let Some(on_overrun) = on_overrun else { return };
 
         let deadline = held.valid_until().min(env.now().saturating_add(SUDDEN_LOSS_GRACE));
         env.sleep_until(deadline).await;
 
-        if self.has_leadership(epoch) {
+        if self.is_working(epoch) {
             self.meters.overran();
             events::work_overruns(&name, epoch);
-            hook(&Overrun { name, epoch, reason });
+            on_overrun.react(Overrun { name, epoch, reason }, &*env).await;
         }
     }
 }

@@ -13,6 +13,7 @@ use super::ending::Ending;
 use super::error::{MAX_VALUE_BYTES, ProclaimError};
 use super::heartbeat::{Heartbeat, InUse};
 use super::record::{CandidateText, Record};
+use crate::env::Env;
 use crate::{ExtendError, FencingToken, Held, Instant, LockName, LockState, LostReason};
 
 /// The state of a leadership.
@@ -70,7 +71,7 @@ pub enum StopReason {
     AtRisk,
     /// The leadership was lost.
     Lost(LostReason),
-    /// The leadership was resigned.
+    /// The leadership was resigned, or will be when its last [work token](Term::working) is dropped.
     Resigned,
     /// No heartbeat came within [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). The
     /// leadership is not renewed any more.
@@ -93,7 +94,7 @@ impl fmt::Display for StopReason {
 
 /// A view of one leadership, from its win to its end. It is cheap to clone. Dropping it does not end the
 /// leadership; dropping the [`Leadership`](crate::Leadership) does, and so does the end of the work in
-/// [`Election::run`](crate::Election::run).
+/// [`Election::run`](crate::Election::run). Keeping it does not keep the leadership; a [work token](Term::working) does.
 ///
 /// There is no `is_leader()`, because its result could be outdated when it is returned. Use what fits the
 /// purpose:
@@ -112,6 +113,7 @@ pub struct Term {
     pub(super) eligibility: Eligibility,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) stop_margin: Duration,
+    pub(super) grace: Option<Duration>,
     pub(super) shared: Arc<super::ElectionState>,
     pub(crate) ending: Arc<Ending>,
     /// How many values were proclaimed. Locked during each announcement, so that they are stored in order.
@@ -216,6 +218,10 @@ impl Term {
         self.held.holds[0].lease.is_forked()
     }
 
+    pub(super) fn env(&self) -> &dyn Env {
+        self.held.holds[0].lease.env()
+    }
+
     /// Completes when a heartbeat is overdue.
     pub(super) async fn stalled(&self) {
         match &self.heartbeat {
@@ -224,15 +230,17 @@ impl Term {
         }
     }
 
-    /// Expects no more heartbeats. This value no longer counts as work that may be stuck. A healthy leader that
-    /// hands over, or steps down on request, keeps its priority.
+    /// Expects no more heartbeats, unless a work token lives. This value no longer counts as work that may be stuck.
+    /// A healthy leader that hands over, or steps down on request, keeps its priority.
     pub(super) fn end_work(&mut self, is_handover: bool) {
         if self.is_forked() {
             return;
         }
 
         self.in_use = None;
-        if let Some(heartbeat) = &self.heartbeat {
+        if self.held.end_guard() {
+            self.leave_to_tokens();
+        } else if let Some(heartbeat) = &self.heartbeat {
             heartbeat.end();
         }
         self.record_end(is_handover);
@@ -248,9 +256,9 @@ impl Term {
         self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.stalled_at().is_some())
     }
 
-    /// Refuses a round to the nodes after a stall, because it would extend the term.
+    /// Refuses a round to the nodes after a stall or the grace, because it would extend the term.
     fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
-        if !self.is_forked() && self.has_stalled() && self.is_valid() {
+        if !self.is_forked() && (self.has_stalled() || self.is_left_to_expire()) && self.is_valid() {
             return Err(ExtendError::Lost(LostReason::Stalled));
         }
 
@@ -298,6 +306,7 @@ impl Term {
             reason = lost => reason,
             reason = self.step_down_requested() => reason,
             reason = at_risk => reason,
+            () = self.left_to_tokens() => StopReason::Resigned,
         }
     }
 

@@ -3,9 +3,21 @@
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
+use tokio::sync::{Mutex, Notify};
+
+use super::helper_threads::HelperThreads;
+use super::task::within;
+use crate::env::{Env, catch_panic};
+
+/// A poll of the provider that takes longer counts as blocked, and the next one gets another thread.
+const MAX_TURN: Duration = Duration::from_millis(50);
+
+/// The threads on which one node calls the provider. The second one serves while an earlier call hangs.
+pub(crate) type ProviderThreads = HelperThreads<2>;
 
 /// The result of a [credentials provider](crate::LocksBuilder::credentials_provider). `Debug` shows no
 /// password.
@@ -65,7 +77,13 @@ type Fetch = dyn Fn(String) -> BoxFuture<'static, Result<Credentials, String>> +
 
 /// The application's callback. Its panics are caught, so configurations that contain it stay unwind safe.
 #[derive(Clone)]
-pub(crate) struct Provider(Arc<AssertUnwindSafe<Box<Fetch>>>);
+pub(crate) struct Provider(Arc<AssertUnwindSafe<Callback>>);
+
+struct Callback {
+    fetch: Box<Fetch>,
+    /// The nodes take turns, so that a provider that does not block needs only one helper thread.
+    turn: Mutex<()>,
+}
 
 impl Provider {
     pub(crate) fn new<F, E>(fetch: impl Fn(String) -> F + Send + Sync + 'static) -> Self
@@ -74,12 +92,49 @@ impl Provider {
         E: fmt::Display,
     {
         let fetch = move |server| fetch(server).map_err(|error| error.to_string()).boxed();
-        Self(Arc::new(AssertUnwindSafe(Box::new(fetch))))
+        Self(Arc::new(AssertUnwindSafe(Callback { fetch: Box::new(fetch), turn: Mutex::new(()) })))
     }
 
-    pub(crate) async fn fetch(&self, server: &str) -> Result<Credentials, String> {
-        let fetching = AssertUnwindSafe(async { (self.0.0)(server.to_owned()).await });
-        fetching.catch_unwind().await.unwrap_or_else(|_| Err("it panicked".to_owned()))
+    /// Calls the provider. Each poll runs on a helper thread, so a provider that blocks stops no renewal. A provider
+    /// that waits occupies no thread.
+    pub(crate) async fn fetch(
+        &self,
+        server: &str,
+        env: &dyn Env,
+        threads: &ProviderThreads,
+    ) -> Result<Credentials, String> {
+        let callback = Arc::clone(&self.0);
+        let server = server.to_owned();
+        let mut fetching = async move { (callback.fetch)(server).await }.boxed();
+        let wakeup = Arc::new(Wakeup::default());
+
+        loop {
+            let waker = Waker::from(Arc::clone(&wakeup));
+            let poll = move || {
+                let result = catch_panic(|| fetching.poll_unpin(&mut Context::from_waker(&waker)))?;
+                Some((result, fetching))
+            };
+
+            let turn = within(env, MAX_TURN, self.0.turn.lock()).await;
+            fetching = match threads.run(env, poll).await.flatten() {
+                Some((Poll::Ready(result), _)) => return result,
+                Some((Poll::Pending, fetching)) => fetching,
+                None => return Err("it panicked".to_owned()),
+            };
+            drop(turn);
+
+            wakeup.0.notified().await;
+        }
+    }
+}
+
+/// Remembers that the provider's future wants another poll.
+#[derive(Default)]
+struct Wakeup(Notify);
+
+impl Wake for Wakeup {
+    fn wake(self: Arc<Self>) {
+        self.0.notify_one();
     }
 }
 

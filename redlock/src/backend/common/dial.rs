@@ -25,7 +25,7 @@ use super::tls::Tls;
 use super::tls_files::{TlsProblem, TlsProfile};
 use crate::env::Env;
 use crate::node::{FindingKind, NodeErrorKind};
-use secrets::Rotation;
+use secrets::{Rotation, SecretThreads};
 pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
 
 /// The head start of one address before the next one is tried as well (RFC 8305).
@@ -44,6 +44,7 @@ pub(crate) struct Dialer {
     /// still accepts connections.
     timeouts: AtomicUsize,
     rotation: Mutex<Rotation>,
+    threads: SecretThreads,
 }
 
 impl Dialer {
@@ -63,6 +64,7 @@ impl Dialer {
             tls: access.tls.as_ref().map(|files| Tls::load(files, profile).map(Arc::new)).transpose()?,
             timeouts: AtomicUsize::new(0),
             rotation: Mutex::default(),
+            threads: SecretThreads::default(),
         }))
     }
 

@@ -72,32 +72,38 @@ pub(crate) struct PasswordFile {
     pub(crate) path: PathBuf,
     /// The last valid content. All nodes share it, because a pipe can be read only once.
     last: Arc<Mutex<Option<String>>>,
+    /// Locked during a read, which may hang.
+    reading: Arc<Mutex<()>>,
 }
 
 /// A password file cannot be used at the moment.
 pub(crate) struct UnusableFile {
     /// Repeats nothing of the content.
     pub(crate) reason: String,
-    pub(crate) last_password: Option<String>,
 }
 
 impl PasswordFile {
     pub(crate) fn new(path: impl Into<PathBuf>) -> Self {
-        Self { path: small_file::absolute(&path.into()), last: Arc::default() }
+        Self { path: small_file::absolute(&path.into()), last: Arc::default(), reading: Arc::default() }
+    }
+
+    /// The last valid content.
+    pub(crate) fn last(&self) -> Option<String> {
+        lock(&self.last).clone()
     }
 
     /// Reads the password. Blocks the thread meanwhile.
     pub(crate) fn read(&self) -> Result<String, UnusableFile> {
-        let mut last = lock(&self.last);
-        if let Some(password) = last.as_ref()
+        let _reading = lock(&self.reading);
+        if let Some(password) = self.last()
             && small_file::is_stream(&self.path)
         {
-            return Ok(password.clone());
+            return Ok(password);
         }
 
         let reason = match small_file::read_text(&self.path).as_deref().map(only_line) {
             Ok(Some(password)) => {
-                *last = Some(password.to_owned());
+                *lock(&self.last) = Some(password.to_owned());
                 return Ok(password.to_owned());
             }
             Ok(None) => "expected one line with the password".to_owned(),
@@ -105,7 +111,7 @@ impl PasswordFile {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => "expected text in UTF-8".to_owned(),
             Err(error) => error.to_string(),
         };
-        Err(UnusableFile { reason, last_password: last.clone() })
+        Err(UnusableFile { reason })
     }
 }
 

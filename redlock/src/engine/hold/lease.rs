@@ -8,6 +8,7 @@ mod release;
 mod requests;
 mod state;
 mod subscription;
+mod tokens;
 mod vote_log;
 
 use std::sync::atomic::AtomicBool;
@@ -36,6 +37,7 @@ use follow_up_log::FollowUps;
 pub(crate) use hold::Hold;
 pub use state::LockState;
 use subscription::Subscriber;
+use tokens::Tokens;
 
 /// One owner token on the nodes, from the first request until none of them holds anything of it.
 #[derive(Debug)]
@@ -58,7 +60,7 @@ pub(crate) struct Lease {
     /// Whether a shutdown must wait for the release, once that has begun.
     delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
-    /// Signals a change of the state, and a late reply to a failed acquire.
+    /// Signals a change of the state, a late reply to a failed acquire, and the end of the last token.
     changed: Notify,
 }
 
@@ -77,6 +79,7 @@ struct Inner {
     reader: Option<ReaderSlot>,
     /// The raises and releases that the DEBUG log waits for.
     follow_ups: Option<Box<FollowUps>>,
+    tokens: Tokens,
 }
 
 /// The result of checking a condition that a task waits for.

@@ -12,6 +12,7 @@ use crate::engine::hold::local_queue::{LockKey, LockKind};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::Enqueued;
+use crate::engine::hold::work::DeferredEnd;
 use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, Outcome};
 use crate::protocol::spare::PermitUse;
@@ -85,11 +86,18 @@ impl LeaseGuard {
         &self.open.lease
     }
 
-    /// Ends `hold` and offers the lease to the next waiter in this process. Returns the guard, to be
-    /// released, if nobody waits or if it must not be handed over.
+    /// Passes the lease on: to the work that still runs under `hold`, or else to the next waiter in this process.
+    /// Returns the guard, to be released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
         let client = Arc::clone(&self.client);
-        if client.driver.is_forked() || client.is_closed() {
+        if client.driver.is_forked() {
+            return Err(self);
+        }
+        if let Some(work) = hold.end_guard() {
+            work.inherit(self, DeferredEnd::Release);
+            return Ok(());
+        }
+        if client.is_closed() {
             return Err(self);
         }
 
@@ -140,12 +148,16 @@ impl LeaseGuard {
         drop(local_queues.offer(self));
     }
 
-    /// Ends the hold, so that the drop leaves the keys on the nodes.
-    pub(crate) fn let_expire(&self) {
-        let lease = self.lease();
-        if lease.is_forked() {
+    /// Ends `hold` after its work, and leaves the keys on the nodes.
+    pub(crate) fn let_expire(self: Box<Self>, hold: &Hold) {
+        if self.lease().is_forked() {
             return;
         }
+        if let Some(work) = hold.end_guard() {
+            return work.inherit(self, DeferredEnd::Expiry);
+        }
+
+        let lease = self.lease();
         lease.step(Event::LetExpire);
 
         // Some nodes free their locks when they are dropped. A task keeps them alive until the keys expire.

@@ -91,6 +91,8 @@ enum RenewalResult {
     At(Instant),
     /// The lease has ended.
     Ended,
+    /// The lease is lost, and work still runs under it.
+    Overrun,
 }
 
 /// A renewal whose successor is not scheduled yet.
@@ -314,6 +316,8 @@ impl Renewal {
                     schedule.plan.remove(renewal.ticket);
                     continue;
                 }
+                // A shutdown must wait for the work. The entry stays until its guard is dropped, and is never due.
+                RenewalResult::Overrun => continue,
             };
 
             // No wake-up is needed: the scheduler itself runs this, and sets its timer next.
@@ -454,7 +458,7 @@ async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
         Err(_) => {
             // The validity may have ended during the round.
             lease.step(Event::Tick);
-            RenewalResult::Ended
+            if lease.has_work() { RenewalResult::Overrun } else { RenewalResult::Ended }
         }
     }
 }

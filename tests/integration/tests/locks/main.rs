@@ -1,6 +1,7 @@
 //! The public API on real servers.
 
 mod bad_input;
+mod debug_output;
 mod defects_of_others;
 mod election_on_servers;
 mod fencing;

@@ -40,16 +40,18 @@ fn last_drop_closes_connections_and_ends_threads() {
         let (locks, other) = (connect(&fleet), connect(&fleet));
         let guards = ["a", "b"].map(|name| block_on(locks.lock(name).acquire()).unwrap());
         assert!(fleet.iter().all(|server| clients(server) == 2));
-        eventually("an I/O thread, a timer and a helper for each", || threads().len() == 6);
+        eventually("an I/O thread, a timer and a helper for each, and one for the log", || {
+            threads().len() == 7
+        });
         drop((locks.clone(), other));
-        eventually("those of the other have gone", || threads().len() == 3);
+        eventually("those of the other have gone", || threads().len() == 4);
         drop(locks);
         // The guards alone keep the connections open.
         for guard in &guards {
             block_on(guard.extend()).unwrap();
         }
         assert!(fleet.iter().all(|server| clients(server) == 1));
-        eventually("the guards have the threads that they need", || threads().len() == 3);
+        eventually("the guards have the threads that they need", || threads().len() == 4);
         drop(guards);
         assert_no_key_is_left(&fleet);
         assert_nothing_is_left(&fleet);

@@ -11,3 +11,4 @@ mod process_default;
 mod secrets;
 mod shortages;
 mod tasks;
+mod troubles;

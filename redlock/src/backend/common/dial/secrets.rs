@@ -1,18 +1,18 @@
 //! Fetches the current password and certificates for each connection.
 //!
-//! A file may be missing or half written while it is replaced. Its last valid content is used then, and the
-//! next attempt reads it again.
+//! A file may be missing or half written while it is replaced, or its mount may hang. Its last valid content is used
+//! then, and a later attempt reads it again.
 
 #[cfg(feature = "_tls")]
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
-
 use super::{Dialer, LOOKUP_FACTOR};
-use crate::backend::common::credentials::Credentials;
+use crate::backend::common::credentials::{Credentials, ProviderThreads};
 use crate::backend::common::failure::{Failure, lack_of_descriptors};
-use crate::backend::common::login::{Login, Password, PasswordFile, UnusableFile};
+use crate::backend::common::helper_threads::HelperThreads;
+use crate::backend::common::login::{Login, Password, PasswordFile};
+use crate::backend::common::task::until;
 #[cfg(feature = "_tls")]
 use crate::backend::common::tls::LoadedTls;
 use crate::backend::common::tls_files::TlsFiles;
@@ -23,6 +23,18 @@ use crate::node::NodeErrorKind;
 /// Servers and files never change at the same instant. A refusal counts as transient for this long, so that
 /// waiters outlast the gap.
 const ROTATION_GRACE: Duration = Duration::from_secs(10);
+
+/// A read that takes longer goes on in the background, and the connection uses the last valid content.
+const MAX_REREAD_TIME: Duration = Duration::from_secs(1);
+
+/// The threads that fetch secrets, so that no renewal waits for them.
+#[derive(Default)]
+pub(super) struct SecretThreads {
+    provider: ProviderThreads,
+    password: HelperThreads<1>,
+    #[cfg(feature = "_tls")]
+    tls: HelperThreads<1>,
+}
 
 /// The state of secrets that can change.
 #[derive(Default)]
@@ -57,12 +69,14 @@ impl Dialer {
             // A Redis user without a password still has to log in.
             None => Credentials::new(""),
             Some(Password::Text(text)) => Credentials::new(text),
-            Some(Password::File(file)) => Credentials::new(self.read_password(file.clone()).await?),
+            Some(Password::File(file)) => Credentials::new(self.read_password(file).await?),
             Some(Password::Provider(provider)) => {
                 let failed = |reason| {
                     Failure::new(NodeErrorKind::NotReady, reason).about("the credentials provider failed")
                 };
-                let fetching = async { provider.fetch(address).await.map_err(failed) };
+                let fetching = async {
+                    provider.fetch(address, &*self.env, &self.threads.provider).await.map_err(failed)
+                };
                 self.long_step(LOOKUP_FACTOR, "the call of the credentials provider", fetching).await?
             }
         };
@@ -72,25 +86,36 @@ impl Dialer {
     }
 
     /// Reads the file, and falls back on its last valid content.
-    async fn read_password(&self, file: PasswordFile) -> Result<String, Failure> {
-        let path = file.path.display().to_string();
-        let read = self.read("the read of the password file", move || file.read()).await?;
+    async fn read_password(&self, file: &PasswordFile) -> Result<String, Failure> {
+        let path = file.path.display();
+        let reading = file.clone();
+        let read = move || reading.read().map_err(|unusable| unusable.reason);
 
-        match read {
+        let result = if file.last().is_some() {
+            self.reread(&self.threads.password, read).await
+        } else {
+            let cancelled =
+                || Failure::new(NodeErrorKind::NotReady, "the read of the password file was cancelled");
+            let first_read =
+                async { self.threads.password.run(&*self.env, read).await.ok_or_else(cancelled) };
+            self.long_step(LOOKUP_FACTOR, "the read of the password file", first_read).await?
+        };
+
+        let reason = match result {
             Ok(password) => {
                 lock(&self.rotation).password_problem = None;
-                Ok(password)
+                return Ok(password);
             }
-            Err(UnusableFile { reason, last_password: Some(password) }) => {
-                lock(&self.rotation).password_problem = Some(format!("{path}: {reason}"));
-                Ok(password)
-            }
-            Err(UnusableFile { reason, last_password: None }) => {
-                let is_transient = lack_of_descriptors(&reason).is_some();
-                let kind = if is_transient { NodeErrorKind::NotReady } else { NodeErrorKind::Denied };
-                Err(Failure::new(kind, format!("cannot use the password file {path}: {reason}")))
-            }
+            Err(reason) => reason,
+        };
+        if let Some(password) = file.last() {
+            lock(&self.rotation).password_problem = Some(format!("{path}: {reason}"));
+            return Ok(password);
         }
+
+        let is_transient = lack_of_descriptors(&reason).is_some();
+        let kind = if is_transient { NodeErrorKind::NotReady } else { NodeErrorKind::Denied };
+        Err(Failure::new(kind, format!("cannot use the password file {path}: {reason}")))
     }
 
     /// The current certificates. `None`: TLS is not configured.
@@ -98,24 +123,24 @@ impl Dialer {
     pub(crate) async fn current_tls(&self) -> Option<Arc<LoadedTls>> {
         let tls = self.tls.as_ref()?;
         let reloading = Arc::clone(tls);
-        let reloaded = self.read("the read of the TLS files", move || reloading.reload()).await;
-        lock(&self.rotation).tls_problem = match reloaded {
-            Ok(result) => result.err().map(|problem| problem.to_string()),
-            Err(failure) => Some(failure.detail),
-        };
+        let reload = move || reloading.reload().map_err(|problem| problem.to_string());
+
+        let reloaded = self.reread(&self.threads.tls, reload).await;
+        lock(&self.rotation).tls_problem = reloaded.err();
         Some(tls.current())
     }
 
-    /// Reads files on another thread, so that a slow disk delays no renewal.
-    async fn read<T: Send + 'static>(
+    /// Reads files whose earlier content can stand in. A read that hangs delays only the first attempt.
+    async fn reread<T: Send + 'static>(
         &self,
-        step: &str,
-        read: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, Failure> {
-        let (sender, receiver) = oneshot::channel();
-        self.env.spawn_blocking(Box::new(move || drop(sender.send(read()))));
-        let cancelled = |_| Failure::new(NodeErrorKind::NotReady, format!("{step} was cancelled"));
-        self.long_step(LOOKUP_FACTOR, step, async { receiver.await.map_err(cancelled) }).await
+        thread: &HelperThreads<1>,
+        read: impl FnOnce() -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let env = &*self.env;
+        let started = thread.busy_since().unwrap_or_else(|| env.now());
+
+        let result = until(env, started.saturating_add(MAX_REREAD_TIME), thread.run(env, read)).await;
+        result.flatten().unwrap_or_else(|| Err(format!("the read takes more than {MAX_REREAD_TIME:?}")))
     }
 
     /// Records that a server has accepted the secrets.

@@ -10,6 +10,7 @@ use tokio::sync::Notify;
 
 use super::requests::VoteRequest;
 use super::subscription::{Replies, Subscriber, Subscription, Topic};
+use super::tokens::Tokens;
 use super::{Inner, Lease};
 use crate::engine::core::ClientState;
 use crate::engine::dispatch::Reservation;
@@ -137,6 +138,7 @@ impl Inner {
             has_warned: false,
             reader: None,
             follow_ups: None,
+            tokens: Tokens::default(),
         }
     }
 }

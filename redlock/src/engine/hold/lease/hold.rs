@@ -12,12 +12,13 @@ use crate::engine::hold::error::ExtendError;
 use crate::id::{FencingToken, Instant, Ttl};
 use crate::protocol::safety::lease::{Event, Length, Outcome, State};
 use crate::protocol::{LostReason, RequestKind};
+use crate::telemetry::log;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Hold {
     pub(crate) lease: Arc<Lease>,
     /// The number of earlier holds of this lease.
-    number: usize,
+    pub(super) number: usize,
     pub(crate) token: Option<FencingToken>,
     pub(crate) acquired_at: Instant,
     pub(crate) ttl: Ttl,
@@ -181,7 +182,11 @@ impl Hold {
 
     /// Completes when the hold has ended; level-triggered. Returns `None` after a release or a handoff.
     pub(crate) fn lost(&self) -> BoxFuture<'_, Option<LostReason>> {
-        Box::pin(async move { self.lease.lost(Some(self.number)).await })
+        Box::pin(async move {
+            let reason = self.lease.lost(Some(self.number)).await?;
+            log::flush_within(log::LOSS_WAIT);
+            Some(reason)
+        })
     }
 
     /// Completes when less than `margin` of the validity is left, or none.

@@ -65,6 +65,7 @@ scenarios! {
     elections {
         leaders_come_and_go,
         work_of_a_leader_fails,
+        token_outlasts_the_grace,
         clean_up_is_cancelled,
         cut_off_leader_counts_as_lost,
         #[ignore = "second tier: needs real time"]

@@ -147,3 +147,16 @@ pub(super) fn clean_up_is_cancelled(stage: &Stage) {
     let warning = stage.only("clean-up of leader was cancelled", "election", &stage.name("chief-untidy"));
     assert_eq!(warning.field("reason"), "the grace of 10ms has passed");
 }
+
+pub(super) fn token_outlasts_the_grace(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let name = stage.name("chief-working");
+    let election = stage.election(&locks, "chief-working").grace(Duration::ZERO);
+    let _token = block_on(election.campaign()).unwrap().working();
+
+    election.retire();
+    let text = "work of leader has outlasted its grace; leadership is not renewed any more";
+    eventually("the end of the renewal is logged", || stage.said(text, "election", &name) == 1);
+    assert_eq!(support::servers_with(&fleet, &format!("redlock:{name}")), 1);
+}

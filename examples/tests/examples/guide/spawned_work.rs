@@ -1,0 +1,91 @@
+//! The recipes for blocking work, and for state that lasts across terms.
+
+use std::sync::{Arc, Barrier};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use redlock::{FencingToken, Locks};
+use tokio::sync::{Mutex, oneshot};
+
+async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
+    let archive = locks.lock("archive").run(|held| async move {
+        let working = held.working().context("the lock is lost")?;
+        let job = tokio::task::spawn_blocking(move || {
+            let _working = working; // Keeps the lock until this closure ends.
+            write_archive()
+        });
+        job.await?
+    });
+    archive.await??;
+    Ok(())
+}
+
+#[tokio::test]
+async fn blocking_work_keeps_the_lock_after_a_hang_up() -> Result<()> {
+    let locks = Locks::builder().memory().build().await?;
+    let (begin, begun) = oneshot::channel();
+    let end = Arc::new(Barrier::new(2));
+    let in_job = Arc::clone(&end);
+    let job = move || {
+        begin.send(()).unwrap();
+        in_job.wait();
+        Ok(())
+    };
+
+    tokio::select! {
+        result = archive(&locks, job) => unreachable!("{result:?}"),
+        _ = begun => {}
+    }
+    let rival = locks.lock("archive").try_acquire().await;
+    end.wait();
+
+    assert!(rival?.is_none());
+    archive(&locks, || Ok(())).await
+}
+
+#[derive(Default)]
+struct Index {
+    epochs: Vec<FencingToken>,
+    steps: usize,
+}
+
+impl Index {
+    async fn catch_up(&mut self, epoch: FencingToken) -> Result<()> {
+        self.epochs.push(epoch);
+        Ok(())
+    }
+
+    /// Fails once.
+    async fn add_next(&mut self) -> Result<()> {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        self.steps += 1;
+        ensure!(self.steps != 3, "the database is down");
+        Ok(())
+    }
+}
+
+async fn run_indexer(locks: &Locks) -> Result<Arc<Mutex<Index>>> {
+    async fn lead(term: redlock::Term, index: Arc<Mutex<Index>>) -> anyhow::Result<()> {
+        let mut index = index.lock().await;
+        index.catch_up(term.epoch()).await?; // Another replica may have led meanwhile.
+        loop {
+            index.add_next().await?;
+        }
+    }
+    let index = Arc::new(Mutex::new(Index::default()));
+    locks.election("indexer").keep_running(|term| lead(term, index.clone())).await?;
+    Ok(index)
+}
+
+#[tokio::test(start_paused = true)]
+async fn state_lasts_across_terms() -> Result<()> {
+    let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
+    let stop = async {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        locks.shutdown(Duration::from_secs(5)).await
+    };
+
+    let (index, _) = tokio::join!(run_indexer(&locks), stop);
+    assert!(matches!(index?.lock().await.epochs[..], [first, second] if first < second));
+    Ok(())
+}

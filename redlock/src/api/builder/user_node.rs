@@ -1,0 +1,207 @@
+//! Wraps a node of the user, so that its panic fails only one request.
+
+use std::fmt;
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Arc, Mutex};
+use std::task::Poll;
+
+use futures::TryFutureExt as _;
+
+use crate::env::{Env, catch_panic, lock};
+use crate::id::{Instant, LockName};
+use crate::node::wrapper::NodeWrapper;
+use crate::node::{
+    Abilities, Blocker, ClockReading, Incarnation, MemoryStatus, NamePage, Node, NodeError, NodeErrorKind,
+    NodeFuture, NodeRequest, ReplyTo, Watch,
+};
+
+pub(super) struct UserNode {
+    node: Arc<dyn Node>,
+    env: Arc<dyn Env>,
+    // These never change, so only the start of the client calls the node for them.
+    address: Arc<str>,
+    abilities: Abilities,
+    can_revoke: bool,
+    has_queue: bool,
+    can_share: bool,
+    has_periods: bool,
+    /// The latest result, which stands in after a panic. Any other value would look like a restart.
+    incarnation: Mutex<Option<Incarnation>>,
+}
+
+impl UserNode {
+    pub(super) fn wrap(node: &Arc<dyn Node>, env: &Arc<dyn Env>) -> Arc<dyn Node> {
+        Arc::new(Self {
+            node: Arc::clone(node),
+            env: Arc::clone(env),
+            address: node.address().into(),
+            abilities: node.abilities(),
+            can_revoke: node.can_revoke(),
+            has_queue: node.has_queue(),
+            can_share: node.can_share(),
+            has_periods: node.has_periods(),
+            incarnation: Mutex::new(None),
+        })
+    }
+
+    fn guard_callback<T: Send + 'static>(&self, callback: ReplyTo<T>) -> ReplyTo<T> {
+        let env = Arc::clone(&self.env);
+        let pending = PendingReply { callback: Some(callback), env, address: Arc::clone(&self.address) };
+        Box::new(move |reply| pending.send(reply))
+    }
+}
+
+/// The request may have reached the store before the panic.
+fn panicked(address: &Arc<str>) -> NodeError {
+    let detail = "its implementation of `Node` has panicked; see the program's stderr";
+    NodeError::with_unknown_effect(address, NodeErrorKind::NotReady, detail)
+}
+
+/// Turns a panic of the future into an error.
+fn guard<T: 'static>(address: Arc<str>, mut reply: NodeFuture<T>) -> NodeFuture<T> {
+    Box::pin(std::future::poll_fn(move |context| {
+        catch_panic(|| reply.as_mut().poll(context)).unwrap_or_else(|| Poll::Ready(Err(panicked(&address))))
+    }))
+}
+
+/// Guards the notification that follows a reply.
+fn guard_watch(address: Arc<str>, reply: NodeFuture<Watch>) -> NodeFuture<Watch> {
+    Box::pin(reply.map_ok(|watch| guard(address, watch)))
+}
+
+/// Guards the pages that follow a reply.
+fn guard_pages(address: Arc<str>, reply: NodeFuture<NamePage>) -> NodeFuture<NamePage> {
+    Box::pin(reply.map_ok(|page| {
+        let next = page.next.map(|next| guard_pages(Arc::clone(&address), guard(address, next)));
+        NamePage::new(page.names, next)
+    }))
+}
+
+/// A callback of the engine. It gets an error if a panic of the node drops it.
+struct PendingReply<T: Send + 'static> {
+    callback: Option<ReplyTo<T>>,
+    env: Arc<dyn Env>,
+    address: Arc<str>,
+}
+
+impl<T: Send + 'static> PendingReply<T> {
+    fn send(mut self, reply: Result<T, NodeError>) {
+        let Some(callback) = self.callback.take() else { return };
+
+        // A panic of the engine must not pass for one of the node. It ends a task, which the client reports.
+        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(reply))) {
+            self.env.spawn(Box::pin(async move { resume_unwind(panic) }));
+        }
+    }
+}
+
+impl<T: Send + 'static> Drop for PendingReply<T> {
+    fn drop(&mut self) {
+        let Some(callback) = self.callback.take() else { return };
+        if !std::thread::panicking() {
+            return;
+        }
+
+        // The callback may send the next request, and the node may still hold a mutex.
+        let error = panicked(&self.address);
+        self.env.spawn(Box::pin(async move { callback(Err(error)) }));
+    }
+}
+
+impl NodeWrapper for UserNode {
+    fn inner(&self) -> &Arc<dyn Node> {
+        &self.node
+    }
+
+    fn forward<T: Send + 'static>(
+        self: Arc<Self>,
+        request: impl FnOnce(Arc<dyn Node>) -> NodeFuture<T> + Clone + Send + 'static,
+    ) -> NodeFuture<T> {
+        match catch_panic(|| request(Arc::clone(&self.node))) {
+            Some(reply) => guard(Arc::clone(&self.address), reply),
+            None => Box::pin(std::future::ready(Err(panicked(&self.address)))),
+        }
+    }
+
+    fn submit(self: Arc<Self>, request: NodeRequest, give_up_at: Instant) -> Option<NodeRequest> {
+        let request = match request {
+            NodeRequest::Acquire(request, to) => NodeRequest::Acquire(request, self.guard_callback(to)),
+            NodeRequest::Extend(request, to) => NodeRequest::Extend(request, self.guard_callback(to)),
+            NodeRequest::Raise(request, to) => NodeRequest::Raise(request, self.guard_callback(to)),
+            NodeRequest::Release(request, to) => NodeRequest::Release(request, self.guard_callback(to)),
+        };
+
+        catch_panic(|| Arc::clone(&self.node).submit(request, give_up_at))?
+    }
+
+    fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
+        guard_watch(Arc::clone(&self.address), self.forward(|node| node.watch(name)))
+    }
+
+    fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
+        guard_watch(Arc::clone(&self.address), self.forward(|node| node.watch_blocker(blocker)))
+    }
+
+    fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
+        guard_pages(Arc::clone(&self.address), self.forward(Node::list_pages))
+    }
+
+    fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
+        guard_pages(Arc::clone(&self.address), self.forward(Node::list_periods))
+    }
+
+    fn list_period_keys(self: Arc<Self>) -> NodeFuture<NamePage> {
+        guard_pages(Arc::clone(&self.address), self.forward(Node::list_period_keys))
+    }
+
+    fn reconnect(&self) -> Option<NodeFuture<()>> {
+        let reconnecting = catch_panic(|| self.node.reconnect())??;
+        Some(guard(Arc::clone(&self.address), reconnecting))
+    }
+
+    fn clock(&self) -> Option<ClockReading> {
+        catch_panic(|| self.node.clock())?
+    }
+
+    fn standing(&self) -> MemoryStatus {
+        catch_panic(|| self.node.standing()).unwrap_or(MemoryStatus::Unknown)
+    }
+
+    fn incarnation(&self) -> Option<Incarnation> {
+        let Some(current) = catch_panic(|| self.node.incarnation()) else { return *lock(&self.incarnation) };
+
+        *lock(&self.incarnation) = current;
+        current
+    }
+
+    fn address(&self) -> &str {
+        &self.address
+    }
+
+    fn abilities(&self) -> Abilities {
+        self.abilities
+    }
+
+    fn can_revoke(&self) -> bool {
+        self.can_revoke
+    }
+
+    fn has_queue(&self) -> bool {
+        self.has_queue
+    }
+
+    fn can_share(&self) -> bool {
+        self.can_share
+    }
+
+    fn has_periods(&self) -> bool {
+        self.has_periods
+    }
+}
+
+/// The node's own output may list every lock that it stores.
+impl fmt::Debug for UserNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("address", &self.address).finish_non_exhaustive()
+    }
+}
