@@ -78,6 +78,10 @@ pub(crate) enum Event<'a> {
     LeftToExpire {
         hold: usize,
     },
+    /// A holder has passed a token to work that nobody can cancel. It lets go when that work ends.
+    TookToken {
+        hold: usize,
+    },
     /// The work of a leader returns an error to `keep_running`.
     WorkFailed {
         hold: usize,
@@ -224,6 +228,7 @@ impl Event<'_> {
             | Self::Tick
             | Self::Heartbeat { .. }
             | Self::LeftToExpire { .. }
+            | Self::TookToken { .. }
             | Self::WorkFailed { .. }
             | Self::Promised { .. }
             | Self::ClockSet { .. }

@@ -20,6 +20,7 @@
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
 //! | true end | A leader that stops for lack of renewals reports a loss. One whose renewals were never late or failed reports none |
 //! | left to expire | After `let_expire`, no release is sent, and nobody gets the lock within its validity |
+//! | work tokens | While a token lives, its lock is not released, its candidate does not win again, and a shutdown counts it |
 //! | failed work, keeps running | A leader whose work has failed pauses. `keep_running` returns only after `retire` or a shutdown |
 //! | periods copied | After `copy_periods`, every node of the new set has the records of all prefixes |
 //! | promised time | A quorum grants within `ready_in` or `retry_after` and 400 ms, unless another fault follows |
@@ -84,6 +85,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("revoked", Box::new(holds::revoked)),
         ("least time", Box::new(holds::least_time)),
         ("left to expire", holds::left_to_expire()),
+        ("work tokens", Box::new(holds::work_tokens)),
         ("failed work", leaders::failed_work()),
         ("once per period", Box::new(periods::once_per_period)),
         ("no false skip", periods::no_false_skip()),

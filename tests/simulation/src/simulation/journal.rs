@@ -36,6 +36,7 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         Event::Heartbeat { hold, .. } if scene.holds[*hold].is_stalled() => {
             format!("{} sends a late heartbeat", holder(*hold))
         }
+        Event::TookToken { hold } => format!("{} takes a work token", holder(*hold)),
         Event::LeftToExpire { hold } => format!("{} lets its lock expire", holder(*hold)),
         Event::WorkFailed { hold } => format!("{} fails in its work", holder(*hold)),
         Event::Told { hold, reason } => format!("{} is notified of a loss: {reason:?}", holder(*hold)),

@@ -86,6 +86,10 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if seed.is_multiple_of(2 * PERIOD) && !setting.has(Feature::LongTtl) {
         setting.features.push(Feature::Reconnects);
     }
+    // The prime spreads the tokens over all the features above and below.
+    if seed % 7 == 6 && of(seed).name == mixed::PLAN.name {
+        setting.features.push(Feature::WorkTokens);
+    }
     if seed % PERIOD == 3 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Rushes);
     }

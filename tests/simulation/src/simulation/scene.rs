@@ -240,6 +240,7 @@ impl Scene {
             Event::LetGo { hold } if !self.crashed[self.holds[*hold].client] => {
                 self.holds[*hold].let_go = Some(self.now);
             }
+            Event::TookToken { hold } => self.holds[*hold].has_token = true,
             Event::LeftToExpire { hold } => self.holds[*hold].is_left_to_expire = true,
             Event::Heartbeat { hold, timeout } if !self.holds[*hold].is_stalled() => {
                 let hold = &mut self.holds[*hold];

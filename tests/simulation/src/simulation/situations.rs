@@ -47,6 +47,8 @@ const ALL: &[&str] = &[
     "a late heartbeat",
     "a leader fails",
     "left to expire",
+    "a holder takes a work token",
+    "a leader takes a work token",
     "lost after a stall",
     "shut out with an old node set",
     "a permit of another slot",
@@ -203,6 +205,8 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             "a late heartbeat"
         }
         Event::WorkFailed { .. } => "a leader fails",
+        Event::TookToken { hold } if scene.holds[*hold].term.is_some() => "a leader takes a work token",
+        Event::TookToken { .. } => "a holder takes a work token",
         Event::LeftToExpire { .. } => "left to expire",
         Event::Evicted { .. } => "a key evicted",
         Event::Replayed { is_trusted: true, .. } => "an AOF trusted",

@@ -9,6 +9,7 @@ mod locking;
 mod periods;
 mod process;
 mod queries;
+mod tokens;
 mod traffic;
 
 use std::sync::Arc;

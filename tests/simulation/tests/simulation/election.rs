@@ -12,3 +12,4 @@ mod health;
 mod heartbeats;
 mod observers;
 mod running;
+mod working;

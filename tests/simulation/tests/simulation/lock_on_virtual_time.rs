@@ -20,3 +20,4 @@ mod several;
 mod shared;
 mod wait_queue;
 mod waiting;
+mod working;

@@ -89,6 +89,23 @@ fn floods_keep_all_invariants() {
     assert_seeds_pass_and_reach(&["Floods", "WaitQueue"], "a late caller passed");
 }
 
+#[test]
+fn work_tokens_keep_all_invariants() {
+    let mut missing = BTreeSet::from(["a holder takes a work token", "a leader takes a work token"]);
+    for seed in simulation::seeds_with("mixed", &["WorkTokens", "Elect"]).take(30) {
+        let run = simulation::run(seed, Protections::default());
+        assert_eq!(run.outcome.complaint(), None);
+
+        missing.retain(|wanted| {
+            !run.record.counts().any(|(situation, count)| situation == *wanted && count > 0)
+        });
+        if missing.is_empty() {
+            return;
+        }
+    }
+    panic!("no seed has {missing:?}");
+}
+
 fn assert_seeds_pass_and_reach(switches: &[&str], situation: &str) {
     let seeds = simulation::seeds_with("mixed", switches);
     let mut seen = BTreeSet::new();

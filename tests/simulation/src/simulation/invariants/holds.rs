@@ -9,6 +9,7 @@ use redlock::testing::faulty::Op;
 use redlock::{FencingToken, Instant, LockName, LockState, LostReason};
 
 use super::{Rule, Verdict, forbid};
+use crate::simulation::call::CallResult;
 use crate::simulation::event::{Asked, Event};
 use crate::simulation::scene::{Hold, Scene};
 
@@ -322,6 +323,27 @@ pub(super) fn left_to_expire() -> Rule {
             })
         }),
     })
+}
+
+/// While a work token lives, its lock is not released, its candidate does not win again, and a shutdown counts it.
+pub(super) fn work_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let is_working = |hold: &Hold| hold.has_token && hold.let_go.is_none() && !scene.crashed[hold.client];
+
+    for (_, hold) in scene.open_holds().filter(|(_, hold)| is_working(hold)) {
+        let fault = match event {
+            Event::Tick | Event::LetGo { .. } if hold.held.state() == LockState::Released => "is released",
+            Event::Acquired { hold: next } if scene.holds[*next].call == hold.call => "wins again",
+            Event::Ended { call, result: CallResult::Report(report) }
+                if scene.calls[*call].process == hold.process && report.open_guards == 0 =>
+            {
+                "is missed by a shutdown"
+            }
+            _ => continue,
+        };
+        return Err(format!("call {} {fault} while its work token lives", hold.call));
+    }
+
+    Ok(())
 }
 
 /// Others are kept out for the takeover delay of a holder that has not let go.

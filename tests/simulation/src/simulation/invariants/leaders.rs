@@ -38,6 +38,11 @@ pub(super) fn work() -> Rule {
                 continue;
             }
 
+            // Nothing can end work with a token. The invariant "work tokens" has its promises.
+            if hold.has_token {
+                continue;
+            }
+
             // Only `run` can end work that has stalled.
             if hold.is_stalled() && scene.request_of(hold).method != Method::Run {
                 continue;
@@ -137,7 +142,8 @@ pub(super) fn true_end() -> Rule {
 
         // The release begins in the same poll in which the work ends, so it precedes the next tick.
         match event {
-            Event::LetGo { hold: number } => {
+            // With a token, the end of the future decides. That is no event.
+            Event::LetGo { hold: number } if !scene.holds[*number].has_token => {
                 let hold = &scene.holds[*number];
                 if hold.is_stalled() || !troubled.contains(number) {
                     expected.insert(*number, false);

@@ -222,6 +222,7 @@ pub(super) fn unintended_loss<'a>(scene: &'a Scene, event: &Event<'_>) -> Option
 
     let is_intended = (reason == LostReason::RenewLimit && scene.request_of(hold).renew_limit.is_some())
         || (reason == LostReason::Stalled && hold.is_stalled())
+        || (reason == LostReason::Stalled && hold.has_token && scene.calls[hold.call].ended.is_some())
         || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty())
         || scene.processes[hold.process].phase == Phase::Closed;
     if is_intended {

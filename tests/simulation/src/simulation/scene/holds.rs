@@ -65,6 +65,8 @@ pub(crate) struct Hold {
     /// A holder that crashes never lets go.
     pub(crate) let_go: Option<Instant>,
     pub(crate) is_left_to_expire: bool,
+    /// Whether its work has a token, and cannot be cancelled.
+    pub(crate) has_token: bool,
     pub(crate) held: Held,
     pub(crate) term: Option<Term>,
     /// When the leader's next heartbeat is due, by its own clock. A late heartbeat does not move it.
@@ -143,6 +145,7 @@ impl Scene {
             validity: held.remaining(),
             let_go: None,
             is_left_to_expire: false,
+            has_token: false,
             heartbeat_due: None,
             held,
             term,

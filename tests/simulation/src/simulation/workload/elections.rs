@@ -31,6 +31,8 @@ impl Process {
         }
         let dice = self.world.dice();
         let method = dice.one_of(&[Method::Acquire, Method::Try, Method::Run, Method::Run]);
+        let has_tokens = self.world.sometimes(Feature::WorkTokens, 2);
+        let method = if has_tokens { Method::Run } else { method };
         let Request { ttl, wait, takeover_delay, .. } = self.draw_request(method);
         let target = Target::new(self.draw_name(), Kind::Election);
         let has_priority = self.world.setting.has(Feature::Priorities);
@@ -46,14 +48,13 @@ impl Process {
         if dice.coin() {
             election = election.grace(self.world.millis(500));
         }
-        let timeout = self
-            .world
-            .sometimes(Feature::Heartbeats, 2)
-            .then(|| Duration::from_millis(dice.one_of(&[5, 30, 200])));
+        let has_heartbeats = !has_tokens && self.world.sometimes(Feature::Heartbeats, 2);
+        let timeout = has_heartbeats.then(|| Duration::from_millis(dice.one_of(&[5, 30, 200])));
         election = timeout.into_iter().fold(election, Election::heartbeat_timeout);
         let request = Request { method, takeover_delay, priority, ..Request::new(target.clone(), ttl, wait) };
         let caller = self.begin(Action::Acquire(request));
         let result = match method {
+            Method::Run if has_tokens => Box::pin(self.lead_with_tokens(&caller, &target, &election)).await,
             Method::Run if self.world.setting.has(Feature::FailingWork) => {
                 Box::pin(self.keep_running(&caller, &target, &election, timeout)).await
             }

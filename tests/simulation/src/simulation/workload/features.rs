@@ -102,6 +102,8 @@ pub(crate) enum Feature {
     Floods,
     /// Holders lose all connections across a renewal, and the nodes report their reconnects.
     Reconnects,
+    /// Holders and leaders pass work tokens to work that nobody can cancel.
+    WorkTokens,
 }
 
 impl Feature {

@@ -135,8 +135,17 @@ impl Process {
             }
             return;
         }
+
+        let release = join_all(guards.into_iter().map(|guard| self.release(guard)));
+        if self.world.sometimes(Feature::WorkTokens, 2)
+            && let Some(tokens) = self.tokens_of(&holders)
+        {
+            release.await;
+            return self.work_with_tokens(holders, tokens).await;
+        }
+
         drop(holders);
-        join_all(guards.into_iter().map(|guard| self.release(guard))).await;
+        release.await;
     }
 
     /// Makes a call that returns guards, and reports its result.

@@ -1,0 +1,98 @@
+//! Work that outlasts its guard or its future, as a spawned thread does.
+
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::channel::mpsc;
+use futures::future::{join, select};
+use redlock::testing::held_of;
+use redlock::{CampaignError, Election, Term, Working};
+
+use super::Process;
+use super::caller::{Caller, Holder};
+use crate::simulation::call::{CallResult, Target};
+use crate::simulation::event::Event;
+
+impl Process {
+    /// Takes a token, which exists exactly while the lock is valid.
+    fn token_of(&self, holder: &Holder) -> Option<Working> {
+        let token = holder.held().working();
+        if token.is_some() != holder.held().is_valid() {
+            self.world.ledger.violate("work tokens", format!("{:?} issues {token:?}", holder.held()));
+        }
+
+        if token.is_some() {
+            self.world.ledger.tell(&Event::TookToken { hold: holder.number() });
+        }
+        token
+    }
+
+    /// Takes a token of each lock, if all are valid.
+    pub(super) fn tokens_of(&self, holders: &[Holder]) -> Option<Vec<Working>> {
+        holders.iter().map(|holder| self.token_of(holder)).collect()
+    }
+
+    /// Works under tokens alone. No loss stops it.
+    pub(super) async fn work_with_tokens(&self, holders: Vec<Holder>, tokens: Vec<Working>) {
+        self.rest(self.draw_hold_time()).await;
+
+        drop(holders);
+        drop(tokens);
+    }
+
+    /// Leads until it retires. Each term passes its work to a thread, and then returns, fails or waits.
+    pub(super) async fn lead_with_tokens(
+        &self,
+        caller: &Caller<'_>,
+        target: &Target,
+        election: &Election,
+    ) -> Result<(), CampaignError> {
+        let (threads, mut spawned) = mpsc::unbounded();
+        let work = move |term: Term| {
+            let holder = caller.got(target, 0, held_of(&term), Some(term));
+            let token = self.token_of(&holder);
+            let (running, ended) = futures::channel::oneshot::channel::<()>();
+            if let Some(token) = token {
+                threads.unbounded_send((holder, token, running)).expect("the threads outlast the election");
+            }
+
+            async move {
+                match self.world.below(4) {
+                    0 => Ok(()),
+                    1 => Err("the database is down"),
+                    _ => ended.await.or(Ok(())),
+                }
+            }
+        };
+
+        let retire = async {
+            self.rest(self.world.millis(2_000)).await;
+            election.retire();
+            self.rest(Duration::from_secs(20)).await;
+            self.world
+                .ledger
+                .violate("retire", format!("client {} has retired, and still runs", self.client));
+            pending().await
+        };
+        let leading = async {
+            let running = pin!(caller.drive(election.keep_running(work)));
+            let (result, _) = select(running, pin!(retire)).await.factor_first();
+            match result {
+                Some(Ok(())) => caller.end(&CallResult::Ok),
+                Some(Err(error)) => return Err(error),
+                None => caller.end(&CallResult::Cancelled),
+            }
+            Ok(())
+        };
+        let working = async {
+            while let Some((holder, token, running)) = spawned.next().await {
+                self.work_with_tokens(vec![holder], vec![token]).await;
+                drop(running);
+            }
+        };
+
+        join(leading, working).await.0
+    }
+}

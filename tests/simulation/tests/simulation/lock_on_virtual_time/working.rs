@@ -1,0 +1,144 @@
+//! Work tokens of locks and permits.
+
+use futures::FutureExt as _;
+use redlock::testing::faulty::Fault;
+use redlock::{LockGroups, LockGuard, LockState, LostReason, ReleaseError};
+
+use crate::world::{MS, SECOND, World};
+
+#[test]
+fn last_token_ends_the_hold_however_the_guard_has_ended() {
+    let ends: [fn(&World, LockGuard); 3] = [
+        |_, guard| drop(guard),
+        |world, guard| world.within(MS, guard.release()).unwrap(),
+        |world, guard| world.within(MS, guard.finish()),
+    ];
+    let world = World::new(3);
+    let [here, there] = [(); 2].map(|()| world.client().locks.lock("a"));
+
+    for end in ends {
+        for next in [&here, &there] {
+            let guard = world.within(SECOND, here.acquire()).unwrap();
+            let held = guard.held();
+            let first = held.working().unwrap();
+            let mut waiter = Box::pin(next.acquire());
+            assert!((&mut waiter).now_or_never().is_none());
+
+            end(&world, guard);
+            let second = held.working().unwrap();
+            drop(first);
+            world.sim.advance(30 * SECOND);
+            assert!(held.is_valid() && (&mut waiter).now_or_never().is_none());
+
+            drop(second);
+            assert_eq!(held.state(), LockState::Released);
+            let next = world.within(SECOND, waiter).unwrap();
+            let _of_next = next.working().unwrap();
+            assert!(held.working().is_none());
+        }
+    }
+}
+
+#[test]
+fn cancelled_run_keeps_its_permit_for_the_token() {
+    let world = World::new(3);
+    let semaphore = world.client().locks.semaphore("a", 1);
+    let (sender, receiver) = futures::channel::oneshot::channel();
+    let run = semaphore.run(|held, _| {
+        sender.send(held.working()).unwrap();
+        std::future::pending::<()>()
+    });
+
+    let token = world.sim.block_on(async {
+        match futures::future::select(Box::pin(run), receiver).await {
+            futures::future::Either::Right((token, _)) => token.unwrap().unwrap(),
+            futures::future::Either::Left(_) => unreachable!(),
+        }
+    });
+    world.sim.advance(30 * SECOND);
+    assert!(world.within(SECOND, semaphore.try_acquire()).unwrap().is_none());
+
+    drop(token);
+    drop(world.within(SECOND, semaphore.acquire()).unwrap());
+}
+
+#[test]
+fn token_that_ends_first_leaves_the_lock_to_its_guard() {
+    let world = World::new(3);
+    let guard = world.acquire(&world.client(), "a", SECOND);
+    let held = guard.held();
+
+    for _ in 0..2 {
+        drop(held.working().unwrap());
+        assert!(held.is_valid());
+    }
+
+    world.within(SECOND, guard.release()).unwrap();
+    assert_eq!(world.holders("a"), 0);
+    assert!(held.working().is_none());
+}
+
+#[test]
+fn token_keeps_both_groups() {
+    let world = World::new(2);
+    let links = world.equal_links(0);
+    let [old, new] = [0, 1].map(|node| {
+        let locks = world.sim.block_on(world.builder(&links[node..=node]).build()).unwrap();
+        LockGroups::new([(format!("group-{node}"), locks)]).unwrap()
+    });
+    let lock = LockGroups::changing(&old, &new).unwrap().lock("a");
+
+    let token = world.within(SECOND, lock.acquire()).unwrap().working();
+    world.sim.advance(30 * SECOND);
+    assert_eq!(world.holders("a"), 2);
+
+    drop(token);
+    world.sim.advance(MS);
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn expiry_begins_after_the_last_token() {
+    let world = World::new(3);
+    let guard = world.acquire(&world.client(), "a", SECOND);
+    let token = guard.working();
+    guard.let_expire();
+    world.sim.advance(5 * SECOND);
+
+    drop(token);
+    world.sim.advance(SECOND / 2);
+    assert_eq!(world.holders("a"), 3);
+    world.sim.advance(SECOND);
+    assert_eq!(world.holders("a"), 0);
+}
+
+#[test]
+fn shutdown_waits_for_a_token() {
+    let world = World::new(3);
+    let client = world.client();
+    let token = world.acquire(&client, "a", SECOND).working();
+    let started = world.sim.now();
+
+    let work = world.sim.sleep(5 * SECOND).map(|()| drop(token));
+    let (report, ()) = world.sim.block_on(futures::future::join(client.locks.shutdown(30 * SECOND), work));
+    assert_eq!(world.since(started).as_secs(), 5);
+    assert_eq!(report.open_guards + report.unsettled + world.holders("a"), 0);
+}
+
+#[test]
+fn token_of_a_lost_lock_counts_as_open() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.acquire(&client, "a", SECOND);
+    let token = guard.working();
+
+    client.meets(&Fault::refuse());
+    world.sim.advance(2 * SECOND);
+    assert!(guard.working().is_none());
+    let released = world.within(MS, guard.release());
+    assert!(matches!(released, Err(ReleaseError::NotHeld { reason: Some(LostReason::Expired), .. })));
+
+    assert_eq!(world.sim.block_on(client.locks.shutdown(SECOND)).open_guards, 1);
+    drop(token);
+    assert_eq!(world.sim.block_on(client.locks.shutdown(SECOND)).open_guards, 0);
+}
