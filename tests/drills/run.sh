@@ -60,6 +60,7 @@ path = '$PWD/tests/drills/src/client/main.rs'
 
 [dependencies]
 anyhow = "1"
+libc = "0.2"
 redlock = { package = "redlock-quorum", $library, features = ["config", "etcd", "memcached", "zookeeper"] }
 tokio = { version = "1", features = ["macros", "rt", "time"] }
 

@@ -4,18 +4,23 @@ use std::fmt;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
+use redlock_testkit::servers::Layout;
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Layout {
-    ThreeRedis,
-    OneRedis,
-    Sentinel,
-    Cluster,
-    Memcached,
-    OneMemcached,
-    Etcd,
-    ZooKeeper,
-}
+/// The number of jobs that start together.
+pub(crate) const CROWD_SIZE: usize = 20;
+/// The number of connections that each server accepts from them.
+pub(crate) const CONNECTION_LIMIT: usize = CROWD_SIZE / 2;
+
+const LAYOUTS: [Layout; 8] = [
+    Layout::ThreeRedis,
+    Layout::OneRedis,
+    Layout::Sentinel,
+    Layout::Cluster,
+    Layout::ThreeMemcached,
+    Layout::OneMemcached,
+    Layout::Etcd,
+    Layout::ZooKeeper,
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Event {
@@ -44,8 +49,20 @@ pub(crate) enum Event {
     Failover,
     /// `SENTINEL FAILOVER` with replicas in another region, and a short TTL.
     FailoverDistant,
+    /// The clients release locks and resign throughout a planned failover. The leader of an ensemble gets SIGTERM.
+    FailoverRelease,
     /// The clients list all members of ZooKeeper. They use one follower, which gets SIGSTOP.
     MemberFrozen,
+    /// Many jobs start together, and each server accepts connections from half of them. etcd has no such limit.
+    Crowd,
+    /// Jobs start while the store is created.
+    Created,
+    /// One flush takes seconds, on all members.
+    StalledDisk,
+    /// All servers flush each write, and for a while each flush takes most of a second.
+    SlowDisk,
+    /// All masters or members are killed, and return without their data. For a single server, that is `Killed`.
+    Emptied,
     ShorterOutage,
     /// All connections are closed, and new ones fail for longer than any leadership lasts.
     Outage,
@@ -57,53 +74,49 @@ pub(crate) struct Cell {
     pub(crate) event: Event,
 }
 
-impl Layout {
-    const ALL: [Self; 8] = [
-        Self::ThreeRedis,
-        Self::OneRedis,
-        Self::Sentinel,
-        Self::Cluster,
-        Self::Memcached,
-        Self::OneMemcached,
-        Self::Etcd,
-        Self::ZooKeeper,
-    ];
+fn name_of(layout: Layout) -> &'static str {
+    match layout {
+        Layout::ThreeRedis => "three-redis",
+        Layout::OneRedis => "one-redis",
+        Layout::Sentinel => "sentinel",
+        Layout::Cluster => "cluster",
+        Layout::ThreeMemcached => "memcached",
+        Layout::OneMemcached => "one-memcached",
+        Layout::Etcd => "etcd",
+        Layout::ZooKeeper => "zookeeper",
+        Layout::Directory => "directory",
+    }
+}
 
-    fn name(self) -> &'static str {
-        match self {
-            Self::ThreeRedis => "three-redis",
-            Self::OneRedis => "one-redis",
-            Self::Sentinel => "sentinel",
-            Self::Cluster => "cluster",
-            Self::Memcached => "memcached",
-            Self::OneMemcached => "one-memcached",
-            Self::Etcd => "etcd",
-            Self::ZooKeeper => "zookeeper",
+fn cells_of(layout: Layout) -> impl Iterator<Item = Cell> {
+    use Event::*;
+
+    let common: &[Event] = &[Nothing, Distant, Killed, Frozen, Restarted, Gateway, Outage, Crowd, Created];
+    let special: &[Event] = match layout {
+        Layout::ThreeRedis => &[SlowDisk, Emptied],
+        Layout::OneRedis => &[SlowDisk],
+        Layout::Sentinel => &[
+            ReplicaKilled,
+            ReplicaFrozen,
+            ReplicaVanishes,
+            ReplicaDistant,
+            SentinelVanishes,
+            SentinelDistant,
+            Failover,
+            FailoverDistant,
+            FailoverRelease,
+            SlowDisk,
+            Emptied,
+        ],
+        Layout::Cluster => &[ReplicaVanishes, ReplicaDistant, Failover, FailoverRelease, SlowDisk, Emptied],
+        Layout::ThreeMemcached => &[Emptied],
+        Layout::OneMemcached | Layout::Directory => &[],
+        Layout::Etcd => &[ReplicaVanishes, Failover, FailoverRelease, StalledDisk, SlowDisk, Emptied],
+        Layout::ZooKeeper => {
+            &[ReplicaVanishes, MemberFrozen, ShorterOutage, FailoverRelease, StalledDisk, SlowDisk, Emptied]
         }
-    }
-
-    fn cells(self) -> impl Iterator<Item = Cell> {
-        use Event::*;
-
-        let common: &[Event] = &[Nothing, Distant, Killed, Frozen, Restarted, Gateway, Outage];
-        let special: &[Event] = match self {
-            Self::ThreeRedis | Self::OneRedis | Self::Memcached | Self::OneMemcached => &[],
-            Self::Sentinel => &[
-                ReplicaKilled,
-                ReplicaFrozen,
-                ReplicaVanishes,
-                ReplicaDistant,
-                SentinelVanishes,
-                SentinelDistant,
-                Failover,
-                FailoverDistant,
-            ],
-            Self::Cluster => &[ReplicaVanishes, ReplicaDistant, Failover],
-            Self::Etcd => &[ReplicaVanishes, Failover],
-            Self::ZooKeeper => &[ReplicaVanishes, MemberFrozen, ShorterOutage],
-        };
-        common.iter().chain(special).map(move |&event| Cell { layout: self, event })
-    }
+    };
+    common.iter().chain(special).map(move |&event| Cell { layout, event })
 }
 
 impl Event {
@@ -123,7 +136,13 @@ impl Event {
             Self::SentinelDistant => "sentinel-distant",
             Self::Failover => "failover",
             Self::FailoverDistant => "failover-distant",
+            Self::FailoverRelease => "failover-release",
             Self::MemberFrozen => "member-frozen",
+            Self::Crowd => "crowd",
+            Self::Created => "created",
+            Self::StalledDisk => "stalled-disk",
+            Self::SlowDisk => "slow-disk",
+            Self::Emptied => "emptied",
             Self::ShorterOutage => "shorter-outage",
             Self::Outage => "outage",
         }
@@ -147,16 +166,20 @@ impl Event {
         }
     }
 
-    /// The time after the event. A leader that cannot renew any more is stopped within it.
-    pub(crate) fn observation_time(self) -> Duration {
-        Duration::from_secs(if self.outage().is_some() { 30 } else { 9 })
+    pub(crate) fn slows_disk(self) -> bool {
+        matches!(self, Self::StalledDisk | Self::SlowDisk)
+    }
+
+    /// Whether the clients are short jobs instead of services.
+    pub(crate) fn has_jobs(self) -> bool {
+        matches!(self, Self::Crowd | Self::Created)
     }
 }
 
 impl Cell {
     /// The cells that match any filter, or all cells without a filter.
     pub(crate) fn select(filters: &[String]) -> Result<Vec<Self>> {
-        let mut cells: Vec<Self> = Layout::ALL.into_iter().flat_map(Layout::cells).collect();
+        let mut cells: Vec<Self> = LAYOUTS.into_iter().flat_map(cells_of).collect();
         if filters.is_empty() {
             return Ok(cells);
         }
@@ -170,12 +193,43 @@ impl Cell {
     }
 
     pub(crate) fn matches(self, filter: &str) -> bool {
-        filter == self.layout.name() || filter == self.event.name() || filter == self.to_string()
+        filter == name_of(self.layout) || filter == self.event.name() || filter == self.to_string()
     }
 
     /// Whether the servers need several times the CPU time of Redis.
     pub(crate) fn is_costly(self) -> bool {
-        matches!(self.layout, Layout::Etcd | Layout::ZooKeeper)
+        self.layout.is_ensemble()
+    }
+
+    /// Whether the clients lose their locks, and then wait for most of the round.
+    pub(crate) fn is_long(self) -> bool {
+        let has_quarantine = self.layout.is_fleet() || self.layout.is_ensemble();
+        self.event.outage().is_some() || (self.event == Event::Emptied && has_quarantine)
+    }
+
+    /// The time after the event. A leader that cannot renew any more is stopped within it.
+    pub(crate) fn observation_time(self) -> Duration {
+        Duration::from_secs(if self.is_long() { 30 } else { 9 })
+    }
+
+    /// Whether each build has its own servers. One that floods a slow store would stop the leaders of the others.
+    pub(crate) fn separates_builds(self) -> bool {
+        self.event.slows_disk()
+    }
+
+    /// Whether jobs wait for their store. An ensemble has room for a whole crowd, because a job needs only one member.
+    pub(crate) fn jobs_wait(self) -> bool {
+        self.event == Event::Created || !self.layout.is_ensemble()
+    }
+
+    /// A new client cannot know that an empty ensemble has had locks, so it would get them.
+    pub(crate) fn new_client_asks_for_held_names(self) -> bool {
+        self.event != Event::Emptied || !self.layout.is_ensemble()
+    }
+
+    /// The number of locks, and of leaderships, that each client gives up during the event.
+    pub(crate) fn releases(self) -> u32 {
+        if self.event == Event::FailoverRelease { 12 } else { 0 }
     }
 
     /// The longest mean wait for the CPU with which a round still counts. A lock takes about ten such waits.
@@ -211,14 +265,20 @@ impl Cell {
             // Only a client's first renewal waits for the replica, and each client picks its next member by chance.
             Event::ReplicaFrozen => 20,
             Event::MemberFrozen => 12,
+            Event::StalledDisk | Event::SlowDisk => 7,
             _ => 1,
         }
     }
 
     /// The TTL of the long lock, and `maxExpiration`.
     pub(crate) fn long_ttl(self) -> Duration {
-        // The recovery from an outage depends on the length of a ZooKeeper session. This TTL fits its default.
-        Duration::from_secs(if self.event.outage().is_some() { 20 } else { 120 })
+        if self.event.has_jobs() {
+            // Jobs wait for the quarantine of new servers.
+            return Duration::from_secs(10);
+        }
+
+        // The recovery depends on a quarantine, or on the length of a ZooKeeper session. This TTL fits its default.
+        Duration::from_secs(if self.is_long() { 20 } else { 120 })
     }
 
     pub(crate) fn short_ttl(self) -> Duration {
@@ -232,6 +292,6 @@ impl Cell {
 
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.layout.name(), self.event.name())
+        write!(f, "{}/{}", name_of(self.layout), self.event.name())
     }
 }

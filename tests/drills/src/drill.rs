@@ -1,21 +1,19 @@
-//! Plays the rounds of a cell. In a round, the clients of all builds live through one event on the same new servers.
+//! Plays the rounds of a cell. In a round, the clients of all builds meet one event on new servers.
+
+mod jobs;
+mod services;
 
 use std::iter;
 use std::path::PathBuf;
-use std::thread::sleep;
-use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use crate::cell::Cell;
+use crate::cell::{Cell, Event};
 use crate::exceptions::PRICES;
-use crate::process::{Build, Client};
-use crate::servers::{self, Servers};
+use crate::process::{Build, Player};
 use crate::starvation::Starvation;
 use crate::verdict::{Round, Verdict, breaks_exclusion};
 
-/// The time under full load before the event.
-const WARM_UP_TIME: Duration = Duration::from_secs(2);
 /// On a busy machine, servers can fail to start or to elect a master.
 const MAX_SETUP_ATTEMPTS: usize = 3;
 
@@ -41,12 +39,6 @@ impl Outcome {
     }
 }
 
-/// A round whose event has happened.
-struct Stage {
-    clients: Vec<Client>,
-    _servers: Box<dyn Servers>,
-}
-
 impl Drill {
     /// Plays rounds until the verdict is final.
     pub(crate) fn run(&self, cell: Cell) -> Outcome {
@@ -69,18 +61,17 @@ impl Drill {
     }
 
     fn play_round(&self, cell: Cell, round_number: usize) -> Result<Round> {
-        let mut stage = self.set_up(cell, round_number)?;
-        begin_phase(&mut stage.clients, "join");
-        sleep(cell.event.observation_time());
-        let starvation = Starvation::detect(stage.clients.iter().map(Client::pid), cell.max_cpu_wait());
-        begin_phase(&mut stage.clients, "end");
+        // The builds take turns to start first, because that shifts their timers.
+        let mut players = self.players(cell, round_number);
+        let shift = round_number % players.len();
+        players.rotate_left(shift);
 
-        let mut figures = Vec::new();
-        for (position, client) in stage.clients.into_iter().enumerate() {
-            let role = if position == 0 { "candidate".to_owned() } else { format!("baseline{position}") };
-            let file = format!("{cell}.round{round_number}.{role}.log").replace('/', ".");
-            figures.push(client.finish(&self.logs.join(file))?);
-        }
+        let (mut figures, starvation) = match cell.event {
+            Event::Crowd => (jobs::play_crowd(cell, &players)?, None),
+            Event::Created => (jobs::play_creation(cell, &players)?, None),
+            _ => services::play(cell, &players)?,
+        };
+        figures.rotate_right(shift);
 
         // A busy machine is no excuse for two holders.
         let candidate = figures.remove(0);
@@ -92,49 +83,24 @@ impl Drill {
         Ok(Round { candidate, baselines: figures })
     }
 
-    fn set_up(&self, cell: Cell, round_number: usize) -> Result<Stage> {
-        for _ in 1..MAX_SETUP_ATTEMPTS {
-            match self.try_set_up(cell, round_number) {
-                Ok(stage) => return Ok(stage),
-                Err(error) => eprintln!("{cell}: starts again, because {error:#}"),
-            }
+    /// Returns the candidate first.
+    fn players(&self, cell: Cell, round_number: usize) -> Vec<Player<'_>> {
+        let mut players = Vec::new();
+        for (position, build) in iter::once(&self.candidate).chain(&self.baselines).enumerate() {
+            let role = if position == 0 { "candidate".to_owned() } else { format!("baseline{position}") };
+            let file = format!("{cell}.round{round_number}.{role}.log").replace('/', ".");
+            players.push(Player { build, prefix: format!("drill{position}"), log: self.logs.join(file) });
         }
-        self.try_set_up(cell, round_number)
-    }
-
-    fn try_set_up(&self, cell: Cell, round_number: usize) -> Result<Stage> {
-        let servers = servers::start(cell)?;
-        let mut clients = self.start_clients(cell, round_number, &servers.configuration())?;
-
-        begin_phase(&mut clients, "hold");
-        for client in &mut clients {
-            client.wait_for("holding")?;
-        }
-        begin_phase(&mut clients, "call");
-        sleep(WARM_UP_TIME);
-
-        servers.cause(cell.event)?;
-        Ok(Stage { clients, _servers: servers })
-    }
-
-    /// Returns the candidate first. But the builds take turns to start first, because that shifts their timers.
-    fn start_clients(&self, cell: Cell, round_number: usize, store: &str) -> Result<Vec<Client>> {
-        let mut builds: Vec<_> = iter::once(&self.candidate).chain(&self.baselines).collect();
-        let shift = round_number % builds.len();
-        builds.rotate_left(shift);
-
-        let mut clients = Vec::new();
-        for (position, build) in builds.into_iter().enumerate() {
-            clients.push(Client::start(build, position, cell, store)?);
-        }
-
-        clients.rotate_right(shift);
-        Ok(clients)
+        players
     }
 }
 
-fn begin_phase(clients: &mut [Client], phase: &str) {
-    for client in clients {
-        client.begin_phase(phase);
+fn with_retries<T>(cell: Cell, set_up: impl Fn() -> Result<T>) -> Result<T> {
+    for _ in 1..MAX_SETUP_ATTEMPTS {
+        match set_up() {
+            Ok(ready) => return Ok(ready),
+            Err(error) => eprintln!("{cell}: starts again, because {error:#}"),
+        }
     }
+    set_up()
 }

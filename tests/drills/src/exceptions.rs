@@ -37,6 +37,8 @@ const UNSAFE_CELLS: &[(&str, &str)] = &[
     ("one-redis/killed", "A client without the guard"),
     ("one-memcached/killed", "A client without the guard"),
     ("one-memcached/restarted", "A client without the guard"),
+    ("sentinel/emptied", "A client without the guard"),
+    ("cluster/emptied", "a lock can have two holders until its next renewal"),
     ("sentinel/killed", LOST_IN_FAILOVER),
     ("sentinel/frozen", LOST_IN_FAILOVER),
     ("cluster/killed", LOST_IN_FAILOVER),

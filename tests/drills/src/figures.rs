@@ -5,10 +5,12 @@ use std::ops::{Index, IndexMut};
 
 use anyhow::{Context as _, Result};
 
+use crate::site::Sessions;
+
 /// With fewer free locks, chance would decide their latency.
 const MIN_CYCLES: usize = 30;
 
-/// A smaller value is always better.
+/// A smaller value is always better. A figure that a cell does not measure is NaN.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Figure {
     TwoHolders,
@@ -31,10 +33,21 @@ pub(crate) enum Figure {
     /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile, because on a
     /// busy machine the medians of equal clients differ by a factor of two. NaN with too few locks.
     Latency,
+    /// The released locks and resigned leaderships that a rival did not get.
+    LocksStuck,
+    FailedJobs,
+    /// The longest time from the start of a job to its end, in seconds. NaN if one has failed, because that can be quick.
+    SlowestJob,
+    /// The attempts to connect since the start of the event.
+    Connections,
+    /// The requests to open or resume a ZooKeeper session since then.
+    SessionRequests,
+    /// The rise in the number of open sessions, after all new clients have left.
+    SessionsLeft,
 }
 
 impl Figure {
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 17] = [
         Self::TwoHolders,
         Self::LeadersStopped,
         Self::CautiousStopped,
@@ -46,6 +59,12 @@ impl Figure {
         Self::Lag,
         Self::SecondStop,
         Self::Latency,
+        Self::LocksStuck,
+        Self::FailedJobs,
+        Self::SlowestJob,
+        Self::Connections,
+        Self::SessionRequests,
+        Self::SessionsLeft,
     ];
 
     pub(crate) fn name(self) -> &'static str {
@@ -61,22 +80,38 @@ impl Figure {
             Self::Lag => "running lag",
             Self::SecondStop => "second stop",
             Self::Latency => "free lock",
+            Self::LocksStuck => "locks stuck",
+            Self::FailedJobs => "failed jobs",
+            Self::SlowestJob => "slowest job",
+            Self::Connections => "connect attempts",
+            Self::SessionRequests => "session requests",
+            Self::SessionsLeft => "sessions left",
         }
     }
 
     pub(crate) fn format(self, value: f64) -> String {
         match self {
+            _ if value.is_nan() => "-".to_owned(),
             Self::TwoHolders
             | Self::LeadersStopped
             | Self::CautiousStopped
             | Self::LocksLost
-            | Self::FailedCalls => {
+            | Self::FailedCalls
+            | Self::LocksStuck
+            | Self::FailedJobs
+            | Self::Connections
+            | Self::SessionRequests
+            | Self::SessionsLeft => {
                 format!("{value:.0}")
             }
-            Self::GrantsResume | Self::ContendedGap | Self::NewClient | Self::Lag | Self::SecondStop => {
+            Self::GrantsResume
+            | Self::ContendedGap
+            | Self::NewClient
+            | Self::Lag
+            | Self::SecondStop
+            | Self::SlowestJob => {
                 format!("{value:.1} s")
             }
-            Self::Latency if value.is_nan() => "-".to_owned(),
             Self::Latency => format!("{value:.1} ms"),
         }
     }
@@ -86,6 +121,8 @@ impl Figure {
 pub(crate) struct Figures([f64; Figure::ALL.len()]);
 
 impl Figures {
+    const UNMEASURED: Self = Self([f64::NAN; Figure::ALL.len()]);
+
     /// Reads lines of the form `SECONDS KIND [DETAIL]`. A wait that has not ended counts until the entry `end`.
     pub(crate) fn from_log(log: &str) -> Result<Self> {
         let entries: Vec<_> = log.lines().filter_map(Entry::parse).collect();
@@ -94,7 +131,7 @@ impl Figures {
         let joined = times(&entries, "joined").next();
         let resumed = resumptions(&entries, joining);
 
-        let mut figures = Self::default();
+        let mut figures = Self::UNMEASURED;
         figures[Figure::TwoHolders] = times(&entries, "overlap").count() as f64;
         figures[Figure::LeadersStopped] = times(&entries, "stopped").count() as f64;
         figures[Figure::CautiousStopped] = times(&entries, "cautious-stopped").count() as f64;
@@ -106,7 +143,29 @@ impl Figures {
         figures[Figure::Lag] = lag(&entries, &resumed, joined);
         figures[Figure::SecondStop] = second_stop(&entries, &resumed, end);
         figures[Figure::Latency] = cycle_time(&entries) * 1_000.0;
+        figures[Figure::LocksStuck] = stuck_locks(&entries);
+        figures[Figure::Connections] = connections(&entries);
         Ok(figures)
+    }
+
+    /// Reads the logs of jobs. Each counts the seconds from its own start.
+    pub(crate) fn from_jobs(log: &str) -> Self {
+        let entries: Vec<_> = log.lines().filter_map(Entry::parse).collect();
+        let failed = times(&entries, "failed").count();
+
+        let mut figures = Self::UNMEASURED;
+        figures[Figure::FailedJobs] = failed as f64;
+        figures[Figure::Connections] = connections(&entries);
+        if failed == 0 {
+            figures[Figure::SlowestJob] = times(&entries, "done").fold(0.0, f64::max);
+        }
+        figures
+    }
+
+    pub(crate) fn count_sessions(&mut self, before: Option<Sessions>, after: Option<Sessions>) {
+        let Some((before, after)) = before.zip(after) else { return };
+        self[Figure::SessionRequests] = after.requested.saturating_sub(before.requested) as f64;
+        self[Figure::SessionsLeft] = after.open.saturating_sub(before.open) as f64;
     }
 }
 
@@ -140,6 +199,20 @@ impl<'a> Entry<'a> {
 
 fn times(entries: &[Entry<'_>], kind: &str) -> impl Iterator<Item = f64> {
     entries.iter().filter(move |entry| entry.kind == kind).map(|entry| entry.at)
+}
+
+fn connections(entries: &[Entry<'_>]) -> f64 {
+    let counts = entries.iter().filter(|entry| entry.kind == "connections");
+    counts.filter_map(|entry| entry.detail.parse::<f64>().ok()).sum()
+}
+
+fn stuck_locks(entries: &[Entry<'_>]) -> f64 {
+    let released = times(entries, "releasing").count();
+    if released == 0 {
+        return f64::NAN;
+    }
+
+    released.saturating_sub(times(entries, "freed").count()) as f64
 }
 
 /// Leaves out the holders that have learnt of a second holder. They must lose their locks, and the overlap is a figure
@@ -224,16 +297,39 @@ pub(crate) fn quantile(share: f64, values: impl Iterator<Item = f64>) -> f64 {
 mod tests {
     use super::*;
 
+    fn measured(figures: Figures) -> Vec<f64> {
+        figures.0.into_iter().filter(|value| !value.is_nan()).collect()
+    }
+
     #[test]
     fn log_yields_every_figure() {
         let log = "holding\n1 begin\n1 called a\n2 failed no reply\n2 called a\n2 turn\n3 stopped x\n3 stopped y\n\
                    3 cautious-stopped w\n4 granted a\n5 joining\n5 resuming\n5 called a\n6 granted a\n6 overlap z\n\
-                   7 joined\n7 called a\n7.5 resumed\n8 granted a\n8 joined\n8 turn\n8 lost z\n9 end\n";
+                   7 joined\n7 called a\n7.5 resumed\n8 granted a\n8 joined\n8 turn\n8 lost z\n\
+                   8 releasing u\n8 releasing v\n8 freed v\n9 connections 7\n9 end\n";
         let log = log.to_owned() + &"9 cycle 0.5\n".repeat(MIN_CYCLES);
         assert_eq!(
-            Figures::from_log(&log).unwrap(),
-            Figures([1.0, 2.0, 1.0, 1.0, 1.0, 3.0, 6.0, 2.0, 0.5, 1.0, 500.0])
+            measured(Figures::from_log(&log).unwrap()),
+            [1.0, 2.0, 1.0, 1.0, 1.0, 3.0, 6.0, 2.0, 0.5, 1.0, 500.0, 1.0, 7.0]
         );
+    }
+
+    #[test]
+    fn jobs_add_their_connections_and_sessions() {
+        let mut figures =
+            Figures::from_jobs("ready\n4 done a\n4 connections 3\nended\n2 done b\n2 connections 5");
+        figures.count_sessions(
+            Some(Sessions { requested: 3, open: 1 }),
+            Some(Sessions { requested: 9, open: 3 }),
+        );
+        assert_eq!(measured(figures), [0.0, 4.0, 8.0, 6.0, 2.0]);
+    }
+
+    #[test]
+    fn failed_job_yields_no_time() {
+        let figures = Figures::from_jobs("1 failed a refused\n2 done b");
+        assert_eq!(figures[Figure::FailedJobs], 1.0);
+        assert!(figures[Figure::SlowestJob].is_nan());
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod figures;
 mod process;
 mod promises;
 mod schedule;
-mod servers;
+mod site;
 mod starvation;
 mod table;
 mod verdict;

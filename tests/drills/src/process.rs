@@ -11,8 +11,8 @@ use rand::TryRng as _;
 use rand::rngs::SysRng;
 use redlock_testkit::child::Process;
 
-use crate::cell::Cell;
-use crate::figures::Figures;
+use crate::cell::{Cell, Event};
+use crate::site::Site;
 
 /// Waiters poll seldom, which saves CPU time.
 const SETTINGS: &str = "expiration = '10s'\nacquireInterval = '200ms'";
@@ -33,33 +33,73 @@ impl FromStr for Build {
     }
 }
 
+/// One build in one round.
+pub(crate) struct Player<'a> {
+    pub(crate) build: &'a Build,
+    pub(crate) prefix: String,
+    pub(crate) log: PathBuf,
+}
+
+impl Player<'_> {
+    fn command(&self, role: &str, cell: Cell, site: &Site) -> Command {
+        let store = site.configuration();
+        let prefix = &self.prefix;
+        let max_ttl = cell.long_ttl().as_secs();
+
+        let mut command = Command::new(&self.build.program);
+        command.env("ROLE", role);
+        command.env(
+            "CONFIGURATION",
+            format!("{store}prefix = '{prefix}'\nmaxExpiration = '{max_ttl}s'\n{SETTINGS}"),
+        );
+        command.env("RUST_LIB_BACKTRACE", "0");
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+    }
+
+    /// Waits until the process reports `state`.
+    fn spawn(&self, mut command: Command, state: &str) -> Result<Client> {
+        let mut client =
+            Client { name: self.build.name.clone(), process: Process::try_spawn(&mut command, drop)? };
+        client.wait_for(state)?;
+        Ok(client)
+    }
+}
+
 pub(crate) struct Client {
     name: String,
     process: Process,
 }
 
 impl Client {
-    /// Starts a client with a prefix of its own, and waits until it has connected.
-    pub(crate) fn start(build: &Build, position: usize, cell: Cell, store: &str) -> Result<Self> {
-        let max_ttl = cell.long_ttl().as_secs();
-        let mut command = Command::new(&build.program);
-        command.env(
-            "CONFIGURATION",
-            format!("{store}\nprefix = 'drill{position}'\nmaxExpiration = '{max_ttl}s'\n{SETTINGS}"),
-        );
+    /// Prepares new servers for jobs, as `redlock init` does.
+    pub(crate) fn init(player: &Player<'_>, cell: Cell, site: &Site) -> Result<()> {
+        player.spawn(player.command("init", cell, site), "ended").map(drop)
+    }
+
+    /// Starts a job, which connects in the phase `run`.
+    pub(crate) fn start_job(player: &Player<'_>, cell: Cell, site: &Site, number: usize) -> Result<Self> {
+        let mut command = player.command("job", cell, site);
+        command.env("LOCK_NAME", format!("job{number}"));
+        command.env("WAITS", cell.jobs_wait().to_string());
+        player.spawn(command, "ready")
+    }
+
+    /// Starts a service, and waits until it has connected.
+    pub(crate) fn start_service(player: &Player<'_>, cell: Cell, site: &Site) -> Result<Self> {
+        let mut command = player.command("service", cell, site);
         command.env("SHARDS", cell.shards().to_string());
         command.env("RUNNING_CLIENTS", cell.running_clients().to_string());
         command.env("SHORT_LOCKS", cell.short_locks().to_string());
         command.env("SHORT_TTL_MS", cell.short_ttl().as_millis().to_string());
         command.env("HAS_STANDBYS", cell.has_standbys().to_string());
+        command.env("ASKS_FOR_HELD_NAMES", cell.new_client_asks_for_held_names().to_string());
+        command.env("HAS_OLD_WAITER", (cell.event == Event::Emptied).to_string());
+        command.env("SPREADS_LEADERS", cell.event.slows_disk().to_string());
+        command.env("RELEASES", cell.releases().to_string());
         // A fixed interval would give one client the same disadvantage in each round: a moment when the CPU is busy.
         command.env("CALL_INTERVAL_MS", SysRng.try_next_u32().map(|number| 203 + number % 20)?.to_string());
-        command.env("RUST_LIB_BACKTRACE", "0");
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-
-        let mut client = Self { name: build.name.clone(), process: Process::try_spawn(&mut command, drop)? };
-        client.wait_for("connected")?;
-        Ok(client)
+        player.spawn(command, "connected")
     }
 
     pub(crate) fn pid(&self) -> i32 {
@@ -83,20 +123,29 @@ impl Client {
         let status = self.process.wait();
         bail!("the client of {} has ended early ({status}): {}", self.name, self.process.stderr().trim());
     }
+}
 
-    /// Waits for the end of the log, and saves it.
-    pub(crate) fn finish(mut self, path: &Path) -> Result<Figures> {
-        let ended = self.wait_for("ended");
-        let log = self.process.stdout();
-        let errors = self.process.stderr();
-        fs::write(path, format!("{log}{errors}"))
-            .with_context(|| format!("cannot write {}", path.display()))?;
+pub(crate) fn begin_phase(clients: &mut [Client], phase: &str) {
+    for client in clients {
+        client.begin_phase(phase);
+    }
+}
+
+/// Waits for the end of these clients. Saves their logs as one, and returns that.
+pub(crate) fn finish(clients: impl IntoIterator<Item = Client>, path: &Path) -> Result<String> {
+    let mut log = String::new();
+    for mut client in clients {
+        let ended = client.wait_for("ended");
+        let errors = client.process.stderr();
+        log += &client.process.stdout();
+        log += &errors;
+        fs::write(path, &log).with_context(|| format!("cannot write {}", path.display()))?;
         ended?;
 
         // A task that has panicked reports no more failures, so its figures would look good.
         if errors.contains("panicked") {
-            bail!("the client of {} has panicked: {}", self.name, errors.trim());
+            bail!("the client of {} has panicked: {}", client.name, errors.trim());
         }
-        Figures::from_log(&log)
     }
+    Ok(log)
 }

@@ -1,6 +1,6 @@
 //! The absolute limits. A candidate must keep them, however bad the releases are.
 
-use crate::cell::{Cell, Event, Layout};
+use crate::cell::{Cell, Event};
 use crate::exceptions::is_exempt;
 use crate::figures::Figure;
 
@@ -16,13 +16,23 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
     }
 
     match figure {
-        Figure::LeadersStopped if cell.event.outage().is_none() => Some(0.0),
+        Figure::LeadersStopped if serves_again_soon(cell) => Some(0.0),
         // The margin of a cautious leader leaves less than a second for a renewal.
         Figure::CautiousStopped if serves_throughout(cell) => Some(0.0),
+        // Only a running client knows that an empty ensemble has had locks, and waits for their end.
+        Figure::Lag if cell.event == Event::Emptied && cell.layout.is_ensemble() => {
+            Some(cell.long_ttl().as_secs_f64() + MAX_LAG)
+        }
         Figure::Lag => Some(MAX_LAG),
         Figure::SecondStop => Some(MAX_WAIT),
+        Figure::LocksStuck | Figure::FailedJobs | Figure::SessionsLeft => Some(0.0),
         _ => None,
     }
+}
+
+/// Whether the store keeps its locks, and can renew them again within 2 s.
+fn serves_again_soon(cell: Cell) -> bool {
+    cell.event.outage().is_none() && !cell.event.slows_disk() && cell.event != Event::Emptied
 }
 
 /// Whether the clients keep their connections to servers that can grant.
@@ -33,8 +43,9 @@ fn serves_throughout(cell: Cell) -> bool {
         Nothing | Distant | ReplicaKilled | ReplicaFrozen | ReplicaDistant | SentinelVanishes
         | SentinelDistant => true,
         // The clients of an ensemble send their requests to that follower.
-        ReplicaVanishes => !matches!(cell.layout, Layout::Etcd | Layout::ZooKeeper),
-        Killed | Frozen | Restarted => matches!(cell.layout, Layout::ThreeRedis | Layout::Memcached),
-        Gateway | Failover | FailoverDistant | MemberFrozen | ShorterOutage | Outage => false,
+        ReplicaVanishes => !cell.layout.is_ensemble(),
+        Killed | Frozen | Restarted => cell.layout.is_fleet(),
+        Gateway | Failover | FailoverDistant | FailoverRelease | MemberFrozen | Crowd | Created
+        | StalledDisk | SlowDisk | Emptied | ShorterOutage | Outage => false,
     }
 }

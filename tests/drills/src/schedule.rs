@@ -67,8 +67,8 @@ fn take_next(queue: &Mutex<Vec<Cell>>, worker: usize) -> Option<Cell> {
 
     let index = match worker {
         0 => costly.or(cheap),
-        // An outage is long but light, because the clients lose their locks.
-        1 if costly.is_some_and(|index| queue[index].event.outage().is_some()) => costly,
+        // A long cell is light, because the clients lose their locks.
+        1 if costly.is_some_and(|index| queue[index].is_long()) => costly,
         1 => cheap.or(costly),
         _ => cheap,
     };

@@ -6,11 +6,13 @@ use crate::figures::{Figure, Figures, quantile};
 use crate::verdict::Verdict;
 
 pub(crate) fn print(drill: &Drill, outcomes: &[Outcome]) {
-    for layout in outcomes.chunk_by(|one, next| one.cell.layout == next.cell.layout) {
-        print_heading();
-        for outcome in layout {
-            print_cell(drill, outcome);
-        }
+    let (with_jobs, with_services): (Vec<_>, Vec<_>) =
+        outcomes.iter().partition(|outcome| outcome.cell.event.has_jobs());
+    for layout in with_services.chunk_by(|one, next| one.cell.layout == next.cell.layout) {
+        print_section(drill, layout);
+    }
+    if !with_jobs.is_empty() {
+        print_section(drill, &with_jobs);
     }
     println!(
         "\nA repeated cell shows medians, but the maximum for two holders. A * marks a figure that fails.\n"
@@ -26,26 +28,43 @@ pub(crate) fn print(drill: &Drill, outcomes: &[Outcome]) {
     }
 }
 
-fn print_row(cell: &str, build: &str, columns: [String; Figure::ALL.len()], remark: &str) {
-    let columns = columns.map(|column| format!("{column:>10}")).concat();
+/// Leaves out the figures that none of these cells has measured.
+fn print_section(drill: &Drill, outcomes: &[&Outcome]) {
+    let rounds = outcomes.iter().flat_map(|outcome| &outcome.rounds);
+    let mut figures = Figure::ALL.to_vec();
+    figures.retain(|&figure| rounds.clone().any(|round| !round.candidate[figure].is_nan()));
+
+    print_heading(&figures);
+    for outcome in outcomes {
+        print_cell(drill, outcome, &figures);
+    }
+}
+
+fn print_row(cell: &str, build: &str, columns: impl Iterator<Item = String>, remark: &str) {
+    let columns: String = columns.map(|column| format!("{column:>10}")).collect();
     println!("{}", format!("{cell:<27}{build:<8}{columns} {remark}").trim_end());
 }
 
-fn print_heading() {
-    let names = Figure::ALL.map(|figure| figure.name().split_once(' ').unwrap_or_default());
+fn print_heading(figures: &[Figure]) {
+    let names = figures.iter().map(|figure| figure.name().split_once(' ').unwrap_or_default());
     println!();
-    print_row("", "", names.map(|(first, _)| format!("{first} ")), "");
+    print_row("", "", names.clone().map(|(first, _)| format!("{first} ")), "");
     print_row("cell", "build", names.map(|(_, second)| format!("{second} ")), "result");
 }
 
-fn print_cell(drill: &Drill, outcome: &Outcome) {
+fn print_cell(drill: &Drill, outcome: &Outcome, figures: &[Figure]) {
     let cell = outcome.cell.to_string();
     let Ok(verdict) = &outcome.verdict else {
-        return print_row(&cell, &drill.candidate.name, Default::default(), "FAILED to run");
+        return print_row(
+            &cell,
+            &drill.candidate.name,
+            figures.iter().map(|_| String::new()),
+            "FAILED to run",
+        );
     };
 
     let candidate = candidate_summary(outcome);
-    let columns = Figure::ALL.map(|figure| {
+    let columns = figures.iter().map(|&figure| {
         let mark = if fails(verdict, figure) { '*' } else { ' ' };
         format!("{}{mark}", figure.format(candidate[figure]))
     });
@@ -53,7 +72,7 @@ fn print_cell(drill: &Drill, outcome: &Outcome) {
 
     for (index, build) in drill.baselines.iter().enumerate() {
         let baseline = baseline_summary(outcome, index);
-        let columns = Figure::ALL.map(|figure| format!("{} ", figure.format(baseline[figure])));
+        let columns = figures.iter().map(|&figure| format!("{} ", figure.format(baseline[figure])));
         let remark = if verdict.unfair_baselines.contains(&index) { "unsafe, so no baseline" } else { "" };
         print_row("", &build.name, columns, remark);
     }

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::cell::Cell;
+use crate::cell::{Cell, Event};
 use crate::exceptions::{Price, is_stated_unsafe};
 use crate::figures::{Figure, Figures};
 use crate::promises;
@@ -59,7 +59,7 @@ impl Verdict {
                 continue;
             }
 
-            for figure in Figure::ALL {
+            for figure in Figure::ALL.into_iter().filter(|&figure| is_compared(cell, figure)) {
                 verdict.compare(cell, figure, index, name, prices, rounds);
             }
         }
@@ -131,6 +131,14 @@ pub(crate) fn breaks_exclusion(cell: Cell, figures: &Figures) -> bool {
     figures[Figure::TwoHolders] > 0.0 && !is_stated_unsafe(cell)
 }
 
+/// Attempts to connect are a load only for servers that run. Elsewhere they are the price of a quick recovery.
+fn is_compared(cell: Cell, figure: Figure) -> bool {
+    if figure != Figure::Connections {
+        return true;
+    }
+    cell.event.slows_disk() || matches!(cell.event, Event::Nothing | Event::Crowd)
+}
+
 /// The greatest value that is not clearly worse than the baseline's. Two clients of one build differ by less.
 fn limit(figure: Figure, baseline: f64) -> f64 {
     let margin = match figure {
@@ -143,6 +151,10 @@ fn limit(figure: Figure, baseline: f64) -> f64 {
         Figure::ContendedGap => 3.0,
         Figure::NewClient => 1.5,
         Figure::Latency => 1.0,
+        // By chance, a job needs one more attempt to connect.
+        Figure::SlowestJob => 3.0,
+        Figure::Connections | Figure::SessionRequests => 10.0,
+        Figure::LocksStuck | Figure::FailedJobs | Figure::SessionsLeft => 0.0,
         // `GrantsResume` compares these waits. A faster new client must not count as a loss.
         Figure::Lag | Figure::SecondStop => f64::INFINITY,
     };

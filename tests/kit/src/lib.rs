@@ -17,6 +17,7 @@ pub mod python;
 pub mod redis_kind;
 pub mod resolver;
 pub mod rivals;
+pub mod servers;
 pub mod support;
 
 pub use clock_shim::{clock_shim, try_clock_shim};

@@ -16,11 +16,12 @@ const CAUTIOUS_LEADERS: usize = 4;
 /// The hash tags lead to the three masters of a Cluster. So an event hits the same locks of each client.
 const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
 const LONG_LOCK: &str = "{b}long";
+const AWAITED_LOCK: &str = "{b}awaited";
 const CONTENDED_LOCK: &str = "{b}contended";
 const CONTENDED_HOLD_TIME: Duration = Duration::from_millis(600);
-const WAIT_LIMIT: Duration = Duration::from_secs(4);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(4);
 /// New servers on a busy machine are slow at first.
-const SETUP_LIMIT: Duration = Duration::from_secs(20);
+pub(crate) const SETUP_LIMIT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Clone, Copy)]
@@ -31,6 +32,8 @@ pub(crate) struct Settings {
     pub(crate) short_ttl: Duration,
     /// The time between two calls for free locks.
     pub(crate) call_interval: Duration,
+    /// Whether a new client asks for the names that the running ones hold.
+    pub(crate) asks_for_held_names: bool,
     /// Whether the new client waits for all held names at once. Otherwise it tries one after the other.
     pub(crate) has_standbys: bool,
 }
@@ -53,9 +56,9 @@ impl Load {
     }
 
     /// Wins all elections, and leads in the background.
-    pub(crate) async fn lead(&self, locks: &Locks) -> Result<()> {
-        let mut pace = interval(spacing(locks.ttl(), LEADERS));
-        for name in names("leader", LEADERS) {
+    pub(crate) async fn lead(&self, clients: &[Locks]) -> Result<()> {
+        let mut pace = interval(spacing(clients[0].ttl(), LEADERS));
+        for (name, locks) in names("leader", LEADERS).zip(clients.iter().cycle()) {
             pace.tick().await;
             self.lead_one(locks.election(&name), name, "stopped").await?;
         }
@@ -115,6 +118,25 @@ impl Load {
         tokio::spawn(async move {
             let reason = guard.lost().await;
             load.report(&format!("lost {name} {reason:?}"));
+        });
+        Ok(())
+    }
+
+    /// Holds a lock for which the rival waits. It is never renewed, so no renewal can tell its holder of a loss in time.
+    pub(crate) async fn hold_against(&self, locks: &Locks, rival: &Locks) -> Result<()> {
+        let lock = locks.lock(AWAITED_LOCK).ttl(locks.max_ttl()).renew_at_most(Duration::from_millis(1));
+        let guard = lock.wait_at_most(SETUP_LIMIT).acquire().await?;
+        self.check_holder(AWAITED_LOCK, &guard);
+
+        let load = self.clone();
+        let awaited = rival.lock(AWAITED_LOCK).wait_at_most(locks.max_ttl());
+        tokio::spawn(async move {
+            while guard.is_valid() {
+                if let Ok(second) = awaited.acquire().await {
+                    return load.check_holder(AWAITED_LOCK, &second);
+                }
+                sleep(RETRY_INTERVAL).await;
+            }
         });
         Ok(())
     }
@@ -191,7 +213,7 @@ impl Load {
             sleep(RETRY_INTERVAL).await;
         };
 
-        if number == 0 {
+        if number == 0 && self.settings.asks_for_held_names {
             self.ask_for_held_names(&locks);
         }
 

@@ -1,37 +1,59 @@
-//! The client of the drills. Environment variables hold its configuration and the size of its load.
+//! The client of the drills. Environment variables hold its role, its configuration and the size of its load.
 //!
 //! It is built against each version of the library, so it may use only the API that they all have.
 //! Each line on stdin starts its next phase. It reports on stdout, and the runner computes the figures.
 
+mod connections;
 mod holders;
+mod job;
 mod load;
+mod releases;
 
 use std::path::Path;
 use std::str::FromStr;
 use std::time::Duration;
 use std::{env, io};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
+use redlock::LocksBuilder;
 use redlock::config::Config;
 use tokio::task::spawn_blocking;
 
 use load::{Load, Settings};
+use releases::Pair;
 
 /// A single new client could be slow by chance.
 const NEW_CLIENTS: usize = 3;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
+    let configuration: String = variable("CONFIGURATION")?;
+    let builder = Config::from_toml_str(&configuration, Path::new("drills.toml"))?.into_builder()?;
+
+    match variable::<String>("ROLE")?.as_str() {
+        "init" => job::init(builder).await?,
+        "job" => {
+            println!("ready");
+            await_phase("run").await?;
+            job::run(builder, &variable::<String>("LOCK_NAME")?, variable("WAITS")?).await;
+        }
+        "service" => return serve(builder).await,
+        role => bail!("ROLE must be init, job or service, not `{role}`"),
+    }
+    println!("ended");
+    Ok(())
+}
+
+async fn serve(builder: LocksBuilder) -> Result<()> {
     let load = Load::new(Settings {
         shards: variable("SHARDS")?,
         short_locks: variable("SHORT_LOCKS")?,
         short_ttl: Duration::from_millis(variable("SHORT_TTL_MS")?),
         call_interval: Duration::from_millis(variable("CALL_INTERVAL_MS")?),
         has_standbys: variable("HAS_STANDBYS")?,
+        asks_for_held_names: variable("ASKS_FOR_HELD_NAMES")?,
     });
 
-    let configuration: String = variable("CONFIGURATION")?;
-    let builder = Config::from_toml_str(&configuration, Path::new("drills.toml"))?.into_builder()?;
     let locks = builder.clone().init().await?;
     let rival = builder.clone().build().await?;
     let mut running = vec![locks.clone()];
@@ -41,14 +63,31 @@ async fn main() -> Result<()> {
     println!("connected");
 
     await_phase("hold").await?;
-    tokio::try_join!(load.lead(&locks), load.lead_cautiously(&running), load.hold(&locks))?;
+    // The first client takes the free locks. On a slow disk, its renewals would queue behind those writes.
+    let leading = if variable("SPREADS_LEADERS")? { &running[1..] } else { &running[..1] };
+    tokio::try_join!(load.lead(leading), load.lead_cautiously(&running), load.hold(&locks))?;
+
+    let mut pairs = Vec::new();
+    for number in 0..variable("RELEASES")? {
+        pairs.push(Pair::acquire(&locks, number).await?);
+    }
+    if variable("HAS_OLD_WAITER")? {
+        load.hold_against(&locks, &rival).await?;
+    }
     println!("holding");
 
     await_phase("call").await?;
     load.report("begin");
     tokio::spawn(load.clone().take_free_locks(locks.clone()));
     tokio::spawn(load.clone().contend(locks));
-    tokio::spawn(load.clone().contend(rival));
+    tokio::spawn(load.clone().contend(rival.clone()));
+
+    await_phase("event").await?;
+    load.report("event");
+    ensure!(connections::take_count() > 0, "the connections of this build are not counted");
+    for pair in pairs {
+        tokio::spawn(pair.pass_to(rival.clone(), load.clone()));
+    }
 
     await_phase("join").await?;
     for number in 0..NEW_CLIENTS {
@@ -59,6 +98,7 @@ async fn main() -> Result<()> {
     }
 
     await_phase("end").await?;
+    load.report(&format!("connections {}", connections::take_count()));
     load.report("end");
     println!("ended");
     Ok(())

@@ -1,6 +1,7 @@
 use super::*;
 use Figure::{
-    CautiousStopped, GrantsResume, Lag, Latency, LeadersStopped, LocksLost, SecondStop, TwoHolders,
+    CautiousStopped, Connections, FailedJobs, GrantsResume, Lag, Latency, LeadersStopped, LocksLost,
+    LocksStuck, SecondStop, SessionsLeft, TwoHolders,
 };
 
 const PRICES: &[Price] =
@@ -36,6 +37,11 @@ fn broken_promise_fails_although_the_releases_break_it_too() {
         ("sentinel/replica-frozen", CautiousStopped, 0.0),
         ("zookeeper/outage", Lag, 3.0),
         ("zookeeper/shorter-outage", SecondStop, 1.5),
+        ("zookeeper/slow-disk", SessionsLeft, 0.0),
+        ("cluster/created", FailedJobs, 0.0),
+        ("sentinel/failover-release", LocksStuck, 0.0),
+        ("etcd/emptied", Lag, 23.0),
+        ("three-redis/emptied", Lag, 3.0),
     ];
 
     for (cell, figure, limit) in cases {
@@ -56,6 +62,13 @@ fn exemption_covers_only_its_figure() {
 #[test]
 fn latency_of_too_few_locks_is_not_compared() {
     assert_eq!(judge("etcd/gateway", &[round(Latency, [9.0, f64::NAN, f64::NAN])]), Verdict::default());
+}
+
+#[test]
+fn attempts_to_connect_are_compared_only_while_the_servers_run() {
+    let rounds = repeated(Connections, [150.0, 150.0, 20.0]);
+    assert_eq!(judge("cluster/slow-disk", &rounds).regressions, [(Connections, 1)]);
+    assert_eq!(judge("cluster/outage", &rounds), Verdict::default());
 }
 
 #[test]

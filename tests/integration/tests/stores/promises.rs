@@ -9,7 +9,6 @@ mod faults;
 mod features;
 mod fixture;
 mod manual;
-mod servers;
 mod stores;
 mod waiters;
 

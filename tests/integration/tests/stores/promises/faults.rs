@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use redlock::blocking::{Lock, LockGuard};
 use redlock::{ExtendError, Instant, LostReason, NodeVote, ReleaseError};
+use redlock_testkit::servers::Servers;
 use redlock_testkit::support::eventually;
 
 use super::fixture::{Fixture, Tier, assert_not_before, finish, hold, next_token};
-use super::servers::Servers;
 use super::stores::Survival;
 
 /// The longest pause between two attempts to connect.
 const RECONNECT_TIME: Duration = Duration::from_secs(2);
 
-type Fault = fn(&Servers);
+type Fault = fn(&Servers) -> anyhow::Result<()>;
 
 pub(super) fn tokens_rise_after_a_restart(fixture: &Fixture, name: &str) {
     if let Some(survival) = fixture.store.restart {
@@ -40,7 +40,7 @@ fn assert_tokens_rise(fixture: &Fixture, name: &str, fault: Fault, survival: Sur
         let before = next_token(&old_client, name);
 
         let began = Instant::now();
-        fault(&fixture.servers);
+        fault(&fixture.servers).unwrap();
         if survival == Survival::Guarded {
             pass_quarantine(fixture, began);
         }
@@ -90,7 +90,7 @@ fn assert_survival(fixture: &Fixture, name: &str, fault: Fault, survival: Surviv
         }
     }
 
-    fault(&fixture.servers);
+    fault(&fixture.servers).unwrap();
 
     let rival = fixture.client();
     let lets_rival_in = matches!(survival, Survival::Restored | Survival::Lost);
@@ -154,7 +154,7 @@ pub(super) fn outage_is_reported_and_ends(fixture: &Fixture, name: &str) {
     assert!(other.try_acquire().is_err());
 
     let began = Instant::now();
-    fixture.servers.restart();
+    fixture.servers.restart().unwrap();
     if survival == Survival::Guarded {
         pass_quarantine(fixture, began);
     }
@@ -173,7 +173,8 @@ pub(super) fn minority_fails_unnoticed(fixture: &Fixture, name: &str) {
     }
     let guard = fixture.client().lock(name).acquire().unwrap();
 
-    fixture.servers.kill_minority();
+    let follower = fixture.servers.follower().unwrap();
+    fixture.servers.members()[follower].kill();
     let rival = fixture.client();
     assert!(rival.lock(name).wait_at_most(2 * guard.ttl().get()).acquire().is_err());
     assert!(guard.is_valid(), "{guard:?}");

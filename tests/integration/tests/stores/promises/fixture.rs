@@ -11,10 +11,10 @@ use redlock::blocking::{LockGuard, Locks};
 use redlock::config::Config;
 use redlock::{AcquireError, FencingToken, Instant, LocksBuilder};
 use redlock_testkit::child::Process;
+use redlock_testkit::servers::{Options, Servers};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, SHORT_TTL};
 use tempfile::TempDir;
 
-use super::servers::Servers;
 use super::stores::Store;
 
 /// An upper bound allows this time for the waiter's next attempt, and for the scheduler.
@@ -38,14 +38,14 @@ pub(super) struct Fixture {
 impl Fixture {
     pub(super) fn start(store: &'static Store, tier: Tier) -> Self {
         let folder = TempDir::new().unwrap();
-        let members = if tier == Tier::First { 1 } else { 3 };
-        let servers = Servers::start(store.layout, members, folder.path());
+        let ensemble_size = if tier == Tier::First { 1 } else { 3 };
+        let servers = Options { ensemble_size, ..Options::default() }.start(store.layout).unwrap();
 
-        let mut config = format!("[lock.{}]\n{}\n", store.table, servers.config());
+        let mut config = store.layout.configuration(&servers.addresses());
         if tier == Tier::First {
             config += &format!("nodeTimeout = \"{NODE_TIMEOUT:?}\"\nexpiration = \"{SHORT_TTL:?}\"\n");
         }
-        if tier == Tier::First && servers.count() > 0 {
+        if tier == Tier::First && !servers.members().is_empty() {
             config += &format!("connectTimeout = \"{CONNECT_TIMEOUT:?}\"\n");
         }
 

@@ -31,7 +31,7 @@ fn table_of_features_matches_the_tests() {
 fn row_of(store: &Store) -> Vec<String> {
     vec![
         store.name.to_owned(),
-        format!("`[lock.{}]`", store.table),
+        format!("`[lock.{}]`", store.layout.table()),
         survival_text(store.restart).to_owned(),
         survival_text(store.flush).to_owned(),
         dead_holder_text(store),

@@ -2,14 +2,12 @@
 
 use std::time::Duration;
 
-use super::servers::Layout;
+use redlock_testkit::servers::Layout;
 
 pub(super) struct Store {
     /// Its row in the manual's table of promises.
     pub(super) name: &'static str,
     pub(super) layout: Layout,
-    /// Its table in a configuration file.
-    pub(super) table: &'static str,
     pub(super) features: Features,
     /// All servers restart. `None` if there are none.
     pub(super) restart: Option<Survival>,
@@ -63,8 +61,7 @@ const WITHOUT_QUEUE: Features = Features { shares: false, queues: false, ..ALL_F
 
 pub(super) const THREE_REDIS: Store = Store {
     name: "three Redis",
-    layout: Layout::Redis(3),
-    table: "redlock",
+    layout: Layout::ThreeRedis,
     features: ALL_FEATURES,
     restart: Some(Survival::Guarded),
     flush: Some(Survival::Guarded),
@@ -76,8 +73,7 @@ pub(super) const THREE_REDIS: Store = Store {
 
 pub(super) const ONE_REDIS: Store = Store {
     name: "one Redis",
-    layout: Layout::Redis(1),
-    table: "redis",
+    layout: Layout::OneRedis,
     restart: Some(Survival::Restored),
     // Without a marker, a flush looks like the deletion of one key.
     flush: Some(Survival::Lost),
@@ -96,8 +92,7 @@ pub(super) const CLUSTER: Store = Store {
 
 pub(super) const ONE_MEMCACHED: Store = Store {
     name: "one memcached",
-    layout: Layout::Memcached(1),
-    table: "memcache",
+    layout: Layout::OneMemcached,
     features: Features { column: "memcached", notifies: false, lists: false, ..WITHOUT_QUEUE },
     rounding: Duration::from_secs(3),
     revoked_rounding: Duration::from_secs(8),
@@ -107,7 +102,7 @@ pub(super) const ONE_MEMCACHED: Store = Store {
 
 pub(super) const THREE_MEMCACHED: Store = Store {
     name: "three memcached",
-    layout: Layout::Memcached(3),
+    layout: Layout::ThreeMemcached,
     features: ONE_MEMCACHED.features,
     rounding: ONE_MEMCACHED.rounding,
     revoked_rounding: ONE_MEMCACHED.revoked_rounding,
@@ -118,7 +113,6 @@ pub(super) const THREE_MEMCACHED: Store = Store {
 pub(super) const ETCD: Store = Store {
     name: "etcd",
     layout: Layout::Etcd,
-    table: "etcd",
     features: Features { column: "etcd", ..WITHOUT_QUEUE },
     restart: Some(Survival::Kept),
     flush: None,
@@ -130,7 +124,6 @@ pub(super) const ETCD: Store = Store {
 pub(super) const ZOOKEEPER: Store = Store {
     name: "ZooKeeper",
     layout: Layout::ZooKeeper,
-    table: "zookeeper",
     features: Features { column: "ZooKeeper", holds_at_least: false, revokes: false, ..WITHOUT_QUEUE },
     restart: Some(Survival::Kept),
     flush: None,
@@ -141,7 +134,6 @@ pub(super) const ZOOKEEPER: Store = Store {
 pub(super) const DIRECTORY: Store = Store {
     name: "a directory",
     layout: Layout::Directory,
-    table: "file",
     features: Features { column: "`file`", notifies: cfg!(target_os = "linux"), ..WITHOUT_QUEUE },
     restart: None,
     flush: Some(Survival::Lost),

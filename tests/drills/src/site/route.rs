@@ -4,7 +4,7 @@
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 use redlock_testkit::network::{Network, Protocol, Proxy};
 
 use crate::cell::Event;
@@ -19,12 +19,13 @@ const GATEWAY_RESTART_TIME: Duration = Duration::from_millis(1_800);
 pub(super) struct Route {
     pub(super) addresses: Vec<String>,
     gateway: Option<Network>,
+    _link: Option<DistantLink>,
 }
 
 impl Route {
     pub(super) fn new(addresses: Vec<String>, event: Event) -> Result<Self> {
         if !event.needs_gateway() {
-            return Ok(Self { addresses, gateway: None });
+            return Ok(Self { addresses, gateway: None, _link: None });
         }
         Ok(Self::through(Network::start_for(Protocol::Bytes, &addresses, 1)?, event))
     }
@@ -33,7 +34,12 @@ impl Route {
         if event == Event::Distant {
             add_distance(&gateway, NEAR);
         }
-        Self { addresses: gateway.reached_at(0), gateway: Some(gateway) }
+        Self { addresses: gateway.reached_at(0), gateway: Some(gateway), _link: None }
+    }
+
+    /// Keeps a link open for as long as this route.
+    pub(super) fn with_link(self, link: Option<DistantLink>) -> Self {
+        Self { _link: link, ..self }
     }
 
     pub(super) fn proxies(&self) -> impl Iterator<Item = &Proxy> {
@@ -49,26 +55,15 @@ impl Route {
         }
     }
 
-    /// Causes an event that leaves the servers alone.
-    pub(super) fn cause(&self, event: Event) -> Result<()> {
-        if let Some(outage) = event.outage() {
-            self.proxies().for_each(Proxy::crash);
+    /// Causes an outage, or restarts the gateway.
+    pub(super) fn interrupt(&self, event: Event) {
+        self.proxies().for_each(Proxy::crash);
+        if event.outage().is_some() {
             self.proxies().for_each(Proxy::reset);
-            sleep(outage);
-            self.proxies().for_each(Proxy::recover);
-            return Ok(());
         }
 
-        match (event, &self.gateway) {
-            (Event::Nothing | Event::Distant, _) => {}
-            (Event::Gateway, Some(gateway)) => {
-                gateway.proxies().for_each(Proxy::crash);
-                sleep(GATEWAY_RESTART_TIME);
-                gateway.proxies().for_each(Proxy::recover);
-            }
-            _ => bail!("this layout has no event {event:?}"),
-        }
-        Ok(())
+        sleep(event.outage().unwrap_or(GATEWAY_RESTART_TIME));
+        self.proxies().for_each(Proxy::recover);
     }
 }
 

@@ -1,0 +1,135 @@
+//! Translates common options into the settings of each store.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use redlock::testing::servers::{
+    EtcdEnsemble, MemcachedServer, RedisCluster, RedisFleet, RedisOptions, RedisSentinels, RedisServer,
+    ZooKeeperEnsemble,
+};
+use tempfile::TempDir;
+
+use super::{Layout, Servers, statistic};
+use crate::support::{steady_cluster, steady_sentinels};
+
+/// memcached counts its own descriptors towards its limit of connections. It has about this many with one thread.
+const MEMCACHED_DESCRIPTORS: usize = 12;
+
+#[derive(Debug, Clone, Copy)]
+pub struct Options {
+    /// The number of members of etcd or ZooKeeper.
+    pub ensemble_size: usize,
+    /// Whether the first master of a Cluster has a replica.
+    pub has_cluster_replica: bool,
+    /// Whether Sentinel, a Cluster and ZooKeeper outlast a stall. Otherwise they fail over after 1 or 2 s.
+    pub is_steady: bool,
+    /// Whether each write is flushed before its reply. A disk that other tests keep busy can then outlast a TTL.
+    pub flushes_writes: bool,
+    /// The number of connections that each member accepts from clients. etcd has no such setting.
+    pub connection_limit: Option<usize>,
+    /// ZooKeeper's `maxSessionTimeout`.
+    pub longest_session: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            ensemble_size: 3,
+            has_cluster_replica: false,
+            is_steady: true,
+            flushes_writes: false,
+            connection_limit: None,
+            longest_session: Duration::from_secs(60),
+        }
+    }
+}
+
+impl Options {
+    /// Starts the servers, and waits until they serve.
+    pub fn start(self, layout: Layout) -> Result<Servers> {
+        let servers = match layout {
+            Layout::ThreeRedis => Servers::Redis(RedisFleet::start_with(3, &self.redis())?),
+            Layout::OneRedis => Servers::Redis(RedisFleet::start_with(1, &self.redis())?),
+            Layout::Sentinel => Servers::Sentinel(self.start_sentinels()?),
+            Layout::Cluster => Servers::Cluster(Box::new(self.start_cluster()?)),
+            Layout::ThreeMemcached => Servers::Memcached(self.start_memcached(3)?),
+            Layout::OneMemcached => Servers::Memcached(self.start_memcached(1)?),
+            Layout::Etcd => Servers::Etcd(Box::new(self.start_etcd()?)),
+            Layout::ZooKeeper => Servers::ZooKeeper(self.start_zookeeper()?),
+            Layout::Directory => Servers::Directory(TempDir::new()?),
+        };
+
+        if let Some(limit) = self.connection_limit {
+            for master in servers.redis_masters() {
+                limit_connections(master, limit)?;
+            }
+        }
+        Ok(servers)
+    }
+
+    fn redis(self) -> RedisOptions {
+        let options = RedisServer::options();
+        if self.flushes_writes { options.persistent() } else { options }
+    }
+
+    fn start_sentinels(self) -> Result<RedisSentinels> {
+        let group = RedisSentinels::start_with(&self.redis())?;
+        Ok(if self.is_steady { steady_sentinels(group) } else { group })
+    }
+
+    fn start_cluster(self) -> Result<RedisCluster> {
+        let cluster = if self.has_cluster_replica {
+            ensure!(!self.flushes_writes, "the fixture for a Cluster with a replica has no AOF");
+            RedisCluster::start_with_replica(3)?
+        } else {
+            RedisCluster::start_with(3, &self.redis())?
+        };
+        Ok(if self.is_steady { steady_cluster(cluster) } else { cluster })
+    }
+
+    fn start_memcached(self, count: usize) -> Result<Vec<MemcachedServer>> {
+        let mut options = MemcachedServer::options().arg("-M");
+        if let Some(limit) = self.connection_limit {
+            options = options.arg(format!("--conn-limit={}", limit + MEMCACHED_DESCRIPTORS));
+        }
+        (0..count).map(|_| Ok(options.start()?)).collect()
+    }
+
+    fn start_etcd(self) -> Result<EtcdEnsemble> {
+        let arguments: &[&str] = if self.flushes_writes {
+            // A flush delays heartbeats. These are the defaults of etcd, which the fixture halves.
+            &["--heartbeat-interval=100", "--election-timeout=1000"]
+        } else {
+            &["--unsafe-no-fsync"]
+        };
+        Ok(EtcdEnsemble::options().args(arguments.iter().copied()).start(self.ensemble_size)?)
+    }
+
+    fn start_zookeeper(self) -> Result<ZooKeeperEnsemble> {
+        let mut options = ZooKeeperEnsemble::options().longest_session(self.longest_session);
+        if self.is_steady {
+            // A follower may lag for the usual 10 s, although the ticks are short.
+            options = options.setting("syncLimit", "50");
+        }
+        if self.flushes_writes {
+            options = options.setting("forceSync", "yes");
+        }
+        if let Some(limit) = self.connection_limit {
+            options = options.setting("maxClientCnxns", &limit.to_string());
+        }
+        Ok(options.start(self.ensemble_size)?)
+    }
+}
+
+/// Redis counts the connections of sentinels, replicas and other members towards its limit.
+fn limit_connections(master: &RedisServer, limit: usize) -> Result<()> {
+    let info = master.command(&["INFO"])?;
+    let mut open = 0;
+    for label in ["connected_clients:", "connected_slaves:", "cluster_connections:"] {
+        open += statistic(info.text().unwrap_or_default(), label)?;
+    }
+
+    // One connection was that of the query.
+    master.command(&["CONFIG", "SET", "maxclients", &(open - 1 + limit).to_string()])?;
+    Ok(())
+}
