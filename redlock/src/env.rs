@@ -31,7 +31,7 @@ pub(crate) use panics::catch_panic;
 pub(crate) use process::Process;
 #[cfg(feature = "redis")]
 pub(crate) use real::callers_runtime;
-pub(crate) use real::{RealEnv, block_on, is_in_async_task, wait_for};
+pub(crate) use real::{RealEnv, block_on, is_in_async_task, spawn_callback, wait_for};
 pub(crate) use supervisor::Supervisor;
 
 impl Instant {

@@ -83,7 +83,8 @@
 //! # Runtime
 //! Each `Locks` has two threads of its own, one for I/O and one for timers. So locks are renewed, watched and
 //! released even while the caller's runtime is busy or gone. Any executor can poll the futures.
-//! Up to 64 helper threads look up names, read files and run callbacks. Once started, they stay too.
+//! Up to 64 helper threads look up names and open directories. Once started, they stay too.
+//! A callback, or the read of a secret, gets a thread that ends with it.
 //! All clients of a process share one thread for the log.
 //!
 //! Threads do not survive a `fork()`: build `Locks` after it, in each process.
@@ -92,9 +93,9 @@
 //! | code | if it panics | if it blocks |
 //! |---|---|---|
 //! | `tracing` subscriber | The line is dropped, and counted. | Lines wait, and then are dropped. Calls wait for 200 ms, once. See [the limits](#observability). |
-//! | [credentials provider](LocksBuilder::credentials_provider) | The login is repeated. | Only logins wait. A node has at most two blocked calls. |
+//! | [credentials provider](LocksBuilder::credentials_provider) | The login is repeated. | Only logins wait. While two calls for a node are blocked, it gets no further login. |
 //! | [password](LocksBuilder::password_file) and [TLS](TlsFiles) files | | Their last content is used after a second, until that read returns. A start needs their first read. |
-//! | [overrun hook](Election::on_overrun) | Nothing else happens. | It occupies a helper thread. |
+//! | [overrun hook](Election::on_overrun) | Nothing else happens. | It occupies a thread. |
 //! | `metrics` recorder | The value is lost. | **It must not:** renewals stop. |
 //! | [your own store](node::Node) | The request fails, with an unknown effect. | **It must not:** renewals stop. |
 //! | a task on [`Locks::env`] | The task ends. | **It must not:** renewals stop. |
@@ -164,9 +165,14 @@
 //! begin with `redlock::`. Events at INFO and above mark a change of state (a node is down, a lock is lost)
 //! and are not repeated for every attempt. Every acquisition is a DEBUG span.
 //!
-//! The subscriber gets these events, and those of the stores' clients, on the thread `redlock-log`. That thread enters
-//! the caller's current span. Calls wait up to 200 ms for their lines, the notice of a loss 5 ms, and the exit of the
-//! process 1 s. These parts still run in place, and must not block:
+//! The subscriber gets these events, and those of the stores' clients, on the thread `redlock-log`. Calls wait up to
+//! 200 ms for each of their lines, the notice of a loss 5 ms, and the exit of the process 1 s.
+//!
+//! That thread enters the caller's innermost span for each line, which `FmtSpan::ACTIVE` shows. A per-layer filter on an
+//! outer span does not apply there. Under `cargo test`, `with_test_writer` shows the lines with the test that started
+//! the thread.
+//!
+//! These parts still run in place, and must not block:
 //!
 //! * The subscriber's filters, and its handling of spans. Above DEBUG, only ZooKeeper's client opens spans. Those are
 //!   closed on the log thread.

@@ -252,7 +252,8 @@ impl Election {
     /// [work token](Term::working) lives. **A spawned thread or task without a token is not seen.**
     ///
     /// The hook runs on a helper thread of the library, however busy the program is, and at most once for a
-    /// leadership. A hook that blocks or panics stops no renewal. It waits up to 50 ms for the log.
+    /// leadership. A hook that blocks or panics stops no renewal. It first waits for the log: for half of the
+    /// allowance for clock drift, and 50 ms at most. With a hook, a lost leadership is not released while its work runs.
     pub fn on_overrun(mut self, hook: impl Fn(&Overrun) + Send + Sync + 'static) -> Self {
         self.on_overrun = Some(OnOverrun::Call(Arc::new(hook)));
         self

@@ -166,6 +166,18 @@ impl Held {
         }
     }
 
+    /// Keeps the keys on the nodes after a loss, until the guard and its work tokens have ended.
+    pub(crate) fn keep_until_stopped(&self) {
+        for hold in &self.holds {
+            hold.lease.step(Event::KeepUntilStopped);
+        }
+    }
+
+    /// The time by which the keys outlast the validity, if the clocks agree.
+    pub(crate) fn drift_allowance(&self) -> Duration {
+        self.min_of(|hold| hold.lease.driver.drift.allowance(hold.ttl))
+    }
+
     /// Extends the lock now, by one round to the nodes, and returns the new end of its validity. Renewal
     /// happens automatically; call this before a step that needs most of the TTL.
     ///

@@ -32,6 +32,7 @@ use crate::id::LockName;
 ///   may return or be cancelled. None of them waits for the token. The last token releases the lock in the background.
 ///   After [`let_expire`](crate::LockGuard::let_expire), it leaves the lock to expire instead.
 /// * [`Locks::shutdown`](crate::Locks::shutdown) waits for it and counts it as an open guard, also after a loss.
+/// * After a loss, its keys stay on the nodes until they expire.
 /// * A leadership has [further rules](crate::Term::working).
 ///
 /// **A token stops no work, and prevents no loss.** Let the work check [`Held::is_valid`] between its steps, and use
@@ -50,6 +51,8 @@ impl Held {
     #[must_use = "the work counts as ended as soon as its token is dropped"]
     pub fn working(&self) -> Option<Working> {
         let work = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
+        self.keep_until_stopped();
+
         Some(Working { name: self.name().clone(), _work: work })
     }
 

@@ -47,6 +47,32 @@ pub(super) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> 
     std::thread::Builder::new().name(name.into()).stack_size(STACK_SIZE).spawn(work).map(drop)
 }
 
+/// Runs code of the user that may block, within the library's runtime.
+///
+/// It gets a thread that ends with it. The threads of [`Env::spawn_blocking`] would stay, and name lookups need them.
+/// They stand in if no thread can start, and in other environments.
+pub(crate) fn spawn_callback(env: &dyn Env, callback: Box<dyn FnOnce() + Send>) {
+    let runtime = match Handle::try_current() {
+        Ok(runtime) if is_library_thread() => runtime,
+        _ => return env.spawn_blocking(callback),
+    };
+
+    // A failed start drops its closure, so the callback follows through a channel.
+    let (sender, receiver) = oneshot::channel::<Box<dyn FnOnce() + Send>>();
+    let thread = std::thread::Builder::new().name("redlock-call".into()).stack_size(STACK_SIZE);
+    let started = thread.spawn(move || {
+        let _context = runtime.enter();
+        if let Ok(callback) = block_on(receiver) {
+            callback();
+        }
+    });
+
+    match started {
+        Ok(_) => drop(sender.send(callback)),
+        Err(_) => env.spawn_blocking(callback),
+    }
+}
+
 /// The environment of one `Locks`. Its threads end after the last task that uses it.
 pub(crate) struct RealEnv {
     process: Process,

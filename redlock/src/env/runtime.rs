@@ -23,7 +23,7 @@ thread_local! {
     static WAKEUP_HOOK: Cell<fn()> = const { Cell::new(|| ()) };
 }
 
-/// Calls `hook` now, and whenever the runtime of this thread wakes up.
+/// Calls `hook` now, and whenever the runtime of this thread wakes up or gets a task.
 pub(super) fn set_wakeup_hook(hook: fn()) {
     WAKEUP_HOOK.set(hook);
     hook();
@@ -70,6 +70,8 @@ pub(super) fn spawner(runtime: &Handle) -> mpsc::UnboundedSender<BoxFuture<'stat
     let (sender, mut tasks) = mpsc::unbounded_channel();
     runtime.spawn(async move {
         while let Some(task) = tasks.recv().await {
+            // A busy thread may not sleep for a long time.
+            WAKEUP_HOOK.get()();
             tokio::spawn(task);
         }
     });

@@ -107,9 +107,9 @@ impl Drop for AcquisitionSpan<'_> {
     fn drop(&mut self) {
         self.meters.waited();
 
-        // A granted lock must reach its caller while it is valid.
+        // A granted lock must reach its caller while it is valid, and a call may have reached its time limit.
         if !matches!(self.outcome, Outcome::Acquired | Outcome::Cancelled) {
-            log::flush();
+            log::flush_within(log::SHORT_WAIT);
         }
 
         // Without metrics and a span, the clock need not be read.

@@ -6,7 +6,7 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use super::log::{LOSS_WAIT, event};
+use super::log::{SHORT_WAIT, event};
 use super::rounded;
 use super::target::{ELECTION, LOCK, LOCKS, NODE, SETTINGS};
 use crate::id::{FencingToken, LockName};
@@ -188,7 +188,7 @@ pub(super) fn ended_without_round(lock: &LockName, outcome: &str, waited: Durati
 }
 
 pub(crate) fn lock_lost(lock: &LockName, reason: LostReason) {
-    event!(WARN, LOCK, wait: LOSS_WAIT, lock = &*lock.to_string(), reason = &*reason.to_string(), "lock is lost");
+    event!(WARN, LOCK, wait: SHORT_WAIT, lock = &*lock.to_string(), reason = &*reason.to_string(), "lock is lost");
 }
 
 pub(crate) fn lock_not_held(lock: &LockName, reason: LostReason) {
@@ -212,11 +212,11 @@ pub(crate) fn release_unconfirmed(lock: &LockName, nodes: impl Display) {
 }
 
 pub(super) fn more_locks_affected(event: &str) {
-    event!(WARN, LOCK, wait: LOSS_WAIT, event, "more locks are affected; only DEBUG names them for up to a minute");
+    event!(WARN, LOCK, wait: SHORT_WAIT, event, "more locks are affected; only DEBUG names them for up to a minute");
 }
 
 pub(super) fn lock_affected(lock: &LockName, event: &str) {
-    event!(DEBUG, LOCK, wait: LOSS_WAIT, lock = &*lock.to_string(), event, "lock is affected too");
+    event!(DEBUG, LOCK, wait: SHORT_WAIT, lock = &*lock.to_string(), event, "lock is affected too");
 }
 
 pub(crate) fn leads(election: &LockName, epoch: FencingToken, candidate: impl Display) {

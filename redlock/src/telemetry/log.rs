@@ -17,8 +17,8 @@ use crate::env::{LogThread, RealEnv, catch_panic};
 
 /// The longest time for which a stalled log delays a call.
 pub(super) const CALL_WAIT: Duration = Duration::from_millis(200);
-/// The same for the notice of a loss. The holder may abort next, but it must stop before another one begins.
-pub(crate) const LOSS_WAIT: Duration = Duration::from_millis(5);
+/// The same for a result that is due now, such as a loss. The program may abort next, so the log gets a moment.
+pub(crate) const SHORT_WAIT: Duration = Duration::from_millis(5);
 /// The same for the overrun hook. Its line is the only explanation of an abort.
 pub(crate) const OVERRUN_WAIT: Duration = Duration::from_millis(50);
 

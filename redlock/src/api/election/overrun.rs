@@ -1,8 +1,9 @@
 //! The reaction to work that outlives its leadership.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use crate::env::{Env, catch_panic};
+use crate::env::{Env, catch_panic, spawn_callback};
 use crate::telemetry::log;
 use crate::{FencingToken, LockName, LostReason};
 
@@ -27,20 +28,25 @@ pub(super) enum OnOverrun {
 
 impl OnOverrun {
     /// Reacts on a helper thread, because the hook and the log may block.
-    pub(super) async fn react(self, overrun: Overrun, env: &dyn Env) {
+    pub(super) async fn react(self, overrun: Overrun, drift_allowance: Duration, env: &dyn Env) {
         let must_abort = matches!(self, Self::Abort);
 
-        env.spawn_blocking(Box::new(move || {
-            log::flush_within(log::OVERRUN_WAIT);
-            match self {
-                Self::Call(hook) => _ = catch_panic(|| hook(&overrun)),
-                Self::Abort => std::process::abort(),
-            }
-        }));
+        // The next leader can begin when the allowance has passed.
+        let log_wait = log::OVERRUN_WAIT.min(drift_allowance / 2);
+        spawn_callback(
+            env,
+            Box::new(move || {
+                log::flush_within(log_wait);
+                match self {
+                    Self::Call(hook) => _ = catch_panic(|| hook(&overrun)),
+                    Self::Abort => std::process::abort(),
+                }
+            }),
+        );
 
         // All helper threads may be stuck, in a process that can start no more.
         if must_abort {
-            env.sleep_until(env.now().saturating_add(log::OVERRUN_WAIT)).await;
+            env.sleep_until(env.now().saturating_add(log_wait)).await;
             std::process::abort();
         }
     }

@@ -139,6 +139,11 @@ impl ElectionState {
         // Only an end in good order restores the priority.
         self.is_demoted.store(true, Ordering::Relaxed);
 
+        // A release at the loss would let the next leader begin before the hook has run.
+        if on_overrun.is_some() {
+            term.held.keep_until_stopped();
+        }
+
         self.meters.won(term.epoch);
         events::leads(term.name(), term.epoch, &term.candidate);
 
@@ -213,7 +218,7 @@ impl ElectionState {
         if self.is_working(epoch) {
             self.meters.overran();
             events::work_overruns(&name, epoch);
-            on_overrun.react(Overrun { name, epoch, reason }, &*env).await;
+            on_overrun.react(Overrun { name, epoch, reason }, held.drift_allowance(), &*env).await;
         }
     }
 }

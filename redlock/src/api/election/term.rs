@@ -257,7 +257,7 @@ impl Term {
     }
 
     /// Refuses a round to the nodes after a stall or the grace, because it would extend the term.
-    fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
+    pub(super) fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
         if !self.is_forked() && (self.has_stalled() || self.is_left_to_expire()) && self.is_valid() {
             return Err(ExtendError::Lost(LostReason::Stalled));
         }

@@ -8,12 +8,13 @@ use crate::telemetry::events;
 
 impl Term {
     /// Returns a token that keeps the leadership while work runs in another thread or task: see [`Working`]. Returns
-    /// `None` once the leadership has ended. The work must not begin then.
+    /// `None` once the leadership has ended, or is not renewed after a stall or the grace. The work must not begin then.
     ///
     /// A token can outlast the future of the work, or the [`Leadership`](crate::Leadership). Until it is dropped:
     ///
-    /// * The leadership is not resigned, and this candidate does not campaign again.
+    /// * The leadership is not resigned, and this `Election` and its clones do not campaign again.
     /// * [`stop_requested`](Term::stop_requested) completes at once. [Heartbeats](Term::heartbeat) are still due.
+    ///   Without a heartbeat timeout, work that hangs leads on, even if its future has failed.
     /// * The leadership is renewed until the [`grace`](crate::Election::grace) after a request to step down has
     ///   passed. Then it is left to expire, and is lost as [`Stalled`](crate::LostReason::Stalled). So choose a grace
     ///   that outlasts the work.
@@ -21,6 +22,7 @@ impl Term {
     ///   [overrun hook](crate::Election::on_overrun) is called.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
     pub fn working(&self) -> Option<Working> {
+        self.refuse_if_stalled().ok()?;
         self.held.working()
     }
 

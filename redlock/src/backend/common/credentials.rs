@@ -7,14 +7,10 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
-use tokio::sync::{Mutex, Notify};
+use tokio::sync::Notify;
 
 use super::helper_threads::HelperThreads;
-use super::task::within;
-use crate::env::{Env, catch_panic};
-
-/// A poll of the provider that takes longer counts as blocked, and the next one gets another thread.
-const MAX_TURN: Duration = Duration::from_millis(50);
+use crate::env::{Env, catch_panic, spawn_callback};
 
 /// The threads on which one node calls the provider. The second one serves while an earlier call hangs.
 pub(crate) type ProviderThreads = HelperThreads<2>;
@@ -77,13 +73,7 @@ type Fetch = dyn Fn(String) -> BoxFuture<'static, Result<Credentials, String>> +
 
 /// The application's callback. Its panics are caught, so configurations that contain it stay unwind safe.
 #[derive(Clone)]
-pub(crate) struct Provider(Arc<AssertUnwindSafe<Callback>>);
-
-struct Callback {
-    fetch: Box<Fetch>,
-    /// The nodes take turns, so that a provider that does not block needs only one helper thread.
-    turn: Mutex<()>,
-}
+pub(crate) struct Provider(Arc<AssertUnwindSafe<Box<Fetch>>>);
 
 impl Provider {
     pub(crate) fn new<F, E>(fetch: impl Fn(String) -> F + Send + Sync + 'static) -> Self
@@ -92,7 +82,7 @@ impl Provider {
         E: fmt::Display,
     {
         let fetch = move |server| fetch(server).map_err(|error| error.to_string()).boxed();
-        Self(Arc::new(AssertUnwindSafe(Callback { fetch: Box::new(fetch), turn: Mutex::new(()) })))
+        Self(Arc::new(AssertUnwindSafe(Box::new(fetch))))
     }
 
     /// Calls the provider. Each poll runs on a helper thread, so a provider that blocks stops no renewal. A provider
@@ -100,30 +90,53 @@ impl Provider {
     pub(crate) async fn fetch(
         &self,
         server: &str,
-        env: &dyn Env,
+        env: &Arc<dyn Env>,
         threads: &ProviderThreads,
     ) -> Result<Credentials, String> {
         let callback = Arc::clone(&self.0);
         let server = server.to_owned();
-        let mut fetching = async move { (callback.fetch)(server).await }.boxed();
+        let future = async move { (callback.0)(server).await }.boxed();
+        let mut call = Call { future: Some(future), env: Arc::clone(env) };
         let wakeup = Arc::new(Wakeup::default());
 
         loop {
             let waker = Waker::from(Arc::clone(&wakeup));
-            let poll = move || {
-                let result = catch_panic(|| fetching.poll_unpin(&mut Context::from_waker(&waker)))?;
-                Some((result, fetching))
-            };
-
-            let turn = within(env, MAX_TURN, self.0.turn.lock()).await;
-            fetching = match threads.run(env, poll).await.flatten() {
+            let poll = move || Some((call.poll(&waker)?, call));
+            call = match threads.run(&**env, poll).await.flatten() {
                 Some((Poll::Ready(result), _)) => return result,
-                Some((Poll::Pending, fetching)) => fetching,
+                Some((Poll::Pending, call)) => call,
                 None => return Err("it panicked".to_owned()),
             };
-            drop(turn);
 
             wakeup.0.notified().await;
+        }
+    }
+}
+
+/// One call of the provider. After a timeout, its destructors run on a helper thread too.
+struct Call {
+    /// `None` once it has ended.
+    future: Option<BoxFuture<'static, Result<Credentials, String>>>,
+    env: Arc<dyn Env>,
+}
+
+impl Call {
+    /// Returns `None` after a panic.
+    fn poll(&mut self, waker: &Waker) -> Option<Poll<Result<Credentials, String>>> {
+        let mut future = self.future.take()?;
+        let result = catch_panic(|| future.poll_unpin(&mut Context::from_waker(waker)))?;
+        if result.is_pending() {
+            self.future = Some(future);
+        }
+
+        Some(result)
+    }
+}
+
+impl Drop for Call {
+    fn drop(&mut self) {
+        if let Some(future) = self.future.take() {
+            spawn_callback(&*self.env, Box::new(|| _ = catch_panic(|| drop(future))));
         }
     }
 }

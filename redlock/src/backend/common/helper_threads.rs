@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex};
 
 use tokio::sync::{Semaphore, oneshot};
 
-use crate::env::{Env, lock};
+use crate::env::{Env, lock, spawn_callback};
 use crate::id::Instant;
 
 /// A share of `N` helper threads.
@@ -31,11 +31,14 @@ impl<const N: usize> HelperThreads<N> {
         *lock(&self.latest_start) = Some(env.now());
 
         let (sender, receiver) = oneshot::channel();
-        env.spawn_blocking(Box::new(move || {
-            let result = work();
-            drop(permit);
-            drop(sender.send(result));
-        }));
+        spawn_callback(
+            env,
+            Box::new(move || {
+                let result = work();
+                drop(permit);
+                drop(sender.send(result));
+            }),
+        );
         receiver.await.ok()
     }
 

@@ -96,11 +96,13 @@ enum Renewal {
     Stalled,
 }
 
-/// The way in which the keys leave the nodes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The way in which the keys leave the nodes, from the earliest to the latest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Removal {
     /// The client deletes them.
     Release,
+    /// The client deletes them when the holder has stopped, and not at a loss.
+    AfterStop,
     /// They stay until they expire, because the work of the holder may still take effect.
     Expiry,
 }
@@ -209,6 +211,7 @@ impl LeaseMachine {
             Event::Deliver => return self.deliver(now),
             Event::RestartTimes => return self.restart_times(now),
             Event::Stall => self.renewal = Renewal::Stalled,
+            Event::KeepUntilStopped => self.removal = self.removal.max(Removal::AfterStop),
             Event::RaiseToken(token) => return self.raise_token(token),
 
             Event::Offer { hold } => return self.offer(hold, now),
@@ -257,7 +260,7 @@ impl LeaseMachine {
         // In these cases the keys keep others out until the holder has stopped.
         let is_revoked = reason == LostReason::Revoked && self.session.protections.revoke_keeps_out();
         let has_takeover_delay = !self.takeover_delay().is_zero();
-        if is_revoked || has_takeover_delay || self.is_kept(now) {
+        if is_revoked || has_takeover_delay || self.removal == Removal::AfterStop || self.is_kept(now) {
             return;
         }
 

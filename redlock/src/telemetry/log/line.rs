@@ -79,10 +79,9 @@ impl Line {
     }
 
     fn write(&self, subscriber: &Dispatch) {
-        // Per-layer filters keep their decision in the thread, so this thread must ask.
-        if !self.is_enabled(subscriber) {
-            return;
-        }
+        // Per-layer filters keep their decision in the thread, so this thread must ask too. The result of the event's
+        // own thread stands, because a filter may depend on the outer spans there.
+        self.is_enabled(subscriber);
 
         // `tracing` takes the values only as an array, and skips its empty entries.
         let fields = self.metadata.fields();

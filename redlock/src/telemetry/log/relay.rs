@@ -93,9 +93,10 @@ impl Subscriber for Relay {
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        // The log thread decides. A per-layer filter would keep its decision here, and apply it to the caller's next event.
-        if of_caller().is_some() {
-            return true;
+        // A per-layer filter keeps its decision for an event that never follows on this thread. That is harmless:
+        // beside the relay, `tracing` asks the filters again before each event.
+        if let Some(subscriber) = of_caller() {
+            return subscriber.enabled(metadata);
         }
 
         // Each span needs room for its end.

@@ -119,3 +119,15 @@ fn a_build_that_fails_or_is_dropped_leaves_nothing_behind() {
         }
     });
 }
+
+#[test]
+fn credentials_provider_leaves_no_thread_behind() {
+    isolated(|| {
+        let fleet = RedisFleet::start_with(3, &RedisServer::options().arg("--requirepass", "x")).unwrap();
+        let provider = |_| async { std::io::Result::Ok(redlock::Credentials::new("x")) };
+        let builder = patient().nodes(fleet.iter().map(RedisServer::address)).credentials_provider(provider);
+
+        let _locks = block_on(builder.init()).unwrap();
+        eventually("only the usual threads are left", || threads().len() == 4);
+    });
+}

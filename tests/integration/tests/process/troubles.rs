@@ -31,6 +31,7 @@ table! {
     log_panics_for_each_line: log_beside_redis, Panics, ALL;
     provider_blocks: provider, Blocks, ALL;
     provider_panics: provider, PanicsOnce, ALL;
+    destructor_of_provider_blocks: callbacks::cancelled_provider, Blocks, ALL;
     hook_blocks: overrun_hook, Blocks, ALL;
     hook_panics: overrun_hook, PanicsOnce, ALL;
     password_file_hangs: password_file, Blocks, ALL;

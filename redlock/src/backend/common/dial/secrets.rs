@@ -75,7 +75,7 @@ impl Dialer {
                     Failure::new(NodeErrorKind::NotReady, reason).about("the credentials provider failed")
                 };
                 let fetching = async {
-                    provider.fetch(address, &*self.env, &self.threads.provider).await.map_err(failed)
+                    provider.fetch(address, &self.env, &self.threads.provider).await.map_err(failed)
                 };
                 self.long_step(LOOKUP_FACTOR, "the call of the credentials provider", fetching).await?
             }

@@ -32,6 +32,8 @@ pub(crate) enum Event {
     RestartTimes,
     /// The work of the holder has stalled. The lease keeps its validity, and is not renewed again.
     Stall,
+    /// The work of the holder may outlast a loss. The keys then stay until the guard ends, or until they expire.
+    KeepUntilStopped,
     /// The current hold needs at least this token.
     RaiseToken(FencingToken),
     /// A holder ends its hold, for a waiter in this process.

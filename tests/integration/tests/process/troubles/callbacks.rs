@@ -4,7 +4,9 @@ use std::fs::{self, File};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use futures::executor::block_on;
 use metrics::{
@@ -103,12 +105,39 @@ pub(super) fn provider() -> Callback {
     let server = server_with_password();
     let builder = patient().nodes([server.address()]).credentials_provider(|_| async {
         // A real provider needs tokio, and several polls.
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        tokio::time::sleep(Duration::from_millis(1)).await;
         trap::pass();
         std::io::Result::Ok(Credentials::new(PASSWORD))
     });
 
     Callback::on_redis(builder, server)
+}
+
+/// One call of the provider times out, and the library drops its future.
+pub(super) fn cancelled_provider() -> Callback {
+    static MUST_HANG: AtomicBool = AtomicBool::new(false);
+
+    struct Request;
+
+    impl Drop for Request {
+        fn drop(&mut self) {
+            trap::pass();
+        }
+    }
+
+    let server = server_with_password();
+    let builder = patient().nodes([server.address()]).credentials_provider(|_| async {
+        if MUST_HANG.swap(false, Ordering::SeqCst) {
+            let _request = Request;
+            std::future::pending::<()>().await;
+        }
+        std::io::Result::Ok(Credentials::new(PASSWORD))
+    });
+
+    Callback::new(builder, move |_| {
+        MUST_HANG.store(true, Ordering::SeqCst);
+        server.restart().unwrap();
+    })
 }
 
 pub(super) fn overrun_hook() -> Callback {

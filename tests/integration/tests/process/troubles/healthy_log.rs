@@ -12,7 +12,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::Value;
 use tracing::subscriber::{set_global_default, with_default};
 use tracing::{Level, info_span};
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{Targets, dynamic_filter_fn};
 use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use tracing_subscriber::{fmt, registry};
@@ -86,6 +86,18 @@ fn event_that_one_layer_hides_does_not_hide_the_callers_next_one() {
     });
 }
 
+#[test]
+fn filter_decides_on_the_callers_thread() {
+    isolated(|| {
+        let caller = thread::current().id();
+        let filter = dynamic_filter_fn(move |_, _| thread::current().id() == caller);
+        set_global_default(fmt().with_writer(writer).finish().with(filter)).unwrap();
+
+        let _leadership = block_on(client().election("chief").campaign()).unwrap();
+        await_line("candidate leads");
+    });
+}
+
 /// With the feature `log` of `tracing`, such a program gets all events through the crate `log`.
 #[test]
 fn program_without_a_subscriber_gets_none() {
@@ -141,7 +153,7 @@ fn lines_of_a_call_are_written_when_it_returns() {
 #[ignore = "second tier: needs real time"]
 fn abort_on_overrun_logs_its_reason() {
     let output = with_slow_log(|locks| {
-        let election = locks.election("chief").ttl(Duration::from_secs(1)).heartbeat_timeout(Duration::ZERO);
+        let election = locks.election("chief").ttl(Duration::from_secs(10)).heartbeat_timeout(Duration::ZERO);
         let _leadership = block_on(election.abort_on_overrun().campaign()).unwrap();
         thread::sleep(LIMIT);
     });

@@ -83,10 +83,11 @@ fn term_is_left_to_expire_after_the_grace() {
     leader.process.election.retire();
     world.sim.advance(SECOND + 10 * MS);
     let end = term.valid_until();
+    assert!(term.working().is_none());
     assert!(matches!(world.within(MS, term.verify()), Err(ExtendError::Lost(LostReason::Stalled))));
 
     let _next = world.campaign(&world.process());
-    assert!((end..end + SECOND).contains(&world.sim.now()));
+    assert!((end + TTL / 100..end + SECOND).contains(&world.sim.now()));
     assert_eq!(leader.overruns.try_recv(), Ok(LostReason::Stalled));
     assert_eq!(world.sim.block_on(leader.process.locks.shutdown(TTL)).open_guards, 1);
 }
@@ -133,4 +134,21 @@ fn token_must_send_heartbeats() {
     }
     assert!(term.is_valid());
     assert_eq!(world.within(2 * TTL, term.lost()), Some(LostReason::Stalled));
+}
+
+#[test]
+fn hook_or_token_keeps_the_keys_for_the_drift_allowance() {
+    for has_hook in [true, false] {
+        let world = World::new(3);
+        let mut election = world.process().election.heartbeat_timeout(SECOND);
+        if has_hook {
+            election = election.on_overrun(|_| ());
+        }
+        let leadership = world.sim.block_on(election.campaign()).unwrap();
+        let _token = if has_hook { None } else { leadership.working() };
+
+        world.sim.block_on(leadership.lost());
+        world.sim.advance(TTL / 100);
+        assert_eq!(world.holders(NAME), 3);
+    }
 }

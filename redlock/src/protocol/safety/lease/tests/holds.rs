@@ -367,3 +367,19 @@ fn shutdown_leaves_a_lost_lease_to_the_caller_that_has_received_it() {
 fn stalled_lease_is_not_renewed() {
     assert!(!after(PLAIN, &[(Event::Stall, 0)]).may_renew(at(0)));
 }
+
+#[test]
+fn keys_that_await_the_stop_outlast_a_loss_but_not_the_guard() {
+    let mut lease = after(PLAIN, &[(Event::Deliver, 0), (Event::KeepUntilStopped, 0), (Event::Tick, VALID)]);
+    assert_eq!(lease.end_of(0, at(VALID)), EXPIRED);
+    assert!(!lease.session().is_closing());
+
+    let mut left_to_expire = lease.clone();
+    for event in [Event::LetExpire, Event::KeepUntilStopped, Event::Drop] {
+        apply(&mut left_to_expire, event, VALID);
+    }
+    assert!(!left_to_expire.session().is_closing());
+
+    apply(&mut lease, Event::Drop, VALID);
+    assert!(lease.session().is_closing());
+}
