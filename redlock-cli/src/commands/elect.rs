@@ -23,7 +23,7 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::health::{self, State};
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
-use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{self, EndReason, FrontLink, Job, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
 pub(crate) use check::{CheckProcessArgs, run_check_process};
@@ -128,9 +128,9 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 /// Campaigns, and runs the command while it leads.
 pub(crate) fn run_keeper(args: &Args) -> ExitCode {
     exit::block_on_supervising(async {
-        let mut keeper = Keeper::connect(&args.signals, Workload::Service)?;
+        let mut front = FrontLink::connect(&args.signals, Workload::Service)?;
         let name = args.election_name()?;
-        args.telemetry.observe(&name, args.verbose, Box::pin(args.elect(&name, &mut keeper))).await
+        args.telemetry.observe(&name, args.verbose, Box::pin(args.elect(&name, &mut front))).await
     })
 }
 
@@ -155,15 +155,15 @@ impl Args {
     }
 
     /// Starts the client and the health file, campaigns, and shuts both down.
-    async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
-        self.warn_of_missing_program(keeper);
+    async fn elect(&self, name: &LockName, front: &mut FrontLink) -> Result<ExitCode, CliError> {
+        self.warn_of_missing_program(front);
 
         // A candidate waits for a quorum. If it exited, a service manager would only start it again.
-        let mut builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
+        let mut builder = self.source.builder()?.start_without_quorum().holder_pid(front.front_pid());
         if let Some(delay) = self.takeover_delay {
             builder = self.source.allow_extra_time(builder, delay);
         }
-        let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+        let locks = front.unless_interrupted(|| builder.clone().build()).await??;
         warnings::show();
         let margins = self.source.margins(&locks, self.grace)?;
 
@@ -174,7 +174,7 @@ impl Args {
 
         // The health file of an earlier process must be read before the reporter replaces it.
         let used_priority = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
-        let election = self.priority.apply(election, used_priority.is_some(), keeper);
+        let election = self.priority.apply(election, used_priority.is_some(), front);
         let reporter = match &self.health_file {
             None => Reporter::silent(),
             Some(file) => {
@@ -184,7 +184,7 @@ impl Args {
 
         let result = tokio::select! {
             biased;
-            result = self.campaign(&election, &reporter, margins, keeper) => result,
+            result = self.campaign(&election, &reporter, margins, front) => result,
             never = explain::report_outages(&locks, &election) => match never {},
         };
 
@@ -195,10 +195,10 @@ impl Args {
     }
 
     /// A standby would notice it only at the failover. It is no error, because the program may be installed until then.
-    fn warn_of_missing_program(&self, keeper: &mut Keeper) {
+    fn warn_of_missing_program(&self, front: &mut FrontLink) {
         let Some(program) = self.words.first().and_then(|program| program.to_str()) else { return };
         if let Err(why) = executable::require(program, "install it, or correct the command") {
-            keeper.warn(format!("this candidate will fail when it leads: {why}"));
+            front.warn(format!("this candidate will fail when it leads: {why}"));
         }
     }
 
@@ -208,22 +208,22 @@ impl Args {
         election: &Election,
         reporter: &Reporter,
         margins: Margins,
-        keeper: &mut Keeper,
+        front: &mut FrontLink,
     ) -> Result<ExitCode, CliError> {
         loop {
             reporter.set(State::Standby);
-            keeper.report_standby();
+            front.report_standby();
             if self.verbose {
-                keeper.info(format!("candidate {} waits to lead", election.candidate()));
+                front.info(format!("candidate {} waits to lead", election.candidate()));
             }
 
             // After a failed term, healthy candidates go first.
             let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
             let election = demoted.as_ref().unwrap_or(election);
 
-            match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
+            match front.unless_interrupted(|| campaign_unless_refused(election)).await?? {
                 Ok(leadership) => {
-                    let next = self.lead(election, leadership, reporter, margins, keeper).await?;
+                    let next = self.lead(election, leadership, reporter, margins, front).await?;
                     if let ControlFlow::Break(code) = next {
                         return Ok(code);
                     }
@@ -232,7 +232,7 @@ impl Args {
                 Err(error) => return Err(to_cli_error(error)),
             }
 
-            keeper.unless_interrupted(|| sleep(CAMPAIGN_PAUSE)).await?;
+            front.unless_interrupted(|| sleep(CAMPAIGN_PAUSE)).await?;
         }
     }
 
@@ -243,7 +243,7 @@ impl Args {
         mut leadership: Leadership,
         reporter: &Reporter,
         margins: Margins,
-        keeper: &mut Keeper,
+        front: &mut FrontLink,
     ) -> Result<ControlFlow<ExitCode>, CliError> {
         if let Some(value) = &self.value {
             match leadership.proclaim(value).await {
@@ -254,27 +254,27 @@ impl Args {
 
         // After slow replies, too little validity may be left for the command. A renewal restores it.
         if !margins.allow_start(leadership.remaining()) && leadership.verify().await.is_err() {
-            keeper.warn("the leadership could not be renewed; the command was not started");
+            front.warn("the leadership could not be renewed; the command was not started");
             return Ok(ControlFlow::Continue(()));
         }
         if self.verbose {
-            keeper.info(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
+            front.info(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
 
         // The term counts as failed until it has ended well. A process that is killed could not record that afterwards.
         let job = Job::new(leadership.name(), self.words.clone());
         reporter.set_used_priority(self.priority.get());
         let watch = self.watch_health(election, &leadership, reporter);
-        let outcome = job.run_watched(&leadership.term(), margins, keeper, watch).await?;
-        self.settle_priority(&outcome, reporter, keeper);
+        let outcome = job.run_watched(&leadership.term(), margins, front, watch).await?;
+        self.settle_priority(&outcome, reporter, front);
 
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
         let resigned = unless_client_fails(election, leadership.resign()).await?;
         match &resigned {
-            Err(ReleaseError::Unconfirmed { .. }) => keeper.warn_if_unconfirmed(&resigned),
-            Err(error) if self.verbose => keeper.info(error.to_string()),
-            Ok(()) if self.verbose => keeper.info("resigned"),
+            Err(ReleaseError::Unconfirmed { .. }) => front.warn_if_unconfirmed(&resigned),
+            Err(error) if self.verbose => front.info(error.to_string()),
+            Ok(()) if self.verbose => front.info("resigned"),
             _ => {}
         }
 
@@ -294,7 +294,7 @@ impl Args {
     }
 
     /// Decides whether the next campaign gets the priority, in this process or in the next one.
-    fn settle_priority(&self, outcome: &Outcome, reporter: &Reporter, keeper: &mut Keeper) {
+    fn settle_priority(&self, outcome: &Outcome, reporter: &Reporter, front: &mut FrontLink) {
         if outcome.reason != EndReason::Normal {
             return;
         }
@@ -308,7 +308,7 @@ impl Args {
         // Only this process or the health file can remember the failure.
         let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
         if is_forgotten && !outcome.was_stop_requested {
-            keeper.warn(
+            front.warn(
                 "after a restart, --priority puts this failed candidate before healthy ones again; \
                  give --health-file or --restart",
             );

@@ -19,7 +19,7 @@ use crate::exit::{self, CliError};
 use crate::log;
 use crate::parse::Lenient;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
-use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{self, EndReason, FrontLink, Job, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 
 /// Run a command while holding a lock
@@ -171,9 +171,9 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 /// Takes the lock and runs the command.
 pub(crate) fn run_keeper(args: &Args) -> ExitCode {
     exit::block_on_supervising(async {
-        let mut keeper = Keeper::connect(&args.signals, Workload::Job)?;
+        let mut front = FrontLink::connect(&args.signals, Workload::Job)?;
         let name = args.lock_name()?;
-        args.telemetry.observe(&name, args.verbose, args.run_locked(&name, &mut keeper)).await
+        args.telemetry.observe(&name, args.verbose, args.run_locked(&name, &mut front)).await
     })
 }
 
@@ -183,12 +183,12 @@ impl Args {
     }
 
     /// Waits for the lock, runs the command under it, and shuts the client down.
-    async fn run_locked(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
-        let Attempt { locks, margins, acquired } = self.connect_and_acquire(name, keeper).await?;
+    async fn run_locked(&self, name: &LockName, front: &mut FrontLink) -> Result<ExitCode, CliError> {
+        let Attempt { locks, margins, acquired } = self.connect_and_acquire(name, front).await?;
 
         let mut released = Ok(());
         let result = match acquired {
-            Ok(Ok(Some(guard))) => match self.run_command(guard, margins, keeper).await {
+            Ok(Ok(Some(guard))) => match self.run_command(guard, margins, front).await {
                 Ok((code, release)) => {
                     released = release;
                     Ok(code)
@@ -204,20 +204,20 @@ impl Args {
         // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
         let unsettled = locks.shutdown(SHUTDOWN_TIMEOUT).await.unsettled;
         if unsettled > 0 {
-            keeper.warn_if_unconfirmed(&released);
+            front.warn_if_unconfirmed(&released);
         } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
-            keeper.info("released");
+            front.info("released");
         }
         result
     }
 
     /// Starts a client and waits for the lock. Begins again with a new client if the nodes store another maxExpiration.
-    async fn connect_and_acquire(&self, name: &LockName, keeper: &mut Keeper) -> Result<Attempt, CliError> {
+    async fn connect_and_acquire(&self, name: &LockName, front: &mut FrontLink) -> Result<Attempt, CliError> {
         let started = Instant::now();
-        let builder = self.builder(keeper)?;
+        let builder = self.builder(front)?;
 
         loop {
-            let built = keeper.unless_interrupted(|| builder.clone().build()).await?;
+            let built = front.unless_interrupted(|| builder.clone().build()).await?;
             if matches!(built, Err(BuildError::NoQuorum { .. })) {
                 counters::count_unavailable(Instant::now().saturating_since(started));
             }
@@ -226,7 +226,7 @@ impl Args {
             warnings::show();
             let margins = self.source.margins(&locks, self.grace)?;
 
-            let result = keeper
+            let result = front
                 .standing_by(self.standby_after(), || self.acquire_unless_outdated(&locks, name, started))
                 .await;
             if let Some(acquired) = result.transpose() {
@@ -237,8 +237,8 @@ impl Args {
         }
     }
 
-    fn builder(&self, keeper: &Keeper) -> Result<LocksBuilder, CliError> {
-        let mut builder = self.source.builder()?.holder_pid(keeper.front_pid());
+    fn builder(&self, front: &FrontLink) -> Result<LocksBuilder, CliError> {
+        let mut builder = self.source.builder()?.holder_pid(front.front_pid());
         if self.wait_limit().is_some() {
             // The wait for the lock includes the wait for nodes.
             builder = builder.start_without_quorum();
@@ -348,10 +348,10 @@ impl Args {
         &self,
         guard: LockGuard,
         margins: Margins,
-        keeper: &mut Keeper,
+        front: &mut FrontLink,
     ) -> Result<(ExitCode, Result<(), ReleaseError>), CliError> {
-        let outcome = self.run_job(&guard, margins, keeper).await;
-        self.retry.give_back_if_failed(&guard, &outcome, keeper, self.verbose).await;
+        let outcome = self.run_job(&guard, margins, front).await;
+        self.retry.give_back_if_failed(&guard, &outcome, front, self.verbose).await;
         let outcome = outcome?;
 
         let released = guard.release().await;
@@ -359,7 +359,7 @@ impl Args {
             counters::count_expiry();
         }
         if self.verbose && released.is_ok() {
-            keeper.info(self.describe_release());
+            front.info(self.describe_release());
         }
 
         let code = match (outcome.reason, &released) {
@@ -379,19 +379,19 @@ impl Args {
         &self,
         guard: &LockGuard,
         margins: Margins,
-        keeper: &mut Keeper,
+        front: &mut FrontLink,
     ) -> Result<Outcome, CliError> {
         if !margins.allow_start(guard.remaining()) {
             // The nodes took so long to reply that the command would be stopped at once.
             guard.extend().await.map_err(|error| CliError::Unavailable(error.to_string()))?;
         }
         if self.verbose {
-            keeper.info(self.describe_hold(guard));
+            front.info(self.describe_hold(guard));
         }
 
         let job =
             Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);
-        Ok(job.run(&guard.held(), margins, keeper).await?)
+        Ok(job.run(&guard.held(), margins, front).await?)
     }
 
     fn describe_hold(&self, guard: &LockGuard) -> String {

@@ -7,7 +7,8 @@ use std::process::{Command, ExitCode};
 
 use rustix::process::{Pid, Signal, getpid, getppid};
 
-use super::{channel, foreground, signals, system};
+use super::ipc::channel;
+use super::system::{self, signals, tty};
 use crate::log;
 
 /// The exit code of shells for a program that exists, but cannot be started.
@@ -50,7 +51,7 @@ fn prepare(args: &Args) -> io::Result<()> {
         return Err(io::Error::other("the process that holds the lock has exited"));
     }
 
-    let leads_group = foreground::own_group() == Some(getpid());
+    let leads_group = tty::own_group() == Some(getpid());
     if args.await_stdin && leads_group {
         // These signals are the requests for the terminal. A shell has `$(...)` ignore them.
         signals::restore_default(Signal::TTIN)?;
@@ -60,7 +61,7 @@ fn prepare(args: &Args) -> io::Result<()> {
         channel::receive_stdin()?;
     }
 
-    foreground::unblock_sigttou()
+    tty::unblock_sigttou()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The process that the user called.
 
-mod caller;
+mod job_control;
+pub(super) mod witness;
 
 use std::env;
 use std::io::{self, ErrorKind};
@@ -16,20 +17,20 @@ use rustix::process::{Pid, Resource, Signal, WaitOptions, WaitStatus, getrlimit,
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::channel::{self, Channel};
-use super::grouping::Grouping;
-use super::messages::ToFront;
-use super::notify::Notifier;
+use super::ipc::channel::{self, Channel};
+use super::ipc::messages::ToFront;
 use super::options::SignalArgs;
-use super::process::Process;
-use super::rule::{self, Workload};
-use super::signals::{SignalSet, Signals};
-use super::witness::Witness;
-use super::{adopt_orphans, descendants, foreground, system, this_program};
+use super::options::grouping::Grouping;
+use super::signal_rule::{self, Workload};
+use super::system::process::Process;
+use super::system::signals::{SignalSet, Signals};
+use super::system::{self, adopt_orphans, descendants, this_program, tty};
+use super::systemd::Notifier;
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::signal_mask::without_signals;
-use caller::Death;
+use job_control::Death;
+use witness::Witness;
 
 /// The shortest pause between two checks of the keeper.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
@@ -136,7 +137,7 @@ async fn run(
 
 /// The witness has no process if its start fails, or if the command shares neither a terminal nor a group with the caller.
 fn start_witness(grouping: Grouping) -> Witness {
-    if grouping == Grouping::Own && !foreground::has_terminal() {
+    if grouping == Grouping::Own && !tty::has_terminal() {
         return Witness::default();
     }
 
@@ -234,7 +235,7 @@ impl Front {
             early_signals: SignalSet::default(),
             is_flushing: false,
             has_reported_close: false,
-            had_terminal: foreground::has_terminal(),
+            had_terminal: tty::has_terminal(),
             ignored,
             resumes: 0,
             suspended_at: None,
@@ -382,7 +383,7 @@ impl Front {
 
         // Ctrl-C reaches the whole group, and so the keeper until it has a group of its own.
         if let Some(number) = keeper.terminating_signal()
-            && Signal::from_named_raw(number).is_some_and(rule::is_fatal)
+            && Signal::from_named_raw(number).is_some_and(signal_rule::is_fatal)
         {
             return Ok(exit::signal_code(number));
         }
@@ -392,35 +393,13 @@ impl Front {
 
     /// Kills the processes that a dead keeper has left, because their lock will expire.
     fn kill_abandoned_command(&self) {
-        let refused = kill_orphans(self.command);
+        let refused = descendants::kill_orphans(self.command);
         self.reclaim_terminal();
 
         if refused.is_empty() {
             log::warn("the process that held the lock was killed, and the command with it");
         } else {
             log::warn(descendants::cannot_kill(&refused));
-        }
-    }
-}
-
-/// Kills and collects every process below this one. Returns those that may not be killed. The command's
-/// process group may have workers that `/proc` hides.
-pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
-    let mut killer = descendants::Killer::default();
-    loop {
-        if let Some(group) = group
-            && system::ADOPTS_ORPHANS
-        {
-            system::signal_group(group, Signal::KILL);
-        }
-        let delivery = killer.kill_all();
-
-        match wait(WaitOptions::NOHANG) {
-            Err(Errno::CHILD) if !system::has_orphans() => return Vec::new(),
-            Ok(None) | Err(Errno::CHILD) if !delivery.refused.is_empty() => return delivery.refused,
-            // The killed processes have yet to disappear.
-            Ok(None) | Err(Errno::CHILD) => std::thread::sleep(Duration::from_millis(5)),
-            Ok(Some(_)) | Err(_) => {}
         }
     }
 }

@@ -1,13 +1,16 @@
-//! The options for signals, which `redlock run` and `redlock elect` share.
+//! The options that `redlock run` and `redlock elect` share.
+
+pub(super) mod grouping;
+pub(super) mod margins;
 
 use std::time::Duration;
 
 use rustix::process::Signal;
 
-use super::grouping::Grouping;
-use super::rule::{self, HANDLED, Rule, Workload};
+use super::signal_rule::{self, HANDLED, Rule, Workload};
 use crate::duration;
 use crate::exit::CliError;
+use grouping::Grouping;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SignalArgs {
@@ -54,7 +57,7 @@ impl SignalArgs {
         if let Some(&both) = stop.iter().find(|signal| reload.contains(signal)) {
             return Err(CliError::Usage(format!(
                 "--stop-signal and --reload-signal both name {}; remove it from one of them",
-                rule::name(both)
+                signal_rule::name(both)
             )));
         }
 

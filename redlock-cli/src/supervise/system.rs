@@ -1,4 +1,4 @@
-//! The differences between systems in how processes are found and signalled. Both sides have the same items.
+//! Finds and signals processes. Systems differ in that, so there are two sides with the same items.
 //!
 //! | | Linux | portable, as on macOS |
 //! |---|---|---|
@@ -8,14 +8,20 @@
 //!
 //! `REDLOCK_BUILD_PORTABLE=1` at build time selects the portable side on Linux, so that tests can run it.
 
+pub(super) mod descendants;
 #[cfg(linux_side)]
 mod linux;
 #[cfg(not(linux_side))]
 mod portable;
+pub(super) mod process;
+pub(super) mod signals;
+pub(super) mod tty;
+
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
 
 use nix::unistd::{Pid, getsid};
 
-use super::foreground;
 #[cfg(linux_side)]
 pub(crate) use linux::*;
 #[cfg(not(linux_side))]
@@ -28,12 +34,19 @@ pub(super) const SHOWS_HANDLERS: bool = cfg!(linux_side);
 /// Whether [`die_with_parent`] has an effect.
 pub(super) const KILLS_WITH_PARENT: bool = cfg!(linux_side);
 
+/// A command that starts this program again.
+pub(crate) fn this_program() -> std::io::Result<Command> {
+    let mut program = Command::new(own_executable()?);
+    program.arg0("redlock");
+    Ok(program)
+}
+
 /// Whether the sender of a signal stands for the terminal.
 ///
 /// Linux names no sender for a key. macOS names the process that has written the key to the terminal, such as a
 /// terminal emulator or sshd. That process is outside of the terminal's session.
 pub(super) fn is_terminal_program(sender: i32) -> bool {
-    cfg!(target_os = "macos") && foreground::has_terminal() && is_in_other_session(sender)
+    cfg!(target_os = "macos") && tty::has_terminal() && is_in_other_session(sender)
 }
 
 /// A process that has exited is in no session.

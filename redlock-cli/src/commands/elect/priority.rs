@@ -7,7 +7,7 @@ use redlock::Election;
 use crate::health::Report;
 use crate::log;
 use crate::parse::Lenient;
-use crate::supervise::Keeper;
+use crate::supervise::FrontLink;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PriorityArgs {
@@ -42,9 +42,9 @@ impl PriorityArgs {
     }
 
     /// Sets the priority, and warns if it was used before or has no effect.
-    pub(super) fn apply(&self, election: Election, was_used: bool, keeper: &mut Keeper) -> Election {
+    pub(super) fn apply(&self, election: Election, was_used: bool, front: &mut FrontLink) -> Election {
         if was_used {
-            keeper.warn("the last term with this --priority has failed; waiting with priority 0");
+            front.warn("the last term with this --priority has failed; waiting with priority 0");
         }
         let election = election.priority(self.priority);
 
@@ -52,7 +52,7 @@ impl PriorityArgs {
         if let Some(why) = election.why_priority_is_ignored()
             && !log::is_on()
         {
-            keeper.warn(format!("--priority has no effect: {why}"));
+            front.warn(format!("--priority has no effect: {why}"));
         }
         election
     }

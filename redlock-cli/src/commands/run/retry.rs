@@ -3,7 +3,7 @@
 use redlock::Held;
 
 use crate::exit::CliError;
-use crate::supervise::{EndReason, Keeper, Outcome};
+use crate::supervise::{EndReason, FrontLink, Outcome};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RetryArgs {
@@ -25,7 +25,7 @@ impl RetryArgs {
         &self,
         held: &Held,
         outcome: &Result<Outcome, CliError>,
-        keeper: &mut Keeper,
+        front: &mut FrontLink,
         verbose: bool,
     ) {
         if !self.retry_failed || outcome.as_ref().is_ok_and(has_succeeded) {
@@ -33,14 +33,14 @@ impl RetryArgs {
         }
         if outcome.as_ref().is_ok_and(|outcome| outcome.has_survivors) {
             // The lock is lost, so only the period keeps a second run out.
-            keeper.warn(format!("{} keeps its period, because the command still runs", held.name()));
+            front.warn(format!("{} keeps its period, because the command still runs", held.name()));
             return;
         }
 
         match held.give_back_period().await {
-            Ok(()) if verbose => keeper.info(format!("the period of {} was given back", held.name())),
+            Ok(()) if verbose => front.info(format!("the period of {} was given back", held.name())),
             Ok(()) => {}
-            Err(error) => keeper.warn(format!(
+            Err(error) => front.warn(format!(
                 "{error}; check with `redlock status`, and use `redlock reset` if the job is not due"
             )),
         }

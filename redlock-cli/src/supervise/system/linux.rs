@@ -15,9 +15,9 @@ use std::{fmt, fs, io};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 
+use super::process::{Process, below};
+use super::signals::SignalSet;
 use crate::mounts;
-use crate::supervise::process::{Process, below};
-use crate::supervise::signals::SignalSet;
 
 /// This very program, even if its file has been replaced since it started.
 pub(crate) fn own_executable() -> io::Result<PathBuf> {
@@ -52,7 +52,7 @@ pub(crate) fn has_orphans() -> bool {
 }
 
 /// The running processes below this one, parents first.
-pub(crate) fn descendants() -> Vec<Process> {
+pub(crate) fn find_descendants() -> Vec<Process> {
     let Some(own) = Process::own() else { return Vec::new() };
     let all = Process::all();
 
@@ -61,7 +61,7 @@ pub(crate) fn descendants() -> Vec<Process> {
     found
 }
 
-/// Why [`descendants`] may miss a process that only a signal to its group would reach.
+/// Why [`find_descendants`] may miss a process that only a signal to its group would reach.
 pub(crate) fn why_search_is_incomplete() -> Option<&'static str> {
     let proc = mounts::containing(Path::new("/proc"), "self")?;
     proc.file_system

@@ -10,9 +10,9 @@ use nix::unistd::{getpgrp, getpid, getppid};
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
-use crate::supervise::process::{Process, group_of};
+use super::process::{Process, group_of};
 pub(crate) use groups::{
-    descendants, forget_empty_groups, has_orphans, signal_group, signal_tracked_groups, track_group,
+    find_descendants, forget_empty_groups, has_orphans, signal_group, signal_tracked_groups, track_group,
 };
 
 pub(crate) fn own_executable() -> io::Result<PathBuf> {

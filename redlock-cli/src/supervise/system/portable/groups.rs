@@ -13,8 +13,8 @@ use rustix::io::Errno;
 use rustix::process::{Pid, Signal, getpid, kill_process_group, test_kill_process_group};
 
 use super::ps;
-use crate::supervise::foreground::own_group;
-use crate::supervise::process::{Process, below};
+use crate::supervise::system::process::{Process, below};
+use crate::supervise::system::tty::own_group;
 
 /// How long a wait for the end of processes relies on the last search. Each search starts a program.
 const MAX_AGE: Duration = Duration::from_millis(50);
@@ -69,7 +69,7 @@ pub(crate) fn has_orphans() -> bool {
     }
 
     // A list is no snapshot. It misses a new process whose parent exits meanwhile, so an empty one is confirmed.
-    if !recent_descendants().is_empty() || !descendants().is_empty() {
+    if !recent_descendants().is_empty() || !find_descendants().is_empty() {
         return true;
     }
 
@@ -78,17 +78,17 @@ pub(crate) fn has_orphans() -> bool {
     false
 }
 
-/// As [`descendants`], but up to [`MAX_AGE`] old.
+/// As [`find_descendants`], but up to [`MAX_AGE`] old.
 pub(super) fn recent_descendants() -> Vec<Process> {
     let last_search = tracked().last_search.clone();
     match last_search {
         Some((at, found)) if Instant::now().saturating_since(at) < MAX_AGE => found,
-        _ => descendants(),
+        _ => find_descendants(),
     }
 }
 
 /// The running processes below this one and in the tracked groups, parents first.
-pub(crate) fn descendants() -> Vec<Process> {
+pub(crate) fn find_descendants() -> Vec<Process> {
     let found = match ps::list() {
         Some(all) => search(&all),
         None => groups().into_iter().map(whole_group).collect(),

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal};
 
-use crate::supervise::process::Process;
-use crate::supervise::signals::SignalSet;
+use crate::supervise::system::process::Process;
+use crate::supervise::system::signals::SignalSet;
 
 /// The longest silence of ps. The front kills the command if this makes the keeper miss the end of the lock.
 const TIMEOUT: Duration = Duration::from_secs(2);

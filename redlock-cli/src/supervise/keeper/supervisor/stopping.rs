@@ -3,14 +3,14 @@
 use redlock::{Instant, LostReason};
 use rustix::process::Signal;
 
-use super::super::descendants::Delivery;
-use super::super::lease::Lease;
-use super::super::process::Process;
-use super::super::recipients::{Reach, Recipients, steps};
-use super::super::rule::Meaning;
-use super::super::stop::{Action, Alive, Cause, Limit, Stage};
-use super::super::system;
 use super::{EndReason, Supervisor};
+use crate::supervise::keeper::lease::Lease;
+use crate::supervise::keeper::recipients::{Reach, Recipients, steps};
+use crate::supervise::keeper::stop::{Action, Alive, Cause, Limit, Stage};
+use crate::supervise::signal_rule::Meaning;
+use crate::supervise::system;
+use crate::supervise::system::descendants::Delivery;
+use crate::supervise::system::process::Process;
 
 impl<L: Lease> Supervisor<'_, L> {
     /// Takes the step that is due.
@@ -63,7 +63,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
 
         let names: Vec<String> = awaited.iter().map(Process::to_string).collect();
-        self.keeper.info(format!(
+        self.front.info(format!(
             "waits: the command has ended, but the lock is kept for {}; end these processes, or limit the wait with --stop-timeout",
             names.join(", ")
         ));
@@ -118,7 +118,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Stops the command although no signal has asked for that. As under timeout(1), a script's step is interrupted.
     pub(super) fn stop_with(&mut self, cause: Cause, warning: impl Into<String>) {
-        self.keeper.warn(warning);
+        self.front.warn(warning);
         self.leaves_services = false;
 
         let tree = self.begin_stop(cause, Signal::TERM);
@@ -170,7 +170,7 @@ impl<L: Lease> Supervisor<'_, L> {
             return;
         }
 
-        self.keeper.warn(format!(
+        self.front.warn(format!(
             "the command has used most of its {length:.1?} to stop ({option}); sending SIGTERM to {interrupted}"
         ));
     }
@@ -181,7 +181,7 @@ impl<L: Lease> Supervisor<'_, L> {
             return;
         }
 
-        self.keeper.warn(format!(
+        self.front.warn(format!(
             "the command has ended, and left running: {left}. Stopping these processes, \
              because they may rely on the lock; `redlock run --close` leaves them running"
         ));
@@ -193,7 +193,7 @@ impl<L: Lease> Supervisor<'_, L> {
         self.kill_all(EndReason::LockLost(None));
 
         if !was_killed {
-            self.keeper
+            self.front
                 .warn("the command has not ended, and its lock is about to expire (--grace); killing it");
         }
     }
@@ -203,7 +203,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
         let Limit { length, option, .. } = limit;
         let colon = if killed.is_empty() { "" } else { ": " };
-        self.keeper.warn(format!(
+        self.front.warn(format!(
             "the command has not ended {length:?} after the request to stop ({option}); killing it{colon}{killed}"
         ));
     }
@@ -261,7 +261,7 @@ impl<L: Lease> Supervisor<'_, L> {
             && self.stop.stage() != Stage::Killed
         {
             let killed = if refused.is_empty() { "; the command was killed" } else { "" };
-            self.keeper.warn(format!("the lock was lost: {reason}{killed}"));
+            self.front.warn(format!("the lock was lost: {reason}{killed}"));
         }
         self.stop.kill();
         if is_new_loss {
@@ -280,9 +280,9 @@ impl<L: Lease> Supervisor<'_, L> {
     fn record_unkillable(&mut self, refused: Vec<String>) {
         if !refused.is_empty() && self.unkillable.is_empty() {
             // The front could not kill them either, and would believe that the keeper is dead.
-            self.keeper.set_free();
+            self.front.set_free();
             if self.reason == EndReason::Normal {
-                self.keeper.warn(format!("cannot kill {}; keeping the lock meanwhile", refused.join(", ")));
+                self.front.warn(format!("cannot kill {}; keeping the lock meanwhile", refused.join(", ")));
             }
         }
 

@@ -2,16 +2,16 @@
 
 use std::env;
 
-use super::rule::Workload;
-use super::{foreground, system};
 use crate::exit::CliError;
 use crate::parse;
+use crate::supervise::signal_rule::Workload;
+use crate::supervise::system::{self, tty};
 
 /// The variable that stands for `--foreground`. The command inherits it.
 const VARIABLE: &str = "REDLOCK_FOREGROUND";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Grouping {
+pub(crate) enum Grouping {
     /// The command leads a group of its own, and borrows the terminal.
     Own,
     /// The command stays in the caller's group (`--foreground`). That group has strangers, so processes are signalled one by one.
@@ -20,7 +20,7 @@ pub(super) enum Grouping {
 
 impl Grouping {
     /// The choice of the flag, or else of the variable.
-    pub(super) fn new(has_flag: bool) -> Result<Self, CliError> {
+    pub(crate) fn new(has_flag: bool) -> Result<Self, CliError> {
         if has_flag {
             return Ok(Self::Caller);
         }
@@ -35,12 +35,12 @@ impl Grouping {
 
     /// Whether the group has no id in this PID namespace. The keeper must then stay in it until the command has started.
     /// Call it in the front.
-    pub(super) fn must_be_inherited(self) -> bool {
-        self == Self::Caller && foreground::own_group().is_none()
+    pub(crate) fn must_be_inherited(self) -> bool {
+        self == Self::Caller && tty::own_group().is_none()
     }
 
     /// Refuses the caller's group where the command could not join it, or could outlive the lock in it. Call it in the front.
-    pub(super) fn validate(self, workload: Workload) -> Result<(), CliError> {
+    pub(crate) fn validate(self, workload: Workload) -> Result<(), CliError> {
         if self == Self::Own {
             return Ok(());
         }

@@ -5,8 +5,8 @@
 
 use rustix::process::Signal;
 
-use super::process::Process;
-use super::rule::Meaning;
+use crate::supervise::signal_rule::Meaning;
+use crate::supervise::system::process::Process;
 
 /// The processes that a signal is meant for.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -156,8 +156,8 @@ fn is_foreground(child: &Process, is_shell: fn(&Process) -> bool) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::signals::SignalSet;
     use super::*;
+    use crate::supervise::system::signals::SignalSet;
 
     fn process(pid: i32, parent: i32, program: &str, caught: &[Signal]) -> Process {
         let caught = caught.iter().copied().fold(SignalSet::default(), SignalSet::with);

@@ -5,22 +5,22 @@ use std::time::Duration;
 use redlock::Instant;
 use rustix::process::Signal;
 
-use super::super::grouping::Grouping;
-use super::super::lease::Lease;
-use super::super::messages::{Received, Target, ToFront};
-use super::super::process::Process;
-use super::super::rule::Workload;
-use super::super::stop::Stage;
-use super::super::{descendants, foreground};
 use super::Supervisor;
 use crate::signal_mask::without_signals;
+use crate::supervise::ipc::messages::{Received, Target, ToFront};
+use crate::supervise::keeper::lease::Lease;
+use crate::supervise::keeper::stop::Stage;
+use crate::supervise::options::grouping::Grouping;
+use crate::supervise::signal_rule::Workload;
+use crate::supervise::system::process::Process;
+use crate::supervise::system::{descendants, tty};
 
 /// The longest wait for the front's remaining reports. Only a stopped front takes so long.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<L: Lease> Supervisor<'_, L> {
     pub(super) fn shares_group(&self) -> bool {
-        self.keeper.grouping() == Grouping::Caller
+        self.front.grouping() == Grouping::Caller
     }
 
     /// Signals the command's processes in the shared group, and none of the caller's.
@@ -35,7 +35,7 @@ impl<L: Lease> Supervisor<'_, L> {
     pub(super) fn request_reports(&mut self) {
         if self.shares_group() {
             self.reports_due = Some(Instant::now().saturating_add(REPORT_TIMEOUT));
-            self.keeper.send(&ToFront::Flush);
+            self.front.send(&ToFront::Flush);
         }
     }
 
@@ -50,8 +50,8 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Makes up for a keeper of `elect`, which stays in the session for later terms. The kernel takes it for a shell, and
     /// so never treats the caller's group as orphaned.
     pub(super) fn advance_orphaned_group(&mut self) {
-        let is_in_session = self.shares_group() && self.keeper.workload() == Workload::Service;
-        if !is_in_session || !self.keeper.had_terminal() || self.stop.stage() == Stage::Killed {
+        let is_in_session = self.shares_group() && self.front.workload() == Workload::Service;
+        if !is_in_session || !self.front.had_terminal() || self.stop.stage() == Stage::Killed {
             return;
         }
         if self.has_front {
@@ -67,7 +67,7 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Sends SIGHUP and SIGCONT to a suspended service whose shell has gone. The caller's processes get these signals from the
     /// kernel once the command has ended.
     fn hang_up_if_abandoned(&mut self) {
-        if foreground::is(self.group) {
+        if tty::is_foreground(self.group) {
             return;
         }
 

@@ -13,10 +13,10 @@ use std::process::{ExitCode, Stdio};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_current_process_group, waitpid};
 
-use super::channel::Channel;
-use super::signals;
-use super::{descendants, foreground, rule, system, this_program};
 use crate::signal_mask::without_signals;
+use crate::supervise::ipc::channel::Channel;
+use crate::supervise::signal_rule;
+use crate::supervise::system::{self, descendants, signals, this_program, tty};
 
 /// The signals that a terminal sends.
 const FROM_TERMINAL: [Signal; 7] =
@@ -27,7 +27,7 @@ const ANNOUNCEMENT: Signal = Signal::CHILD;
 const KERNEL: i32 = 0;
 
 /// The keeper's side.
-pub(super) struct Listener {
+pub(crate) struct Listener {
     pid: Pid,
     channel: Channel,
     filter: Filter,
@@ -35,7 +35,7 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Starts the process in this group. Signals wait for its handlers, so none is missed from now on.
-    pub(super) fn start(group: Pid) -> io::Result<Self> {
+    pub(crate) fn start(group: Pid) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         let channel = Channel::new(ours)?;
 
@@ -52,17 +52,17 @@ impl Listener {
         Ok(Self { pid: Pid::from_child(&child), channel, filter: Filter::default() })
     }
 
-    pub(super) fn pid(&self) -> Pid {
+    pub(crate) fn pid(&self) -> Pid {
         self.pid
     }
 
     /// Asks the process to report the remaining signals, and to exit.
-    pub(super) fn dismiss(&mut self) {
+    pub(crate) fn dismiss(&mut self) {
         self.channel.send("");
     }
 
     /// The terminal's next signal; `None` once the process has exited. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Signal> {
+    pub(crate) async fn next(&mut self) -> Option<Signal> {
         loop {
             while let Some(line) = self.channel.next_line() {
                 let Some((signal, sender)) = parse(&line) else { continue };
@@ -108,7 +108,7 @@ impl Filter {
         }
 
         // An interactive shell asks for the terminal with a SIGTTIN of its own.
-        if sender == KERNEL || self.relay == Some(sender) || rule::wants_terminal(signal) {
+        if sender == KERNEL || self.relay == Some(sender) || signal_rule::wants_terminal(signal) {
             return Some(signal);
         }
 
@@ -118,14 +118,14 @@ impl Filter {
 }
 
 /// Notifies the listener of an outer run that this process relays the terminal's signals to its group.
-pub(super) fn announce_relay() {
+pub(crate) fn announce_relay() {
     let _ = kill_current_process_group(ANNOUNCEMENT);
 }
 
 /// Prints the signals to this group until it is dismissed. All other signals stay blocked.
 pub(crate) fn listener(group: i32) -> ExitCode {
     // This process may kill its group below, so that must be the command's.
-    if foreground::own_group().map(Pid::as_raw_pid) != Some(group) {
+    if tty::own_group().map(Pid::as_raw_pid) != Some(group) {
         return ExitCode::FAILURE;
     }
 
@@ -140,7 +140,7 @@ pub(crate) fn listener(group: i32) -> ExitCode {
         // The keeper has died, and the front may be dead too.
         if !system::ADOPTS_ORPHANS {
             // Nobody could find the command's other groups after the death of this one.
-            system::track_group(foreground::own_group());
+            system::track_group(tty::own_group());
             descendants::kill();
         }
         let _ = kill_current_process_group(Signal::KILL);

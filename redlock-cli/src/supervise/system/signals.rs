@@ -11,8 +11,8 @@ use nix::sys::signal::{self as system, SaFlags, SigAction, SigHandler, SigSet};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::rule::HANDLED;
 use crate::signal_mask::without_signals;
+use crate::supervise::signal_rule::HANDLED;
 
 /// Signals that are caught as long as the process lives.
 pub(crate) struct Signals {
@@ -33,7 +33,7 @@ impl Signals {
     }
 
     /// Catches the signals of the rule, in the same way.
-    pub(super) fn catch_handled() -> io::Result<Self> {
+    pub(crate) fn catch_handled() -> io::Result<Self> {
         Self::catch(&HANDLED.map(|(_, signal)| signal))
     }
 
@@ -57,7 +57,7 @@ impl Signals {
     }
 
     /// The signals that this process ignored at its start.
-    pub(super) fn ignored(&self) -> SignalSet {
+    pub(crate) fn ignored(&self) -> SignalSet {
         self.ignored
     }
 
@@ -92,12 +92,12 @@ fn is_ignored(signal: Signal) -> bool {
 }
 
 /// Runs `send`, which sends this signal. The signal then has its default action, although this process catches it.
-pub(super) fn with_default_action(signal: Signal, send: impl FnOnce()) {
+pub(crate) fn with_default_action(signal: Signal, send: impl FnOnce()) {
     with_handler(signal, SigHandler::SigDfl, || without_signals(send));
 }
 
 /// Runs `send`, which sends this signal. This process does not get it.
-pub(super) fn ignoring(signal: Signal, send: impl FnOnce()) {
+pub(crate) fn ignoring(signal: Signal, send: impl FnOnce()) {
     with_handler(signal, SigHandler::SigIgn, send);
 }
 
@@ -110,12 +110,12 @@ fn with_handler(signal: Signal, handler: SigHandler, work: impl FnOnce()) {
     }
 }
 
-pub(super) fn restore_default(signal: Signal) -> io::Result<()> {
+pub(crate) fn restore_default(signal: Signal) -> io::Result<()> {
     install(signal, SigHandler::SigDfl)
 }
 
 /// Prints a line with the signal's number and its sender's process id, whenever the signal arrives.
-pub(super) fn print_on_arrival(signal: Signal) -> io::Result<()> {
+pub(crate) fn print_on_arrival(signal: Signal) -> io::Result<()> {
     #[allow(unsafe_code, reason = "the sender of a signal has no safe and portable wrapper")]
     extern "C" fn print(number: i32, info: *mut siginfo_t, _context: *mut c_void) {
         // SAFETY: The kernel passes an initialised structure to a handler with SA_SIGINFO.
@@ -140,7 +140,7 @@ fn install(signal: Signal, handler: SigHandler) -> io::Result<()> {
 static RECORDED: AtomicU64 = AtomicU64::new(0);
 
 /// Records the signals of the rule from now on, and unblocks them. Unlike [`Signals`], this has no delay.
-pub(super) fn record_handled() -> io::Result<()> {
+pub(crate) fn record_handled() -> io::Result<()> {
     extern "C" fn record(number: i32) {
         let Some(signal) = Signal::from_named_raw(number) else { return };
         RECORDED.fetch_or(bit(signal), Ordering::SeqCst);
@@ -160,7 +160,7 @@ pub(super) fn record_handled() -> io::Result<()> {
 }
 
 /// The mask of the signals that were recorded since the last call. It has SIGSTOP if no SIGCONT has followed a SIGTSTP.
-pub(super) fn take_recorded() -> u64 {
+pub(crate) fn take_recorded() -> u64 {
     RECORDED.swap(0, Ordering::SeqCst)
 }
 
@@ -174,30 +174,30 @@ fn set_action(signal: Signal, action: &SigAction) -> nix::Result<SigAction> {
 
 /// A set of signals.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct SignalSet(u64);
+pub(crate) struct SignalSet(u64);
 
 impl SignalSet {
     /// The set that the kernel prints as this number.
-    pub(super) fn from_mask(mask: u64) -> Self {
+    pub(crate) fn from_mask(mask: u64) -> Self {
         Self(mask)
     }
 
-    pub(super) fn with(self, signal: Signal) -> Self {
+    pub(crate) fn with(self, signal: Signal) -> Self {
         Self(self.0 | bit(signal))
     }
 
-    pub(super) fn extend(&mut self, other: Self) {
+    pub(crate) fn extend(&mut self, other: Self) {
         self.0 |= other.0;
     }
 
     /// Removes a signal, and returns whether it was there.
-    pub(super) fn take(&mut self, signal: Signal) -> bool {
+    pub(crate) fn take(&mut self, signal: Signal) -> bool {
         let was_there = self.contains(signal);
         self.0 &= !bit(signal);
         was_there
     }
 
-    pub(super) fn contains(self, signal: Signal) -> bool {
+    pub(crate) fn contains(self, signal: Signal) -> bool {
         self.0 & bit(signal) != 0
     }
 }

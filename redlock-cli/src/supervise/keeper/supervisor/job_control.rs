@@ -5,14 +5,16 @@ use std::time::Duration;
 use redlock::Instant;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::super::lease::Lease;
-use super::super::listener::Listener;
-use super::super::messages::{Received, Target, ToFront, ToKeeper};
-use super::super::stop::Cause;
-use super::super::terminal::Reply;
-use super::super::{callers, foreground, process, rule};
 use super::{EndReason, Supervisor};
 use crate::log;
+use crate::supervise::ipc::messages::{Received, Target, ToFront, ToKeeper};
+use crate::supervise::keeper::lease::Lease;
+use crate::supervise::keeper::stop::Cause;
+use crate::supervise::signal_rule;
+use crate::supervise::system::{process, tty};
+use crate::supervise::terminal::callers;
+use crate::supervise::terminal::listener::Listener;
+use crate::supervise::terminal::loan::Reply;
 
 /// A front that dies so soon after a key was killed by its caller. Python's `subprocess.run` does that after 0.25 s.
 const CALLER_REACTION_TIME: Duration = Duration::from_secs(2);
@@ -55,7 +57,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Handles a signal that the terminal has sent to the command's group.
     pub(super) fn handle_terminal_signal(&mut self, signal: Signal) {
-        if rule::wants_terminal(signal) {
+        if signal_rule::wants_terminal(signal) {
             return self.terminal.request(signal);
         }
 
@@ -68,7 +70,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
         // The front passes Ctrl-Z on when it suspends itself.
         if signal != Signal::TSTP {
-            self.keeper.send(&ToFront::Relay(signal.as_raw()));
+            self.front.send(&ToFront::Relay(signal.as_raw()));
         }
 
         self.forward(Received { signal, target: Target::CommandGroup, has_hung_up: signal == Signal::HUP });
@@ -84,12 +86,12 @@ impl<L: Lease> Supervisor<'_, L> {
             return;
         }
 
-        if rule::wants_terminal(signal) && self.shares_group() {
+        if signal_rule::wants_terminal(signal) && self.shares_group() {
             // The kernel has suspended the front too.
             return;
         }
 
-        if rule::wants_terminal(signal) && foreground::has_terminal() {
+        if signal_rule::wants_terminal(signal) && tty::has_terminal() {
             if process::group_of(child) == self.group {
                 self.ensure_listener();
                 self.terminal.request(signal);
@@ -118,12 +120,12 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Distinguishes an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
     fn has_suspended_itself(&self, signal: Signal, is_whole_group: bool) -> bool {
-        if self.shares_group() || !foreground::is(self.group) {
+        if self.shares_group() || !tty::is_foreground(self.group) {
             return false;
         }
 
         // SIGSTOP to one process may be either. A shell would report it for its own child, and a script would not.
-        signal == Signal::TSTP || is_whole_group || self.keeper.is_front_a_job()
+        signal == Signal::TSTP || is_whole_group || self.front.is_front_a_job()
     }
 
     /// Suspends the front, so that its caller notices. The lock is still renewed.
@@ -131,10 +133,10 @@ impl<L: Lease> Supervisor<'_, L> {
         self.terminal.resume_readers();
 
         // A caller of another user runs on. With the terminal, it gets the next Ctrl-Z itself.
-        if callers::refuse_signals(self.keeper.front_group()) {
+        if callers::refuse_signals(self.front.front_group()) {
             self.terminal.give_back();
         }
-        self.keeper.report_stop(signal.as_raw());
+        self.front.report_stop(signal.as_raw());
     }
 
     /// Serves the command's request for the terminal. A job in the background is suspended instead.

@@ -8,7 +8,7 @@ use rustix::io::ioctl_fionread;
 use rustix::process::Signal;
 use rustix::termios::isatty;
 
-use super::process::Process;
+use crate::supervise::system::process::Process;
 
 /// The shells with job control that notice when another process continues their child. dash would report the job as stopped.
 const ATTENTIVE_SHELLS: [&str; 2] = ["bash", "zsh"];
@@ -22,7 +22,7 @@ const FILTERS: [&str; 20] = [
 /// Whether other programs may need the terminal while the command runs.
 ///
 /// A needless "yes" has a price: a few programs, such as openssl, fail in the background instead of waiting for the terminal.
-pub(super) fn may_need_terminal() -> bool {
+pub(crate) fn may_need_terminal() -> bool {
     // The terminal is the input of an earlier program, or of a script that has started this one with `&`.
     if !isatty(io::stdin()) {
         return true;
@@ -69,7 +69,7 @@ fn is_filter(process: &Process) -> bool {
 }
 
 /// The processes of the front's group whose stdin is the stdout of this keeper.
-pub(super) fn readers(all: &[Process]) -> Vec<&Process> {
+pub(crate) fn readers(all: &[Process]) -> Vec<&Process> {
     let Some(keeper) = Process::own() else { return Vec::new() };
     let Some(front) = keeper.parent_in(all) else { return Vec::new() };
     let Some(output) = keeper.pipe(1) else { return Vec::new() };
@@ -81,11 +81,11 @@ pub(super) fn readers(all: &[Process]) -> Vec<&Process> {
 ///
 /// A pager uses the terminal as soon as it gets output. If the command still had the terminal after a prompt, the kernel would
 /// suspend the caller's whole job. So readers that wait for output anyway are paused, until the terminal has been returned.
-pub(super) struct Paused(Vec<Process>);
+pub(crate) struct Paused(Vec<Process>);
 
 impl Paused {
     /// Pauses the readers that lose nothing by it. `None` if there is no such reader.
-    pub(super) fn new(all: &[Process]) -> Option<Self> {
+    pub(crate) fn new(all: &[Process]) -> Option<Self> {
         let mut paused = Vec::new();
         for reader in readers(all) {
             if can_pause_unnoticed(reader, all) && reader.send(Signal::STOP).is_ok() {
@@ -97,7 +97,7 @@ impl Paused {
     }
 
     /// Whether output waits for them.
-    pub(super) fn have_input(&self) -> bool {
+    pub(crate) fn have_input(&self) -> bool {
         ioctl_fionread(io::stdout()) != Ok(0)
     }
 }

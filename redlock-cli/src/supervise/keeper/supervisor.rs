@@ -17,18 +17,18 @@ use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
+use super::front_link::FrontLink;
 use super::job::{Job, Started};
-use super::keeper::Keeper;
 use super::lease::Lease;
-use super::listener::Listener;
-use super::margins::Margins;
-use super::messages::ToFront;
-use super::process::{Process, group_of};
-use super::signals::SignalSet;
 use super::stop::{Cause, Stage, Stop};
-use super::terminal::Terminal;
-use super::{descendants, system};
 use crate::exit;
+use crate::supervise::ipc::messages::ToFront;
+use crate::supervise::options::margins::Margins;
+use crate::supervise::system::process::{Process, group_of};
+use crate::supervise::system::signals::SignalSet;
+use crate::supervise::system::{self, descendants};
+use crate::supervise::terminal::listener::Listener;
+use crate::supervise::terminal::loan::Loan;
 
 /// How a command has ended. All its processes have exited, except those that cannot be killed.
 #[derive(Debug)]
@@ -67,9 +67,9 @@ impl Job {
         &self,
         lease: &L,
         margins: Margins,
-        keeper: &mut Keeper,
+        front: &mut FrontLink,
     ) -> io::Result<Outcome> {
-        self.run_watched(lease, margins, keeper, std::future::pending()).await
+        self.run_watched(lease, margins, front, std::future::pending()).await
     }
 
     /// As [`run`](Self::run), but stops the command when `watch` completes with a reason. `watch` is dropped as soon as the command
@@ -78,12 +78,12 @@ impl Job {
         &self,
         lease: &L,
         margins: Margins,
-        keeper: &mut Keeper,
+        front: &mut FrontLink,
         watch: impl Future<Output = String>,
     ) -> io::Result<Outcome> {
         let mut watch = Some(Box::pin(watch));
         let mut children = signal(SignalKind::child())?;
-        let mut supervisor = Supervisor::start(self, lease, margins, keeper)?;
+        let mut supervisor = Supervisor::start(self, lease, margins, front)?;
 
         // Both events stay ready once they have happened, so each is handled only once.
         let mut awaits_loss = true;
@@ -99,7 +99,7 @@ impl Job {
             supervisor.advance(has_processes);
             if watch.is_some() && supervisor.stop.stage() != Stage::Running {
                 watch = None;
-                supervisor.keeper.send(&ToFront::Stopping);
+                supervisor.front.send(&ToFront::Stopping);
             }
 
             let pause = if has_processes { supervisor.pause() } else { POLL_INTERVAL };
@@ -132,7 +132,7 @@ impl Job {
                     Some(signal) => supervisor.handle_terminal_signal(signal),
                     None => supervisor.listener = None,
                 },
-                message = supervisor.keeper.next(), if supervisor.has_front => match message {
+                message = supervisor.front.next(), if supervisor.has_front => match message {
                     Some(message) => supervisor.handle_message(message),
                     None => supervisor.front_died(),
                 },
@@ -158,11 +158,11 @@ async fn or_pending<T>(future: Option<impl Future<Output = T>>) -> T {
 struct Supervisor<'a, L> {
     lease: &'a L,
     margins: Margins,
-    keeper: &'a mut Keeper,
+    front: &'a mut FrontLink,
     command: Pid,
     /// The process group in which the command has started. It may be the caller's, so never signal it as a whole.
     group: Option<Pid>,
-    terminal: Terminal,
+    terminal: Loan,
     /// Runs on a terminal, until the command itself has ended.
     listener: Option<Listener>,
     /// The signals that last went to the command's whole group.
@@ -213,16 +213,16 @@ struct Supervisor<'a, L> {
 
 impl<'a, L: Lease> Supervisor<'a, L> {
     /// Starts the command, and reports its process id to the front.
-    fn start(job: &Job, lease: &'a L, margins: Margins, keeper: &'a mut Keeper) -> io::Result<Self> {
-        let Started { command, group, terminal, listener } = job.start(lease.token(), keeper)?;
+    fn start(job: &Job, lease: &'a L, margins: Margins, front: &'a mut FrontLink) -> io::Result<Self> {
+        let Started { command, group, terminal, listener } = job.start(lease.token(), front)?;
         system::track_group(Some(command));
-        keeper.send(&ToFront::Started(command.as_raw_pid()));
+        front.send(&ToFront::Started(command.as_raw_pid()));
 
         Ok(Self {
             lease,
             margins,
-            stop: Stop::new(margins.grace, keeper.stop_timeout()),
-            keeper,
+            stop: Stop::new(margins.grace, front.stop_timeout()),
+            front,
             command,
             group,
             terminal,
@@ -317,7 +317,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
         // The front kills everything at this deadline, in case this process hangs.
         if self.lease.is_valid() && self.unkillable.is_empty() {
             let deadline = self.lease.valid_until().saturating_sub(self.margins.front_kill());
-            self.keeper.set_until(deadline);
+            self.front.set_until(deadline);
         }
 
         // A command that has ended in time must reach no limit while its last reports arrive.
@@ -372,7 +372,7 @@ impl<'a, L: Lease> Supervisor<'a, L> {
     fn report_renewal_error(&mut self) {
         if let Some(error) = self.lease.renewal_error() {
             self.was_cut_off = true;
-            self.keeper.warn(error.to_string());
+            self.front.warn(error.to_string());
         }
     }
 
@@ -396,9 +396,9 @@ impl<'a, L: Lease> Supervisor<'a, L> {
         }
 
         if self.is_given_up {
-            self.keeper.warn(descendants::cannot_kill(&self.unkillable));
+            self.front.warn(descendants::cannot_kill(&self.unkillable));
         }
-        self.keeper.set_free();
+        self.front.set_free();
 
         Outcome {
             exit_code: self.final_exit_code(),

@@ -14,14 +14,16 @@ use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
 use rustix::termios::isatty;
 
-use super::grouping::Grouping;
-use super::keeper::Keeper;
-use super::listener::Listener;
-use super::rule::Workload;
-use super::terminal::Terminal;
-use super::{callers, channel, foreground, pipeline, system, this_program};
+use super::front_link::FrontLink;
 use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
 use crate::signal_mask::without_signals;
+use crate::supervise::ipc::channel;
+use crate::supervise::options::grouping::Grouping;
+use crate::supervise::signal_rule::Workload;
+use crate::supervise::system::{self, this_program, tty};
+use crate::supervise::terminal::listener::Listener;
+use crate::supervise::terminal::loan::Loan;
+use crate::supervise::terminal::{callers, pipeline};
 
 /// The variable with the slot of a semaphore's permit.
 const SLOT: &str = "REDLOCK_SLOT";
@@ -61,7 +63,7 @@ pub(super) struct Started {
     pub(super) command: Pid,
     /// The process group in which it has started. `None` if that lies outside of the PID namespace.
     pub(super) group: Option<Pid>,
-    pub(super) terminal: Terminal,
+    pub(super) terminal: Loan,
     pub(super) listener: Option<Listener>,
 }
 
@@ -88,15 +90,15 @@ impl Job {
         Self { max_time: limit.filter(|limit| !limit.is_zero()), ..self }
     }
 
-    pub(super) fn start(&self, token: Option<FencingToken>, keeper: &Keeper) -> io::Result<Started> {
-        match keeper.grouping() {
-            Grouping::Own => self.start_in_own_group(token, keeper.front_group()),
-            Grouping::Caller => self.start_in_caller_group(token, keeper),
+    pub(super) fn start(&self, token: Option<FencingToken>, front: &FrontLink) -> io::Result<Started> {
+        match front.grouping() {
+            Grouping::Own => self.start_in_own_group(token, front.front_group()),
+            Grouping::Caller => self.start_in_caller_group(token, front),
         }
     }
 
-    fn start_in_caller_group(&self, token: Option<FencingToken>, keeper: &Keeper) -> io::Result<Started> {
-        let group = keeper.front_group();
+    fn start_in_caller_group(&self, token: Option<FencingToken>, front: &FrontLink) -> io::Result<Started> {
+        let group = front.front_group();
 
         // The new process waits for its stdin, because the keeper passes through the caller's group below.
         let (ours, theirs) = UnixStream::pair()?;
@@ -104,8 +106,8 @@ impl Job {
 
         // The kernel takes a parent in the session for a shell, which could continue a suspended job. A service
         // needs that parent for its next term.
-        let terminal = Terminal::new(None, group.unwrap_or(command), true);
-        if keeper.workload() == Workload::Job {
+        let terminal = Loan::new(None, group.unwrap_or(command), true);
+        if front.workload() == Workload::Job {
             without_signals(|| terminal.detach());
         }
 
@@ -119,12 +121,12 @@ impl Job {
         token: Option<FencingToken>,
         front_group: Option<Pid>,
     ) -> io::Result<Started> {
-        if !foreground::has_terminal() && system::KILLS_WITH_PARENT {
+        if !tty::has_terminal() && system::KILLS_WITH_PARENT {
             let group = self.spawn(token, Some(NEW_GROUP), None)?;
             return Ok(Started {
                 command: group,
                 group: Some(group),
-                terminal: Terminal::new(front_group, group, true),
+                terminal: Loan::new(front_group, group, true),
                 listener: None,
             });
         }
@@ -141,7 +143,7 @@ impl Job {
         // The caller would miss the keys without a listener, or if it cannot be signalled.
         let is_shared =
             listener.is_none() || pipeline::may_need_terminal() || callers::refuse_signals(front_group);
-        let mut terminal = Terminal::new(front_group, group, is_shared);
+        let mut terminal = Loan::new(front_group, group, is_shared);
         terminal.lend_unless_shared();
 
         // After a failure the process exits, and its status says so.

@@ -5,15 +5,15 @@ use std::time::Duration;
 use redlock::Instant;
 use rustix::process::{Signal, kill_process, kill_process_group};
 
-use super::super::lease::Lease;
-use super::super::messages::{Received, Target, ToFront};
-use super::super::process::{self, Process};
-use super::super::recipients::{Recipients, Search};
-use super::super::rule::{Meaning, Workload};
-use super::super::stop::{Cause, Stage};
-use super::super::{descendants, system};
 use super::Supervisor;
 use crate::exit;
+use crate::supervise::ipc::messages::{Received, Target, ToFront};
+use crate::supervise::keeper::lease::Lease;
+use crate::supervise::keeper::recipients::{Recipients, Search};
+use crate::supervise::keeper::stop::{Cause, Stage};
+use crate::supervise::signal_rule::{Meaning, Workload};
+use crate::supervise::system::process::{self, Process};
+use crate::supervise::system::{self, descendants};
 
 /// How long processes may keep the lock after a key, until a line names them.
 const SILENT_WAIT: Duration = Duration::from_secs(3);
@@ -23,7 +23,7 @@ impl<L: Lease> Supervisor<'_, L> {
     pub(super) fn forward(&mut self, received: Received) {
         let Received { signal, target, .. } = received;
         let running_command = self.exit_code.is_none().then_some(self.command);
-        let meaning = self.keeper.meaning(received, running_command);
+        let meaning = self.front.meaning(received, running_command);
         let is_for_group = self.is_for_group(received);
 
         // The steps below must know who has this signal already. An earlier one with the same number does not count.
@@ -40,7 +40,7 @@ impl<L: Lease> Supervisor<'_, L> {
         self.record(received, meaning);
 
         if is_for_group && signal == Signal::INT && self.was_in_time(target) {
-            self.keeper.send(&ToFront::Interrupted);
+            self.front.send(&ToFront::Interrupted);
         }
 
         let undoes_own_signal = meaning == Meaning::Resume && self.has_sent_suspension;
@@ -88,7 +88,7 @@ impl<L: Lease> Supervisor<'_, L> {
         match received.target {
             Target::Front | Target::ByName => false,
             // A service stops its workers in its own order, also after `kill %1`.
-            Target::CallerGroup => self.keeper.workload() == Workload::Job || is_key(received),
+            Target::CallerGroup => self.front.workload() == Workload::Job || is_key(received),
             Target::CommandGroup => true,
         }
     }

@@ -12,12 +12,12 @@ use super::process::Process;
 
 /// Lets this thread change the foreground group from the background, where SIGTTOU would stop it. Threads and processes that it starts
 /// later inherit this.
-pub(super) fn block_sigttou() -> io::Result<()> {
+pub(crate) fn block_sigttou() -> io::Result<()> {
     Ok(sigttou().thread_block()?)
 }
 
 /// Undoes [`block_sigttou`].
-pub(super) fn unblock_sigttou() -> io::Result<()> {
+pub(crate) fn unblock_sigttou() -> io::Result<()> {
     Ok(sigttou().thread_unblock()?)
 }
 
@@ -26,12 +26,12 @@ fn sigttou() -> SigSet {
 }
 
 /// The group of this process. `None` if it lies outside of the PID namespace, where rustix would return an invalid id.
-pub(super) fn own_group() -> Option<Pid> {
+pub(crate) fn own_group() -> Option<Pid> {
     Pid::from_raw(getpgrp().as_raw())
 }
 
 /// The group of the parent, in the same way.
-pub(super) fn parent_group() -> io::Result<Option<Pid>> {
+pub(crate) fn parent_group() -> io::Result<Option<Pid>> {
     Ok(Pid::from_raw(getpgid(Some(getppid()))?.as_raw()))
 }
 
@@ -41,7 +41,7 @@ fn controlling_terminal() -> Option<File> {
 }
 
 /// Whether this session has a terminal. It loses it in a hang-up.
-pub(super) fn has_terminal() -> bool {
+pub(crate) fn has_terminal() -> bool {
     controlling_terminal().is_some()
 }
 
@@ -51,13 +51,13 @@ fn current() -> Option<Pid> {
 }
 
 /// Whether this group is in the foreground.
-pub(super) fn is(group: Option<Pid>) -> bool {
+pub(crate) fn is_foreground(group: Option<Pid>) -> bool {
     group.is_some() && current() == group
 }
 
 /// Puts the group `to` into the foreground if `from` is there now. Returns whether it did.
-pub(super) fn pass(from: Option<Pid>, to: Option<Pid>) -> bool {
-    if !is(from) {
+pub(crate) fn pass(from: Option<Pid>, to: Option<Pid>) -> bool {
+    if !is_foreground(from) {
         return false;
     }
 
@@ -67,7 +67,7 @@ pub(super) fn pass(from: Option<Pid>, to: Option<Pid>) -> bool {
 }
 
 /// Does the same if the group `job` is there, or the command of any run in that group.
-pub(super) fn pass_within_job(job: Option<Pid>, to: Option<Pid>) -> bool {
+pub(crate) fn pass_within_job(job: Option<Pid>, to: Option<Pid>) -> bool {
     let Some(job) = job else { return false };
     let Some(holder) = current() else { return false };
     if Some(holder) == to {

@@ -3,7 +3,7 @@
 use rustix::io::Errno;
 use rustix::process::{Pid, Signal, test_kill_process};
 
-use super::process::Process;
+use crate::supervise::system::process::Process;
 
 /// The ancestors of the front in its group.
 fn callers(all: &[Process]) -> Vec<&Process> {
@@ -14,7 +14,7 @@ fn callers(all: &[Process]) -> Vec<&Process> {
 }
 
 /// Whether a caller belongs to another user, so that the front cannot pass keys on to it.
-pub(super) fn refuse_signals(group: Option<Pid>) -> bool {
+pub(crate) fn refuse_signals(group: Option<Pid>) -> bool {
     let all = Process::all();
     let visible = callers(&all).into_iter().filter_map(Process::local_pid);
 
@@ -23,12 +23,12 @@ pub(super) fn refuse_signals(group: Option<Pid>) -> bool {
 }
 
 /// Whether a caller handles this signal at once. A shell runs its trap only after its child has exited.
-pub(super) fn handle(signal: Signal) -> bool {
+pub(crate) fn handle(signal: Signal) -> bool {
     callers(&Process::all()).iter().any(|caller| caller.caught.contains(signal) && !caller.is_shell())
 }
 
 /// Whether a caller may be handling a key, or the front passing it on.
-pub(super) fn are_busy(all: &[Process]) -> bool {
+pub(crate) fn are_busy(all: &[Process]) -> bool {
     let front = Process::own().and_then(|keeper| keeper.parent_in(all));
     callers(all).into_iter().chain(front).any(|process| process.is_busy)
 }

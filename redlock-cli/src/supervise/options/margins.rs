@@ -66,7 +66,7 @@ impl Margins {
     }
 
     /// The time between the end and the moment when the front kills everything, unless the keeper has done so.
-    pub(super) fn front_kill(&self) -> Duration {
+    pub(crate) fn front_kill(&self) -> Duration {
         self.kill * 3 / 4
     }
 

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 
 /// From the front to the keeper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ToKeeper {
+pub(crate) enum ToKeeper {
     /// The front has received a signal.
     Signal(Received),
     /// A process of the caller's group has needed the terminal.
@@ -24,7 +24,7 @@ pub(super) enum ToKeeper {
 
 /// The processes that a signal was sent to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Target {
+pub(crate) enum Target {
     /// The front alone, as by `kill PID`.
     Front,
     /// The whole process group of the front, as by `kill %1`.
@@ -51,16 +51,16 @@ impl Target {
 
 /// A signal that the front or the listener has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Received {
-    pub(super) signal: Signal,
-    pub(super) target: Target,
+pub(crate) struct Received {
+    pub(crate) signal: Signal,
+    pub(crate) target: Target,
     /// The terminal that the front was started on has closed.
-    pub(super) has_hung_up: bool,
+    pub(crate) has_hung_up: bool,
 }
 
 /// From the keeper to the front.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum ToFront {
+pub(crate) enum ToFront {
     /// The command has started with this process id.
     Started(i32),
     /// The command must have ended by then, unless a later time is reported before.
@@ -119,7 +119,7 @@ impl fmt::Display for ToFront {
 }
 
 impl ToKeeper {
-    pub(super) fn parse(line: &str) -> Option<Self> {
+    pub(crate) fn parse(line: &str) -> Option<Self> {
         match line {
             "share" => Some(Self::ShareTerminal),
             "detach" => Some(Self::Detach),
@@ -143,7 +143,7 @@ impl Received {
 }
 
 impl ToFront {
-    pub(super) fn parse(line: &str) -> Option<Self> {
+    pub(crate) fn parse(line: &str) -> Option<Self> {
         let Some((kind, value)) = line.split_once(' ') else {
             return match line {
                 "standby" => Some(Self::Standby),

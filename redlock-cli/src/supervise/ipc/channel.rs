@@ -12,7 +12,7 @@ use rustix::net::{
 use rustix::stdio::dup2_stdin;
 
 /// One end of the socket. It never blocks, because the other process may be stopped.
-pub(super) struct Channel {
+pub(crate) struct Channel {
     socket: tokio::net::UnixStream,
     /// Bytes that were read, and not yet returned as a line.
     received: Vec<u8>,
@@ -22,24 +22,24 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    pub(super) fn new(socket: UnixStream) -> io::Result<Self> {
+    pub(crate) fn new(socket: UnixStream) -> io::Result<Self> {
         socket.set_nonblocking(true)?;
         let socket = tokio::net::UnixStream::from_std(socket)?;
         Ok(Self { socket, received: Vec::new(), unsent: Vec::new(), is_closed: false })
     }
 
     /// Whether the other process has closed its end. Lines that came before can still be read.
-    pub(super) fn is_closed(&self) -> bool {
+    pub(crate) fn is_closed(&self) -> bool {
         self.is_closed
     }
 
     /// Whether the other process does not read what was sent.
-    pub(super) fn is_blocked(&self) -> bool {
+    pub(crate) fn is_blocked(&self) -> bool {
         !self.unsent.is_empty()
     }
 
     /// Sends a line now, or as soon as the other process reads.
-    pub(super) fn send(&mut self, line: &str) {
+    pub(crate) fn send(&mut self, line: &str) {
         self.unsent.extend_from_slice(line.as_bytes());
         self.unsent.push(b'\n');
         self.flush();
@@ -60,7 +60,7 @@ impl Channel {
     }
 
     /// Waits until something was received or sent. Cancel safe.
-    pub(super) async fn wait(&mut self) {
+    pub(crate) async fn wait(&mut self) {
         tokio::select! {
             _ = self.socket.readable() => self.read(),
             _ = self.socket.writable(), if !self.unsent.is_empty() => self.flush(),
@@ -68,7 +68,7 @@ impl Channel {
     }
 
     /// Reads all that has arrived.
-    pub(super) fn read(&mut self) {
+    pub(crate) fn read(&mut self) {
         let mut bytes = [0; 4_096];
         while !self.is_closed {
             match self.socket.try_read(&mut bytes) {
@@ -80,7 +80,7 @@ impl Channel {
     }
 
     /// The next whole line that was read.
-    pub(super) fn next_line(&mut self) -> Option<String> {
+    pub(crate) fn next_line(&mut self) -> Option<String> {
         let end = self.received.iter().position(|&byte| byte == b'\n')?;
         let line: Vec<u8> = self.received.drain(..=end).collect();
         Some(String::from_utf8_lossy(line.get(..end)?).into_owned())
@@ -88,7 +88,7 @@ impl Channel {
 }
 
 /// Passes an open file to the process at the other end.
-pub(super) fn send_file(socket: &UnixStream, file: impl AsFd) -> io::Result<()> {
+pub(crate) fn send_file(socket: &UnixStream, file: impl AsFd) -> io::Result<()> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     let files = [file.as_fd()];
@@ -102,7 +102,7 @@ pub(super) fn send_file(socket: &UnixStream, file: impl AsFd) -> io::Result<()> 
 }
 
 /// Replaces stdin, which is a socket, with the file that arrives on it. Returns the socket.
-pub(super) fn receive_stdin() -> io::Result<UnixStream> {
+pub(crate) fn receive_stdin() -> io::Result<UnixStream> {
     let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
     dup2_stdin(receive_file(&socket)?)?;
     Ok(socket)

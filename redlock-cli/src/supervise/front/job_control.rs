@@ -2,14 +2,15 @@
 
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
-use super::super::grouping::Grouping;
-use super::super::messages::{Received, Target, ToKeeper};
-use super::super::rule::Workload;
-use super::super::signals::{ignoring, with_default_action};
-use super::super::{descendants, foreground, listener, rule, system};
 use super::Front;
 use crate::exit;
 use crate::signal_mask::without_signals;
+use crate::supervise::ipc::messages::{Received, Target, ToKeeper};
+use crate::supervise::options::grouping::Grouping;
+use crate::supervise::signal_rule::{self, Workload};
+use crate::supervise::system::signals::{ignoring, with_default_action};
+use crate::supervise::system::{self, descendants, tty};
+use crate::supervise::terminal::listener;
 
 /// The signal that the front dies of. A shell ends a loop only if its child has died of Ctrl-C, and shows 128 + N for that too.
 #[derive(Debug, Clone, Copy)]
@@ -65,7 +66,9 @@ impl Front {
     /// Whether the group has got a signal that could end a command, and this process has yet to pass it on.
     fn has_pending_fatal_signal(&mut self) -> bool {
         let pending = self.witness.pending();
-        rule::HANDLED.iter().any(|&(_, signal)| rule::is_fatal(signal) && pending.contains(signal))
+        signal_rule::HANDLED
+            .iter()
+            .any(|&(_, signal)| signal_rule::is_fatal(signal) && pending.contains(signal))
     }
 
     /// Replies to the keeper once every such signal was passed on.
@@ -93,7 +96,7 @@ impl Front {
     }
 
     fn has_hung_up(&self) -> bool {
-        self.had_terminal && !foreground::has_terminal()
+        self.had_terminal && !tty::has_terminal()
     }
 
     fn send(&mut self, signal: Signal, target: Target) {
@@ -121,11 +124,11 @@ impl Front {
         self.channel.send(&ToKeeper::ShareTerminal.to_string());
 
         // The shell has seen a calling script stop, and takes the terminal itself. In a plain pipeline it waits for this process.
-        let group = foreground::own_group();
-        let is_in_script = foreground::parent_group().is_ok_and(|parent| parent == group);
-        if !is_in_script && without_signals(|| foreground::pass_within_job(group, group)) {
+        let group = tty::own_group();
+        let is_in_script = tty::parent_group().is_ok_and(|parent| parent == group);
+        if !is_in_script && without_signals(|| tty::pass_within_job(group, group)) {
             signal_own_group(Signal::CONT);
-        } else if !foreground::is(group) {
+        } else if !tty::is_foreground(group) {
             self.channel.send(&ToKeeper::CallerSuspended.to_string());
             self.stop(signal, false);
         }
@@ -136,7 +139,7 @@ impl Front {
         let is_outdated = resumes < self.resumes || self.suspended_at == Some(resumes);
         // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
         let is_for_group =
-            self.grouping == Grouping::Own && foreground::has_terminal() && !self.witness.is_suspended();
+            self.grouping == Grouping::Own && tty::has_terminal() && !self.witness.is_suspended();
         if is_outdated || self.witness.was_continued() {
             return;
         }
@@ -151,7 +154,7 @@ impl Front {
             // The kernel ignores Ctrl-Z for such a process, so the command goes on too.
             if number == Signal::TSTP.as_raw() {
                 self.undo_suspension();
-            } else if rule::wants_terminal(signal) {
+            } else if signal_rule::wants_terminal(signal) {
                 self.channel.send(&ToKeeper::Detach.to_string());
             }
             return;
@@ -204,7 +207,7 @@ impl Front {
 
     /// Takes the terminal back from the group of a command that has ended.
     pub(super) fn reclaim_terminal(&self) {
-        let has_moved = without_signals(|| foreground::pass(self.command, foreground::own_group()));
+        let has_moved = without_signals(|| tty::pass(self.command, tty::own_group()));
         if has_moved && self.grouping == Grouping::Own {
             // The keeper may have paused readers of the command's output.
             signal_own_group(Signal::CONT);
@@ -224,7 +227,7 @@ impl Front {
     /// The signal to the caller's whole group that has ended the run with this exit code.
     fn fatal_group_signal(&mut self, code: u8) -> Option<Signal> {
         if let Some(signal) = Signal::from_named_raw(i32::from(code) - 128)
-            && rule::is_fatal(signal)
+            && signal_rule::is_fatal(signal)
             && self.witness.has_seen(signal)
         {
             return Some(signal);

@@ -1,4 +1,4 @@
-//! A process, as far as the system shows it. [`system`](super::system) has the methods that read or signal it.
+//! A process, as far as the system shows it. [`system`](super) has the methods that read or signal it.
 
 use std::fmt;
 
@@ -8,24 +8,24 @@ use super::signals::SignalSet;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Process {
-    pub(super) pid: i32,
-    pub(super) program: String,
-    pub(super) parent: i32,
-    pub(super) group: i32,
-    pub(super) session: i32,
+    pub(crate) pid: i32,
+    pub(crate) program: String,
+    pub(crate) parent: i32,
+    pub(crate) group: i32,
+    pub(crate) session: i32,
     /// Whether all its threads have ended.
-    pub(super) is_zombie: bool,
+    pub(crate) is_zombie: bool,
     /// Whether it is suspended, or its state is unknown.
-    pub(super) may_be_stopped: bool,
+    pub(crate) may_be_stopped: bool,
     /// Whether it runs, or waits for a processor or a disk.
-    pub(super) is_busy: bool,
+    pub(crate) is_busy: bool,
     /// Whether only its id and its parent are known.
-    pub(super) is_hidden: bool,
+    pub(crate) is_hidden: bool,
     /// Tells two processes with the same id apart.
-    pub(super) start_time: u64,
-    pub(super) ignored: SignalSet,
+    pub(crate) start_time: u64,
+    pub(crate) ignored: SignalSet,
     /// The signals for which it has a handler.
-    pub(super) caught: SignalSet,
+    pub(crate) caught: SignalSet,
 }
 
 impl fmt::Display for Process {
@@ -36,7 +36,7 @@ impl fmt::Display for Process {
 
 impl Process {
     /// A process that the system does not show. It counts as a service that handles every signal.
-    pub(super) fn hidden(parent: i32, pid: i32) -> Self {
+    pub(crate) fn hidden(parent: i32, pid: i32) -> Self {
         Self {
             pid,
             parent,
@@ -49,7 +49,7 @@ impl Process {
     }
 
     /// Whether both are the same process, seen at any two times.
-    pub(super) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn is(&self, other: &Self) -> bool {
         if self.pid != other.pid {
             return false;
         }
@@ -58,35 +58,35 @@ impl Process {
         self.start_time == other.start_time || self.is_hidden || other.is_hidden
     }
 
-    pub(super) fn is_shell(&self) -> bool {
+    pub(crate) fn is_shell(&self) -> bool {
         const SHELLS: [&str; 8] = ["sh", "dash", "bash", "ash", "busybox", "ksh", "mksh", "zsh"];
         SHELLS.contains(&self.executable_name().as_str())
     }
 
-    pub(super) fn parent_in<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
+    pub(crate) fn parent_in<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
         all.iter().find(|process| process.pid == self.parent)
     }
 
     /// Its parent, the parent of that, and so on.
-    pub(super) fn ancestors<'a>(&self, all: &'a [Self]) -> impl Iterator<Item = &'a Self> {
+    pub(crate) fn ancestors<'a>(&self, all: &'a [Self]) -> impl Iterator<Item = &'a Self> {
         // The list changes while it is read, so the parents may form a circle.
         std::iter::successors(self.parent_in(all), |child| child.parent_in(all)).take(all.len())
     }
 
     /// Whether it is in this process group, whose id is that of system calls.
-    pub(super) fn is_in(&self, group: Pid) -> bool {
+    pub(crate) fn is_in(&self, group: Pid) -> bool {
         self.local_pid().and_then(group_of) == Some(group)
     }
 }
 
 /// The group of a process. `None` also if it lies outside of the PID namespace, where rustix would return an invalid id.
-pub(super) fn group_of(pid: Pid) -> Option<Pid> {
+pub(crate) fn group_of(pid: Pid) -> Option<Pid> {
     let group = nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(pid.as_raw_pid()))).ok()?;
     Pid::from_raw(group.as_raw())
 }
 
 /// The descendants of `root`, parents first. `unlisted` adds the children that are missing from `all`.
-pub(super) fn below(root: i32, all: &[Process], unlisted: impl Fn(i32) -> Vec<Process>) -> Vec<Process> {
+pub(crate) fn below(root: i32, all: &[Process], unlisted: impl Fn(i32) -> Vec<Process>) -> Vec<Process> {
     let mut found: Vec<Process> = Vec::new();
     let mut parents = vec![root];
     while let Some(parent) = parents.pop() {

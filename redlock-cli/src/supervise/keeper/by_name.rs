@@ -8,8 +8,8 @@ use std::time::Duration;
 use redlock::Instant;
 use rustix::process::Signal;
 
-use super::messages::{Received, Target};
-use super::signals::SignalSet;
+use crate::supervise::ipc::messages::{Received, Target};
+use crate::supervise::system::signals::SignalSet;
 
 /// The longest time between the front's report and the keeper's copy of one signal.
 const MAX_DELAY: Duration = Duration::from_secs(1);

@@ -5,10 +5,11 @@
 use std::time::Duration;
 
 use redlock::Instant;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, wait};
 
 use super::process::Process;
-use super::system;
+use crate::supervise::system;
 
 /// The name of a child that no search has found.
 const UNKNOWN_PROCESS: &str = "a process that /proc hides";
@@ -17,13 +18,13 @@ const SEARCH_TIME: Duration = Duration::from_secs(1);
 
 /// The processes that a signal was sent to, and the names of those that may not be signalled.
 #[derive(Debug, Default)]
-pub(super) struct Delivery {
-    pub(super) signalled: Vec<Process>,
-    pub(super) refused: Vec<String>,
+pub(crate) struct Delivery {
+    pub(crate) signalled: Vec<Process>,
+    pub(crate) refused: Vec<String>,
 }
 
 /// The message for processes that have refused SIGKILL.
-pub(super) fn cannot_kill(refused: &[String]) -> String {
+pub(crate) fn cannot_kill(refused: &[String]) -> String {
     if refused == [UNKNOWN_PROCESS] {
         return format!(
             "cannot kill {UNKNOWN_PROCESS}, which keeps running without the lock. Mount /proc without hidepid; \
@@ -38,17 +39,17 @@ pub(super) fn cannot_kill(refused: &[String]) -> String {
 }
 
 /// The running processes below this one. A parent comes before its children.
-pub(super) fn all() -> Vec<Process> {
-    system::descendants()
+pub(crate) fn all() -> Vec<Process> {
+    system::find_descendants()
 }
 
 /// The process below this one that has this id.
-pub(super) fn find(pid: Pid) -> Option<Process> {
+pub(crate) fn find(pid: Pid) -> Option<Process> {
     all().into_iter().find(|process| process.local_pid() == Some(pid))
 }
 
 /// Sends SIGKILL to every process below this one.
-pub(super) fn kill() -> Delivery {
+pub(crate) fn kill() -> Delivery {
     // The work must end now, however long the search takes. Parents must live until it has found their children.
     system::signal_tracked_groups(Signal::STOP);
 
@@ -62,7 +63,7 @@ pub(super) fn kill() -> Delivery {
                 }
                 delivery.signalled.push(process);
             }
-            Err(rustix::io::Errno::PERM) => delivery.refused.push(process.to_string()),
+            Err(Errno::PERM) => delivery.refused.push(process.to_string()),
             // The process has ended.
             Err(_) => {}
         }
@@ -80,14 +81,14 @@ fn kill_group_led_by(leader: &Process) {
 
 /// Kills the processes below this one, in repeated attempts.
 #[derive(Debug, Default)]
-pub(super) struct Killer {
+pub(crate) struct Killer {
     /// The time since which every attempt has missed a remaining child.
     missed_since: Option<Instant>,
 }
 
 impl Killer {
     /// Makes one attempt. A child that cannot be found counts as one that refuses the signal.
-    pub(super) fn kill_all(&mut self) -> Delivery {
+    pub(crate) fn kill_all(&mut self) -> Delivery {
         let mut delivery = kill();
 
         let has_found_none = delivery.signalled.is_empty() && delivery.refused.is_empty();
@@ -106,6 +107,28 @@ impl Killer {
     }
 }
 
+/// Kills and collects every process below this one. Returns those that may not be killed. The command's
+/// process group may have workers that `/proc` hides.
+pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
+    let mut killer = Killer::default();
+    loop {
+        if let Some(group) = group
+            && system::ADOPTS_ORPHANS
+        {
+            system::signal_group(group, Signal::KILL);
+        }
+        let delivery = killer.kill_all();
+
+        match wait(WaitOptions::NOHANG) {
+            Err(Errno::CHILD) if !system::has_orphans() => return Vec::new(),
+            Ok(None) | Err(Errno::CHILD) if !delivery.refused.is_empty() => return delivery.refused,
+            // The killed processes have yet to disappear.
+            Ok(None) | Err(Errno::CHILD) => std::thread::sleep(Duration::from_millis(5)),
+            Ok(Some(_)) | Err(_) => {}
+        }
+    }
+}
+
 /// Whether this process descends from another one.
 pub(crate) fn is_ancestor(pid: u32) -> bool {
     let Some(own) = Process::own() else { return false };
@@ -116,12 +139,12 @@ pub(crate) fn is_ancestor(pid: u32) -> bool {
 }
 
 /// Whether no shell could continue this process's group after a stop.
-pub(super) fn is_orphaned_group() -> bool {
+pub(crate) fn is_orphaned_group() -> bool {
     Process::own().is_some_and(|own| is_in_orphaned_group(&own))
 }
 
 /// The same for the group of any process.
-pub(super) fn is_in_orphaned_group(process: &Process) -> bool {
+pub(crate) fn is_in_orphaned_group(process: &Process) -> bool {
     let all = Process::all();
 
     let mut members = all.iter().filter(|other| other.group == process.group && !other.is_zombie);

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, getppid, kill_process};
 
-use super::signals::{self, SignalSet};
-use super::{system, this_program};
+use crate::supervise::system::signals::{self, SignalSet};
+use crate::supervise::system::{self, this_program};
 
 /// Only a witness that was stopped alone takes so long.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);

@@ -11,8 +11,8 @@ use rustix::io::Errno;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, UCred, recvmsg, sockopt};
 use rustix::process::geteuid;
 
-use super::super::descendants;
 use super::watchdog::Phase;
+use crate::supervise::system::descendants;
 
 /// The assignments that are not relayed. The front stays the main process, and goes on when its command stops
 /// after a lost leadership. The others come with file descriptors, which are closed on receipt.
