@@ -38,7 +38,10 @@ mod terminal;
 
 pub(crate) use exec::{Args as ExecArgs, exec};
 pub(crate) use front::{front, witness::witness};
-pub(crate) use keeper::{EndReason, FrontLink, Job, Outcome, program_name};
+pub(crate) use keeper::job::{Job, program_name};
+pub(crate) use keeper::{
+    front_link::FrontLink, lease::Lease, lifecycle::EndReason, run, supervisor::Outcome,
+};
 pub(crate) use options::{SignalArgs, margins::Margins};
 pub(crate) use signal_rule::Workload;
 pub(crate) use system::descendants::{is_ancestor, kill_orphans};

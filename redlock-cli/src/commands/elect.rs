@@ -23,7 +23,7 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::health::{self, State};
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
-use crate::supervise::{self, EndReason, FrontLink, Job, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
 pub(crate) use check::{CheckProcessArgs, run_check_process};
@@ -159,7 +159,7 @@ impl Args {
         self.warn_of_missing_program(front);
 
         // A candidate waits for a quorum. If it exited, a service manager would only start it again.
-        let mut builder = self.source.builder()?.start_without_quorum().holder_pid(front.front_pid());
+        let mut builder = self.source.builder()?.start_without_quorum().holder_pid(front.pid);
         if let Some(delay) = self.takeover_delay {
             builder = self.source.allow_extra_time(builder, delay);
         }
@@ -265,7 +265,7 @@ impl Args {
         let job = Job::new(leadership.name(), self.words.clone());
         reporter.set_used_priority(self.priority.get());
         let watch = self.watch_health(election, &leadership, reporter);
-        let outcome = job.run_watched(&leadership.term(), margins, front, watch).await?;
+        let outcome = supervise::run(&job, Lease::Term(&leadership.term()), margins, front, watch).await?;
         self.settle_priority(&outcome, reporter, front);
 
         // The file must not name this leader once the next one can begin.

@@ -19,7 +19,7 @@ use crate::exit::{self, CliError};
 use crate::log;
 use crate::parse::Lenient;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
-use crate::supervise::{self, EndReason, FrontLink, Job, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 
 /// Run a command while holding a lock
@@ -238,7 +238,7 @@ impl Args {
     }
 
     fn builder(&self, front: &FrontLink) -> Result<LocksBuilder, CliError> {
-        let mut builder = self.source.builder()?.holder_pid(front.front_pid());
+        let mut builder = self.source.builder()?.holder_pid(front.pid);
         if self.wait_limit().is_some() {
             // The wait for the lock includes the wait for nodes.
             builder = builder.start_without_quorum();
@@ -389,9 +389,11 @@ impl Args {
             front.info(self.describe_hold(guard));
         }
 
-        let job =
-            Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);
-        Ok(job.run(&guard.held(), margins, front).await?)
+        let mut job = Job::new(guard.name(), self.command_line());
+        job.leaves_services = self.close;
+        // Zero is no limit, as for timeout(1).
+        job.max_time = self.max_time.filter(|limit| !limit.is_zero());
+        Ok(supervise::run(&job, Lease::Lock(&guard.held()), margins, front, std::future::pending()).await?)
     }
 
     fn describe_hold(&self, guard: &LockGuard) -> String {

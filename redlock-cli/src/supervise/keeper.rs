@@ -1,13 +1,162 @@
 //! The process that holds the lock. It runs outside of the caller's process group, so it renews the lock of a suspended job.
+//!
+//! The loop below collects events, [`lifecycle`] decides, and the [`supervisor`] applies that to the [`tree`] of processes.
+//! None of these three depends on [`job_control`].
 
 mod by_name;
-mod front_link;
-mod job;
-mod lease;
+pub(super) mod front_link;
+mod history;
+pub(super) mod job;
+mod job_control;
+pub(super) mod lease;
+pub(super) mod lifecycle;
 mod recipients;
 mod stop;
-mod supervisor;
+pub(super) mod supervisor;
+mod tree;
 
-pub(crate) use front_link::FrontLink;
-pub(crate) use job::{Job, program_name};
-pub(crate) use supervisor::{EndReason, Outcome};
+use std::io;
+
+use redlock::Instant;
+use rustix::io::Errno;
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::sleep;
+
+use super::{ipc::messages::ToFront, options::margins::Margins, system};
+use crate::exit;
+use front_link::FrontLink;
+use history::History;
+use job::Job;
+use job_control::JobControl;
+use lease::Lease;
+use lifecycle::{Event, Lifecycle, LockPhase, POLL_INTERVAL};
+use stop::Stage;
+use supervisor::{Outcome, Supervisor};
+
+/// Runs a command under a lease, until it and everything that it has started have ended. Stops it when `watch` completes with
+/// a reason. `watch` is dropped as soon as the command ends or gets a request to stop.
+///
+/// Not cancel safe: if the future is dropped, the command runs on until this process ends.
+pub(crate) async fn run(
+    job: &Job,
+    lease: Lease<'_>,
+    margins: Margins,
+    front: &mut FrontLink,
+    watch: impl Future<Output = String>,
+) -> io::Result<Outcome> {
+    let mut watch = Some(Box::pin(watch));
+    let mut children = signal(SignalKind::child())?;
+
+    let (mut job_control, tree) = JobControl::start(job, lease.token(), front)?;
+    system::track_group(Some(tree.command));
+    front.send(&ToFront::Started(tree.command.as_raw_pid()));
+
+    let lifecycle = Lifecycle::new(job, margins, front.stop_timeout, Instant::now());
+    let history = History::default();
+    let mut supervisor = Supervisor { lease, front, lifecycle, history, tree, was_cut_off: false };
+
+    loop {
+        let has_processes = reap(&mut supervisor, &mut job_control);
+        let reporter = job_control.reporter(&supervisor);
+        if supervisor.lifecycle.may_release(has_processes, reporter) {
+            job_control.leave_terminal_to_caller();
+            return Ok(supervisor.finish());
+        }
+
+        if let Some(deadline) = supervisor.lifecycle.front_deadline(lease.validity()) {
+            supervisor.front.set_until(deadline);
+        }
+        // A command that has ended in time must reach no limit while its last reports arrive.
+        if has_processes {
+            supervisor.handle(Event::Tick(reporter));
+        }
+        supervisor.explain_wait();
+        job_control.advance(&mut supervisor);
+
+        let lifecycle = &supervisor.lifecycle;
+        if watch.is_some() && lifecycle.stop.stage() != Stage::Running {
+            watch = None;
+            supervisor.front.send(&ToFront::Stopping);
+        }
+
+        let mut pause = if has_processes { lifecycle.pause(Instant::now()) } else { POLL_INTERVAL };
+        if job_control.needs_polling() {
+            pause = pause.min(POLL_INTERVAL);
+        }
+
+        // The events of the lease come first, so that no flood of signals can delay them.
+        tokio::select! {
+            biased;
+            reason = lease.lost(), if lifecycle.lock != LockPhase::Lost => supervisor.handle(Event::Lost(reason)),
+            () = lease.at_risk(margins.kill), if has_processes && lifecycle.lock == LockPhase::Held => {
+                supervisor.handle(Event::KillMargin);
+            }
+            () = lease.at_risk(margins.terminate()), if has_processes && lifecycle.awaits_stop_margin() => {
+                supervisor.handle(Event::StopMargin);
+            }
+
+            report = or_pending(job_control.next_report()) => job_control.handle_report(report, &mut supervisor),
+            message = supervisor.front.next(), if supervisor.front.is_alive => match message {
+                Some(message) => job_control.handle_message(message, &mut supervisor),
+                None => {
+                    job_control.leave_terminal_to_caller();
+                    supervisor.front_died();
+                }
+            },
+            _ = children.recv() => {}
+            why = or_pending(watch.as_mut()) => {
+                supervisor.handle(Event::Failure(format!("{why}; stopping the command")));
+            }
+            () = sleep(pause) => {}
+        }
+    }
+}
+
+/// Awaits the future. Never completes if there is none.
+async fn or_pending<T>(future: Option<impl Future<Output = T>>) -> T {
+    match future {
+        Some(future) => future.await,
+        None => std::future::pending().await,
+    }
+}
+
+/// Collects every process that has ended. Returns whether one is left that must be waited for.
+fn reap(supervisor: &mut Supervisor<'_>, job_control: &mut JobControl) -> bool {
+    system::forget_empty_groups();
+
+    loop {
+        match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            Ok(Some((pid, status))) => child_changed(pid, status, supervisor, job_control),
+            Err(Errno::INTR) => {}
+            // Children still run.
+            Ok(None) => return supervisor.lifecycle.awaits_processes(),
+            // No child is left.
+            Err(_) => return supervisor.lifecycle.awaits_processes() && system::has_orphans(),
+        }
+    }
+}
+
+/// Handles the suspension of any child, and the end of the command itself.
+fn child_changed(child: Pid, status: WaitStatus, supervisor: &mut Supervisor<'_>, control: &mut JobControl) {
+    control.detect_new_terminal(supervisor);
+    if let Some(signal) = status.stopping_signal().and_then(Signal::from_named_raw) {
+        return control.child_stopped(child, signal, supervisor);
+    }
+    if child != supervisor.tree.command {
+        return;
+    }
+
+    let code = match (status.exit_status(), status.terminating_signal()) {
+        (Some(code), _) => u8::try_from(code).unwrap_or(u8::MAX),
+        (_, Some(number)) => exit::signal_code(number),
+        (None, None) => return,
+    };
+    control.command_exited(supervisor.front);
+    supervisor.tree.has_exited = true;
+    supervisor.handle(Event::Exited(code));
+
+    if let Some(signal) = status.terminating_signal().and_then(Signal::from_named_raw) {
+        supervisor.command_died_of(signal);
+    }
+}

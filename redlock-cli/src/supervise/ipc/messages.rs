@@ -132,6 +132,12 @@ impl ToKeeper {
 }
 
 impl Received {
+    /// Whether the signal is that of Ctrl-C or Ctrl-\, to a whole group on a terminal.
+    pub(crate) fn is_key(self) -> bool {
+        let is_to_group = matches!(self.target, Target::CallerGroup | Target::CommandGroup);
+        is_to_group && matches!(self.signal, Signal::INT | Signal::QUIT)
+    }
+
     fn parse(line: &str) -> Option<Self> {
         let mut words = line.strip_prefix("signal ")?.split(' ');
         Some(Self {

@@ -24,13 +24,15 @@ use crate::supervise::systemd;
 /// The keeper's end of the socket, with the facts that give the front's signals their meaning.
 pub(crate) struct FrontLink {
     channel: Channel,
-    front_pid: u32,
-    front_group: Option<Pid>,
-    grouping: Grouping,
+    /// The id of the process that the user has started. Only that process obeys signals.
+    pub(crate) pid: u32,
+    pub(super) is_alive: bool,
+    pub(super) group: Option<Pid>,
+    pub(super) grouping: Grouping,
     /// Whether the session had a terminal at the start.
-    had_terminal: bool,
-    rule: Rule,
-    stop_timeout: Option<Duration>,
+    pub(super) had_terminal: bool,
+    pub(super) rule: Rule,
+    pub(super) stop_timeout: Option<Duration>,
     /// How many SIGCONT the front has passed on.
     resumes: u64,
     /// Until when the command may run.
@@ -51,8 +53,9 @@ impl FrontLink {
         let socket = channel::receive_stdin()?;
         Ok(Self {
             channel: Channel::new(socket)?,
-            front_pid: std::os::unix::process::parent_id(),
-            front_group: tty::parent_group()?,
+            pid: std::os::unix::process::parent_id(),
+            is_alive: true,
+            group: tty::parent_group()?,
             grouping: options.grouping()?,
             had_terminal: tty::has_terminal(),
             rule: options.rule(workload)?,
@@ -103,7 +106,7 @@ impl FrontLink {
                 }
             }
 
-            self.report_stop(Signal::TSTP.as_raw());
+            self.report_stop(Signal::TSTP);
             self.wait_as_standby(Meaning::Resume).await?;
         }
     }
@@ -154,6 +157,7 @@ impl FrontLink {
             }
 
             if self.channel.is_closed() {
+                self.is_alive = false;
                 return None;
             }
 
@@ -173,7 +177,7 @@ impl FrontLink {
     /// Explains a SIGTERM that systemd has sent to every process of the unit. The front must still forward it: the
     /// sender may be `killall redlock`, which does not reach the command.
     fn warn_of_kill_mode(&mut self, signal: Signal) {
-        let is_unit = env::var_os("INVOCATION_ID").is_some() && systemd::is_main_process(self.front_pid);
+        let is_unit = env::var_os("INVOCATION_ID").is_some() && systemd::is_main_process(self.pid);
         if signal == Signal::TERM && self.until.is_some() && is_unit {
             self.warn("several processes of this unit got SIGTERM, so the command may get it twice; set KillMode=mixed");
         }
@@ -182,14 +186,14 @@ impl FrontLink {
     /// Notifies the service manager that this process has started, and waits for the lock. A script that calls
     /// `redlock run` decides itself when its unit has started.
     pub(crate) fn report_standby(&mut self) {
-        if self.rule.workload == Workload::Service || systemd::is_main_process(self.front_pid) {
+        if self.rule.workload == Workload::Service || systemd::is_main_process(self.pid) {
             self.send(&ToFront::Standby);
         }
     }
 
     /// Notifies the front that this signal has suspended the command or the wait.
-    pub(super) fn report_stop(&mut self, number: i32) {
-        self.send(&ToFront::Stopped { number, resumes: self.resumes });
+    pub(super) fn report_stop(&mut self, signal: Signal) {
+        self.send(&ToFront::Stopped { number: signal.as_raw(), resumes: self.resumes });
     }
 
     /// Reports to the front until when the command may run.
@@ -246,34 +250,9 @@ impl FrontLink {
         self.channel.send(&message.to_string());
     }
 
-    /// The id of the process that the user has started. Only that process obeys signals.
-    pub(crate) fn front_pid(&self) -> u32 {
-        self.front_pid
-    }
-
-    pub(super) fn front_group(&self) -> Option<Pid> {
-        self.front_group
-    }
-
     /// Whether the front is a job of its own, and neither a step of a script nor the command of an outer run.
-    pub(super) fn is_front_a_job(&self) -> bool {
-        let leads_its_group = u32::try_from(Pid::as_raw(self.front_group)) == Ok(self.front_pid);
+    pub(super) fn is_a_job(&self) -> bool {
+        let leads_its_group = u32::try_from(Pid::as_raw(self.group)) == Ok(self.pid);
         leads_its_group && env::var_os(LOCK_NAME).is_none()
-    }
-
-    pub(super) fn grouping(&self) -> Grouping {
-        self.grouping
-    }
-
-    pub(super) fn had_terminal(&self) -> bool {
-        self.had_terminal
-    }
-
-    pub(super) fn workload(&self) -> Workload {
-        self.rule.workload
-    }
-
-    pub(super) fn stop_timeout(&self) -> Option<Duration> {
-        self.stop_timeout
     }
 }

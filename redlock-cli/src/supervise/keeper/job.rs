@@ -12,24 +12,12 @@ use std::time::Duration;
 
 use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
-use rustix::termios::isatty;
 
-use super::front_link::FrontLink;
 use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
-use crate::signal_mask::without_signals;
-use crate::supervise::ipc::channel;
-use crate::supervise::options::grouping::Grouping;
-use crate::supervise::signal_rule::Workload;
-use crate::supervise::system::{self, this_program, tty};
-use crate::supervise::terminal::listener::Listener;
-use crate::supervise::terminal::loan::Loan;
-use crate::supervise::terminal::{callers, pipeline};
+use crate::supervise::system::this_program;
 
 /// The variable with the slot of a semaphore's permit.
 const SLOT: &str = "REDLOCK_SLOT";
-
-/// The id that asks for a new process group.
-const NEW_GROUP: i32 = 0;
 
 /// The name of a command's program. Others may see it, but not the arguments, which may be secrets.
 pub(crate) fn program_name(command_line: &[OsString]) -> String {
@@ -54,17 +42,10 @@ pub(crate) struct Job {
     lock_name: OsString,
     /// If the lock is a permit of a semaphore.
     slot: Option<u32>,
-    pub(super) leaves_services: bool,
-    pub(super) max_time: Option<Duration>,
-}
-
-/// A command that has just started.
-pub(super) struct Started {
-    pub(super) command: Pid,
-    /// The process group in which it has started. `None` if that lies outside of the PID namespace.
-    pub(super) group: Option<Pid>,
-    pub(super) terminal: Loan,
-    pub(super) listener: Option<Listener>,
+    /// Whether processes that the command leaves behind run on without the lock, which is released at once.
+    pub(crate) leaves_services: bool,
+    /// The time after which the command is stopped.
+    pub(crate) max_time: Option<Duration>,
 }
 
 impl Job {
@@ -80,79 +61,8 @@ impl Job {
         Self { command_line, lock_name, slot, leaves_services: false, max_time: None }
     }
 
-    /// Whether processes that the command leaves behind run on without the lock, which is released at once.
-    pub(crate) fn leaving_services(self, leaves_services: bool) -> Self {
-        Self { leaves_services, ..self }
-    }
-
-    /// Stops the command after this time. Zero is no limit, as for timeout(1).
-    pub(crate) fn max_time(self, limit: Option<Duration>) -> Self {
-        Self { max_time: limit.filter(|limit| !limit.is_zero()), ..self }
-    }
-
-    pub(super) fn start(&self, token: Option<FencingToken>, front: &FrontLink) -> io::Result<Started> {
-        match front.grouping() {
-            Grouping::Own => self.start_in_own_group(token, front.front_group()),
-            Grouping::Caller => self.start_in_caller_group(token, front),
-        }
-    }
-
-    fn start_in_caller_group(&self, token: Option<FencingToken>, front: &FrontLink) -> io::Result<Started> {
-        let group = front.front_group();
-
-        // The new process waits for its stdin, because the keeper passes through the caller's group below.
-        let (ours, theirs) = UnixStream::pair()?;
-        let command = self.spawn(token, group.map(Pid::as_raw_pid), Some(theirs))?;
-
-        // The kernel takes a parent in the session for a shell, which could continue a suspended job. A service
-        // needs that parent for its next term.
-        let terminal = Loan::new(None, group.unwrap_or(command), true);
-        if front.workload() == Workload::Job {
-            without_signals(|| terminal.detach());
-        }
-
-        // After a failure the process exits, and its status says so.
-        let _ = channel::send_file(&ours, io::stdin());
-        Ok(Started { command, group, terminal, listener: None })
-    }
-
-    fn start_in_own_group(
-        &self,
-        token: Option<FencingToken>,
-        front_group: Option<Pid>,
-    ) -> io::Result<Started> {
-        if !tty::has_terminal() && system::KILLS_WITH_PARENT {
-            let group = self.spawn(token, Some(NEW_GROUP), None)?;
-            return Ok(Started {
-                command: group,
-                group: Some(group),
-                terminal: Loan::new(front_group, group, true),
-                listener: None,
-            });
-        }
-
-        // The new process waits for its stdin, so that the command begins with the listener and the terminal.
-        let (ours, theirs) = UnixStream::pair()?;
-        let group = self.spawn(token, Some(NEW_GROUP), Some(theirs))?;
-
-        // A command without a stream on the terminal seldom uses it. Its listener starts with its first request.
-        let has_stream = isatty(io::stdin()) || isatty(io::stdout()) || isatty(io::stderr());
-        let needs_listener = has_stream || !system::KILLS_WITH_PARENT;
-        let listener = if needs_listener { Listener::start(group).ok() } else { None };
-
-        // The caller would miss the keys without a listener, or if it cannot be signalled.
-        let is_shared =
-            listener.is_none() || pipeline::may_need_terminal() || callers::refuse_signals(front_group);
-        let mut terminal = Loan::new(front_group, group, is_shared);
-        terminal.lend_unless_shared();
-
-        // After a failure the process exits, and its status says so.
-        let _ = channel::send_file(&ours, io::stdin());
-        Ok(Started { command: group, group: Some(group), terminal, listener })
-    }
-
     /// Starts the process that becomes the command, in this group or else in the keeper's. With a socket, it waits there for its stdin.
-    fn spawn(
+    pub(super) fn spawn(
         &self,
         token: Option<FencingToken>,
         group: Option<i32>,

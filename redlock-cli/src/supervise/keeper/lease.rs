@@ -2,94 +2,64 @@
 
 use std::time::Duration;
 
-use redlock::{ExtendError, FencingToken, Held, Instant, LeadershipState, LockState, LostReason, Term};
+use redlock::{ExtendError, FencingToken, Held, LeadershipState, LostReason, Term};
+
+use super::lifecycle::Validity;
 
 /// A lock or a leadership. It is renewed until its owner releases it.
-pub(crate) trait Lease {
+#[derive(Clone, Copy)]
+pub(crate) enum Lease<'a> {
+    Lock(&'a Held),
+    Term(&'a Term),
+}
+
+impl Lease<'_> {
     /// The fencing token of the lock, or the epoch of the leadership.
-    fn token(&self) -> Option<FencingToken>;
+    pub(super) fn token(self) -> Option<FencingToken> {
+        match self {
+            Self::Lock(held) => held.fencing_token(),
+            Self::Term(term) => Some(term.epoch()),
+        }
+    }
 
-    /// The end of its validity, unless it is renewed before.
-    fn valid_until(&self) -> Instant;
-
-    /// Whether it is held now.
-    fn is_valid(&self) -> bool;
+    /// The present validity. A renewal extends it.
+    pub(super) fn validity(self) -> Validity {
+        match self {
+            Self::Lock(held) => Validity { is_held: held.is_valid(), until: held.valid_until() },
+            Self::Term(term) => Validity { is_held: term.is_valid(), until: term.valid_until() },
+        }
+    }
 
     /// Why it was lost, if it was.
-    fn loss(&self) -> Option<LostReason>;
+    pub(super) fn loss(self) -> Option<LostReason> {
+        let state = match self {
+            Self::Lock(held) => held.state().into(),
+            Self::Term(term) => term.state(),
+        };
+        if let LeadershipState::Lost(reason) = state { Some(reason) } else { None }
+    }
 
     /// The error of the latest renewal, if it failed.
-    fn renewal_error(&self) -> Option<ExtendError>;
+    pub(super) fn renewal_error(self) -> Option<ExtendError> {
+        match self {
+            Self::Lock(held) => held.renewal_error(),
+            Self::Term(term) => term.renewal_error(),
+        }
+    }
 
     /// Completes when it is lost.
-    async fn lost(&self) -> Option<LostReason>;
+    pub(super) async fn lost(self) -> Option<LostReason> {
+        match self {
+            Self::Lock(held) => held.lost().await,
+            Self::Term(term) => term.lost().await,
+        }
+    }
 
     /// Completes when less than `margin` is left of its validity.
-    async fn at_risk(&self, margin: Duration);
-}
-
-impl Lease for Held {
-    fn token(&self) -> Option<FencingToken> {
-        self.fencing_token()
-    }
-
-    fn valid_until(&self) -> Instant {
-        self.valid_until()
-    }
-
-    fn is_valid(&self) -> bool {
-        self.is_valid()
-    }
-
-    fn loss(&self) -> Option<LostReason> {
-        match self.state() {
-            LockState::Lost(reason) => Some(reason),
-            _ => None,
+    pub(super) async fn at_risk(self, margin: Duration) {
+        match self {
+            Self::Lock(held) => held.at_risk(margin).await,
+            Self::Term(term) => term.at_risk(margin).await,
         }
-    }
-
-    fn renewal_error(&self) -> Option<ExtendError> {
-        self.renewal_error()
-    }
-
-    async fn lost(&self) -> Option<LostReason> {
-        self.lost().await
-    }
-
-    async fn at_risk(&self, margin: Duration) {
-        self.at_risk(margin).await;
-    }
-}
-
-impl Lease for Term {
-    fn token(&self) -> Option<FencingToken> {
-        Some(self.epoch())
-    }
-
-    fn valid_until(&self) -> Instant {
-        self.valid_until()
-    }
-
-    fn is_valid(&self) -> bool {
-        matches!(self.state(), LeadershipState::Leading | LeadershipState::Suspect { .. })
-    }
-
-    fn loss(&self) -> Option<LostReason> {
-        match self.state() {
-            LeadershipState::Lost(reason) => Some(reason),
-            _ => None,
-        }
-    }
-
-    fn renewal_error(&self) -> Option<ExtendError> {
-        self.renewal_error()
-    }
-
-    async fn lost(&self) -> Option<LostReason> {
-        self.lost().await
-    }
-
-    async fn at_risk(&self, margin: Duration) {
-        self.at_risk(margin).await;
     }
 }

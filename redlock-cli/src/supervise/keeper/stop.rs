@@ -23,11 +23,13 @@ pub(super) enum Cause {
 pub(super) enum Alive {
     /// The command itself, or a process that was asked to stop.
     Service,
+    /// Such a process that has outlived the command, and may never exit.
+    Straggler,
     /// Only processes that the command or the service has left behind.
     Others,
 }
 
-/// The progress of a stop. It only moves down this list, except in [`Stop::limit_wait`].
+/// The progress of a stop. It only moves down this list, except for an [`Alive::Straggler`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     /// No stop has begun.
@@ -47,14 +49,22 @@ pub(super) enum Stage {
 /// A signal that the caller must send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
-    /// SIGTERM for the steps of scripts.
-    TerminateSteps,
-    /// SIGTERM for every process that has not got it yet.
-    TerminateAll,
-    /// As `TerminateAll`, although nobody has asked for a stop.
-    TerminateOrphans,
+    Terminate(Scope),
     /// This limit has expired.
     Kill(Limit),
+}
+
+/// The processes that get SIGTERM, unless they have got it before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// The steps of scripts.
+    Steps,
+    /// All, because this limit is nearly used up.
+    All(Limit),
+    /// Those that the stopped service has left.
+    Rest,
+    /// Those that the command has left, although nobody has asked for a stop.
+    Orphans,
 }
 
 /// A time limit that has begun, and the option that has set it.
@@ -69,6 +79,10 @@ impl Limit {
     /// The last part of the limit, in which every process has got SIGTERM. It is short, because it interrupts a drain.
     fn last_part(&self) -> Duration {
         (self.length / 4).min(Duration::from_secs(1)).max(self.length / 10)
+    }
+
+    fn before_end(&self, time: Duration, scope: Scope) -> (Instant, Action) {
+        (self.end.saturating_sub(time), Action::Terminate(scope))
     }
 }
 
@@ -89,17 +103,13 @@ impl Stop {
         self.stage
     }
 
-    pub(super) fn limit(&self) -> Option<Limit> {
-        self.limit
-    }
-
     /// Whether the command runs, or stops its workers itself.
     pub(super) fn is_up_to_service(&self) -> bool {
         matches!(self.stage, Stage::Running | Stage::Requested | Stage::StepsTerminated)
     }
 
-    /// Records a request to stop. The caller signals the service.
-    pub(super) fn request(&mut self, cause: Cause, now: Instant) {
+    /// Records a request to stop, and returns whether it begins the stop. The caller signals the service.
+    pub(super) fn request(&mut self, cause: Cause, now: Instant) -> bool {
         if let Cause::LockEnds(end) = cause {
             // No option lets the command outlive its lock.
             let length = self.grace.min(end.saturating_since(now));
@@ -110,16 +120,11 @@ impl Stop {
             self.limit_to("--grace", self.grace, now);
         }
 
-        if self.stage == Stage::Running {
+        let is_first = self.stage == Stage::Running;
+        if is_first {
             self.stage = Stage::Requested;
         }
-    }
-
-    /// Treats the processes that an exited command has left as orphans, if the wait for them has no limit.
-    pub(super) fn limit_wait(&mut self, now: Instant) {
-        if self.stage == Stage::Requested && self.limit.is_none() {
-            self.stage = Stage::Orphans(now.saturating_add(self.grace));
-        }
+        is_first
     }
 
     /// Records that no time is left. The caller kills everything.
@@ -134,10 +139,15 @@ impl Stop {
             return None;
         }
 
+        // The wait for a straggler needs a limit.
+        if self.stage == Stage::Requested && alive == Alive::Straggler && self.limit.is_none() {
+            self.stage = Stage::Orphans(now.saturating_add(self.grace));
+        }
+
         let action = self.due_action(alive, now)?;
         self.stage = match action {
-            Action::TerminateSteps => Stage::StepsTerminated,
-            Action::TerminateAll | Action::TerminateOrphans => Stage::AllTerminated,
+            Action::Terminate(Scope::Steps) => Stage::StepsTerminated,
+            Action::Terminate(_) => Stage::AllTerminated,
             Action::Kill(_) => Stage::Killed,
         };
 
@@ -156,8 +166,10 @@ impl Stop {
         }
 
         // A service that has exited stops no more workers, so waiting for the schedule would gain nothing.
-        if alive == Alive::Others && matches!(self.stage, Stage::Requested | Stage::StepsTerminated) {
-            return Some(Action::TerminateAll);
+        let is_asked = matches!(self.stage, Stage::Requested | Stage::StepsTerminated);
+        let is_due_for_all = matches!(scheduled, Some(Action::Terminate(Scope::All(_))));
+        if alive == Alive::Others && (is_asked || is_due_for_all) {
+            return Some(Action::Terminate(Scope::Rest));
         }
 
         scheduled
@@ -170,13 +182,12 @@ impl Stop {
 
     /// The remaining actions with their times, from the mildest to the hardest.
     fn schedule(&self) -> impl Iterator<Item = (Instant, Action)> {
-        let steps =
-            self.limit.map(|limit| (limit.end.saturating_sub(limit.length / 2), Action::TerminateSteps));
-        let all = self.limit.map(|limit| (limit.end.saturating_sub(limit.last_part()), Action::TerminateAll));
+        let steps = self.limit.map(|limit| limit.before_end(limit.length / 2, Scope::Steps));
+        let all = self.limit.map(|limit| limit.before_end(limit.last_part(), Scope::All(limit)));
         let kill = self.limit.map(|limit| (limit.end, Action::Kill(limit)));
 
         let actions = match self.stage {
-            Stage::Orphans(until) => [Some((until, Action::TerminateOrphans)), all, kill],
+            Stage::Orphans(until) => [Some((until, Action::Terminate(Scope::Orphans))), all, kill],
             Stage::Requested => [steps, all, kill],
             Stage::StepsTerminated => [None, all, kill],
             Stage::AllTerminated => [None, None, kill],
@@ -215,8 +226,8 @@ mod tests {
             }
             let name =
                 match stop.step(if now < service_exits { Alive::Service } else { Alive::Others }, at(now))? {
-                    Action::TerminateSteps => "steps",
-                    Action::TerminateAll | Action::TerminateOrphans => "all",
+                    Action::Terminate(Scope::Steps) => "steps",
+                    Action::Terminate(_) => "all",
                     Action::Kill(_) => "kill",
                 };
             assert!(stop.deadline().is_none_or(|next| next > at(now)));

@@ -1,34 +1,19 @@
-//! Watches a command from its start to its end: signals, job control, loss of the lock, and processes that it leaves running.
-//!
-//! A lost lock is reported even if the command exits with 0. Many commands do so on SIGTERM, and their last
-//! step may have overlapped with the next holder.
+//! Carries out the decisions of the [`Lifecycle`], and passes signals on to the command.
 
-mod caller_group;
-mod forwarding;
-mod job_control;
-mod stopping;
-
-use std::io;
-use std::time::Duration;
-
-use redlock::{Instant, LostReason};
-use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::sleep;
+use redlock::Instant;
+use rustix::process::Signal;
 
 use super::front_link::FrontLink;
-use super::job::{Job, Started};
+use super::history::{History, Suspension};
 use super::lease::Lease;
-use super::stop::{Cause, Stage, Stop};
+use super::lifecycle::{Action, EndReason, Event, KillNotice, Lifecycle};
+use super::stop::{Alive, Limit, Scope, Stage};
+use super::tree::Tree;
 use crate::exit;
-use crate::supervise::ipc::messages::ToFront;
-use crate::supervise::options::margins::Margins;
-use crate::supervise::system::process::{Process, group_of};
-use crate::supervise::system::signals::SignalSet;
-use crate::supervise::system::{self, descendants};
-use crate::supervise::terminal::listener::Listener;
-use crate::supervise::terminal::loan::Loan;
+use crate::supervise::ipc::messages::{Received, Target, ToFront};
+use crate::supervise::signal_rule::{Meaning, Workload};
+use crate::supervise::system::descendants::{self, Delivery};
+use crate::supervise::system::{self, process::Process};
 
 /// How a command has ended. All its processes have exited, except those that cannot be killed.
 #[derive(Debug)]
@@ -45,328 +30,82 @@ pub(crate) struct Outcome {
     pub(crate) was_cut_off: bool,
 }
 
-/// Why a command has ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum EndReason {
-    /// By itself, or by a signal.
-    Normal,
-    /// The lock was lost, for this reason. Without a reason, the command was ended shortly before the loss.
-    LockLost(Option<LostReason>),
-    /// The front died.
-    FrontDied,
+pub(super) struct Supervisor<'a> {
+    pub(super) lease: Lease<'a>,
+    pub(super) front: &'a mut FrontLink,
+    pub(super) lifecycle: Lifecycle,
+    pub(super) history: History,
+    pub(super) tree: Tree,
+    pub(super) was_cut_off: bool,
 }
 
-/// How often to check on processes that are about to end.
-const POLL_INTERVAL: Duration = Duration::from_millis(10);
-
-impl Job {
-    /// Runs the command under a lease, until it and everything that it has started have ended.
-    ///
-    /// Not cancel safe: if the future is dropped, the command runs on until this process ends.
-    pub(crate) async fn run<L: Lease>(
-        &self,
-        lease: &L,
-        margins: Margins,
-        front: &mut FrontLink,
-    ) -> io::Result<Outcome> {
-        self.run_watched(lease, margins, front, std::future::pending()).await
-    }
-
-    /// As [`run`](Self::run), but stops the command when `watch` completes with a reason. `watch` is dropped as soon as the command
-    /// ends or gets a request to stop.
-    pub(crate) async fn run_watched<L: Lease>(
-        &self,
-        lease: &L,
-        margins: Margins,
-        front: &mut FrontLink,
-        watch: impl Future<Output = String>,
-    ) -> io::Result<Outcome> {
-        let mut watch = Some(Box::pin(watch));
-        let mut children = signal(SignalKind::child())?;
-        let mut supervisor = Supervisor::start(self, lease, margins, front)?;
-
-        // Both events stay ready once they have happened, so each is handled only once.
-        let mut awaits_loss = true;
-        let mut awaits_kill_margin = true;
-
-        loop {
-            let has_processes = supervisor.reap();
-            let has_ended = !has_processes && supervisor.listener.is_none() && !supervisor.awaits_reports();
-            if has_ended || supervisor.is_given_up {
-                return Ok(supervisor.finish());
-            }
-
-            supervisor.advance(has_processes);
-            if watch.is_some() && supervisor.stop.stage() != Stage::Running {
-                watch = None;
-                supervisor.front.send(&ToFront::Stopping);
-            }
-
-            let pause = if has_processes { supervisor.pause() } else { POLL_INTERVAL };
-            let may_warn = supervisor.reason == EndReason::Normal && supervisor.stop.stage() != Stage::Killed;
-
-            // The events of the lease come first, so that no flood of signals can delay them.
-            tokio::select! {
-                biased;
-                reason = lease.lost(), if awaits_loss => {
-                    awaits_loss = false;
-                    if reason == Some(LostReason::Revoked) {
-                        // Others stay out until the validity ends. The time limit of the stop kills before that.
-                        awaits_kill_margin = false;
-                        supervisor.stop_before_expiry(reason, "the lock was revoked; stopping the command");
-                    } else {
-                        supervisor.kill_all(EndReason::LockLost(reason));
-                    }
+impl Supervisor<'_> {
+    pub(super) fn handle(&mut self, event: Event) {
+        for action in self.lifecycle.step(event, self.lease.validity(), Instant::now()) {
+            match action {
+                Action::FindService { signal, is_first } => {
+                    self.tree.find_service(signal, is_first, self.lifecycle.leaves_services);
                 }
-                () = lease.at_risk(margins.kill), if has_processes && awaits_kill_margin => {
-                    awaits_kill_margin = false;
-                    supervisor.kill_before_expiry();
-                }
-                () = lease.at_risk(margins.terminate()), if has_processes && may_warn => {
-                    let warning = "the lock could not be renewed; stopping the command before the lock expires";
-                    supervisor.stop_before_expiry(None, warning);
-                    supervisor.report_renewal_error();
-                }
-
-                received = or_pending(supervisor.listener.as_mut().map(Listener::next)) => match received {
-                    Some(signal) => supervisor.handle_terminal_signal(signal),
-                    None => supervisor.listener = None,
-                },
-                message = supervisor.front.next(), if supervisor.has_front => match message {
-                    Some(message) => supervisor.handle_message(message),
-                    None => supervisor.front_died(),
-                },
-                _ = children.recv() => {}
-                why = or_pending(watch.as_mut()) => {
-                    supervisor.stop_with(Cause::Failure, format!("{why}; stopping the command"));
-                }
-                () = sleep(pause) => {}
-            }
-        }
-    }
-}
-
-/// Awaits the future. Never completes if there is none.
-async fn or_pending<T>(future: Option<impl Future<Output = T>>) -> T {
-    match future {
-        Some(future) => future.await,
-        None => std::future::pending().await,
-    }
-}
-
-/// The state of one run of the command.
-struct Supervisor<'a, L> {
-    lease: &'a L,
-    margins: Margins,
-    front: &'a mut FrontLink,
-    command: Pid,
-    /// The process group in which the command has started. It may be the caller's, so never signal it as a whole.
-    group: Option<Pid>,
-    terminal: Loan,
-    /// Runs on a terminal, until the command itself has ended.
-    listener: Option<Listener>,
-    /// The signals that last went to the command's whole group.
-    group_signals: SignalSet,
-    /// Until when the front may report a signal that has ended a command in the caller's group.
-    reports_due: Option<Instant>,
-    /// Whether the front is alive.
-    has_front: bool,
-    /// Whether the terminal or the front is gone, so that nobody would notice a stop that never ends.
-    is_unattended: bool,
-    /// The time of the latest request to stop, if that was a key.
-    interrupted_at: Option<Instant>,
-    /// When to say which processes keep the lock after a key.
-    explain_at: Option<Instant>,
-    /// Whether processes may outlive the command (`--close`). A forced stop ends that.
-    leaves_services: bool,
-    /// Known once the command itself has ended.
-    exit_code: Option<u8>,
-    reason: EndReason,
-    stop: Stop,
-    killer: descendants::Killer,
-    /// Processes that cannot be killed, such as those of other users.
-    unkillable: Vec<String>,
-    /// Only such processes are left, and the lock is lost anyway.
-    is_given_up: bool,
-    was_cut_off: bool,
-    was_stop_requested: bool,
-    /// The forwarded signals that count as a request to stop if the command dies of them.
-    fatal_signals: SignalSet,
-    /// The processes behind the command that got a request to stop.
-    service: Vec<Process>,
-    /// The steps that scripts were running at the first request to stop.
-    steps: Vec<Process>,
-    /// The processes that have got SIGTERM.
-    terminated: Vec<Process>,
-    /// The lengths of `service` and `terminated` before the latest signal to the command's group.
-    lengths_before_report: (usize, usize),
-    /// The signal of the latest request to stop.
-    stop_signal: Option<Signal>,
-    /// Whether the job has got SIGTSTP, and no SIGCONT since.
-    is_suspending: bool,
-    /// Whether that SIGTSTP came from this process, and so may have overtaken a SIGCONT to the group.
-    has_sent_suspension: bool,
-    /// The deadline and the length of `--max-time`.
-    max_time: Option<(Instant, Duration)>,
-    has_timed_out: bool,
-}
-
-impl<'a, L: Lease> Supervisor<'a, L> {
-    /// Starts the command, and reports its process id to the front.
-    fn start(job: &Job, lease: &'a L, margins: Margins, front: &'a mut FrontLink) -> io::Result<Self> {
-        let Started { command, group, terminal, listener } = job.start(lease.token(), front)?;
-        system::track_group(Some(command));
-        front.send(&ToFront::Started(command.as_raw_pid()));
-
-        Ok(Self {
-            lease,
-            margins,
-            stop: Stop::new(margins.grace, front.stop_timeout()),
-            front,
-            command,
-            group,
-            terminal,
-            listener,
-            group_signals: SignalSet::default(),
-            reports_due: None,
-            has_front: true,
-            is_unattended: false,
-            interrupted_at: None,
-            explain_at: None,
-            leaves_services: job.leaves_services,
-            exit_code: None,
-            reason: EndReason::Normal,
-            killer: descendants::Killer::default(),
-            unkillable: Vec::new(),
-            is_given_up: false,
-            was_cut_off: false,
-            was_stop_requested: false,
-            fatal_signals: SignalSet::default(),
-            service: Vec::new(),
-            steps: Vec::new(),
-            terminated: Vec::new(),
-            lengths_before_report: (0, 0),
-            stop_signal: None,
-            is_suspending: false,
-            has_sent_suspension: false,
-            max_time: job.max_time.map(|length| (Instant::now().saturating_add(length), length)),
-            has_timed_out: false,
-        })
-    }
-
-    /// Collects every process that has ended. Returns whether one is left that must be waited for.
-    fn reap(&mut self) -> bool {
-        system::forget_empty_groups();
-
-        loop {
-            match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
-                Ok(Some((pid, status))) => self.child_changed(pid, status),
-                Err(Errno::INTR) => {}
-                // Children still run. With `--close`, only the command itself is waited for.
-                Ok(None) => return self.exit_code.is_none() || !self.leaves_services,
-                // No child is left.
-                Err(_) => return !self.leaves_services && system::has_orphans(),
+                Action::TerminateService { is_first } => self.tree.terminate_service(is_first),
+                Action::Inspect => self.handle(Event::Inspected(self.inspect())),
+                Action::Terminate(scope) => self.terminate(scope),
+                Action::Kill(notice) => self.kill(notice),
+                Action::ClearDeadline => self.front.set_free(),
+                Action::ReportRenewalError => self.report_renewal_error(),
+                Action::Warn(text) => self.front.warn(text),
             }
         }
     }
 
-    /// Handles the suspension of any child, and the end of the command itself.
-    fn child_changed(&mut self, child: Pid, status: WaitStatus) {
-        if let Some(signal) = status.stopping_signal().and_then(Signal::from_named_raw) {
-            return self.child_stopped(child, signal);
+    fn kill(&mut self, notice: Option<KillNotice>) {
+        let Delivery { mut signalled, refused } = self.tree.kill();
+        if let Some(KillNotice::Loss(reason)) = notice {
+            let killed = if refused.is_empty() { "; the command was killed" } else { "" };
+            self.front.warn(format!("the lock was lost: {reason}{killed}"));
         }
-        if child != self.command {
-            return;
-        }
+        self.handle(Event::Killed { has_hit_any: !signalled.is_empty(), refused });
 
-        // The listener must not count as a process that the command has left. Later keys arrive through the front.
-        self.leave_terminal_to_caller();
-        if let Some(listener) = &mut self.listener {
-            listener.dismiss();
-        }
-        self.request_reports();
-
-        if let Some(code) = status.exit_status() {
-            self.exit_code = Some(u8::try_from(code).unwrap_or(u8::MAX));
-        } else if let Some(number) = status.terminating_signal() {
-            self.exit_code = Some(exit::signal_code(number));
-            if let Some(signal) = Signal::from_named_raw(number) {
-                self.command_died_of(signal);
-            }
+        if let Some(KillNotice::Limit(Limit { length, option, .. })) = notice {
+            signalled.retain(|process| !self.tree.is_listener(process));
+            let killed =
+                if signalled.is_empty() { String::new() } else { format!(": {}", names(&signalled)) };
+            self.front.warn(format!(
+                "the command has not ended {length:?} after the request to stop ({option}); killing it{killed}"
+            ));
         }
     }
 
-    /// The running processes of the command.
-    fn processes(&self) -> Vec<Process> {
-        let mut processes = descendants::all();
-        processes.retain(|process| !self.is_listener(process));
-        processes
+    fn terminate(&mut self, scope: Scope) {
+        if scope == Scope::Steps {
+            return self.tree.terminate_steps();
+        }
+
+        // An interrupted service may still exit with 0, so it needs a warning.
+        let names = self.tree.terminate_all();
+        match scope {
+            Scope::All(Limit { length, option, .. }) if !names.is_empty() => self.front.warn(format!(
+                "the command has used most of its {length:.1?} to stop ({option}); sending SIGTERM to {names}"
+            )),
+            Scope::Orphans if !names.is_empty() => self.front.warn(format!(
+                "the command has ended, and left running: {names}. Stopping these processes, \
+                 because they may rely on the lock; `redlock run --close` leaves them running"
+            )),
+            _ => {}
+        }
     }
 
-    /// Whether a process is in the group in which the command has started.
-    fn is_member(&self, process: &Process) -> bool {
-        process.local_pid().is_some_and(|pid| group_of(pid) == self.group)
-    }
-
-    fn is_listener(&self, process: &Process) -> bool {
-        self.listener_pid().is_some_and(|listener| process.local_pid() == Some(listener))
-    }
-
-    /// Does what is due by now.
-    fn advance(&mut self, has_processes: bool) {
-        // The front kills everything at this deadline, in case this process hangs.
-        if self.lease.is_valid() && self.unkillable.is_empty() {
-            let deadline = self.lease.valid_until().saturating_sub(self.margins.front_kill());
-            self.front.set_until(deadline);
+    fn inspect(&self) -> Alive {
+        if !self.tree.has_exited {
+            return Alive::Service;
+        }
+        if !self.tree.service().iter().any(Process::is_alive) {
+            return Alive::Others;
         }
 
-        // A command that has ended in time must reach no limit while its last reports arrive.
-        if has_processes {
-            self.enforce_max_time();
-            self.advance_stop();
-        }
-
-        self.explain_wait();
-        self.advance_terminal();
-        self.advance_orphaned_group();
-    }
-
-    /// Stops a command that has reached `--max-time`.
-    fn enforce_max_time(&mut self) {
-        let Some((deadline, length)) = self.max_time else { return };
-        if Instant::now() < deadline {
-            return;
-        }
-        self.max_time = None;
-
-        // In both cases only left-over processes run, or all have got SIGTERM. They have a limit of their own.
-        let has_exited_by_itself = self.exit_code.is_some() && self.stop_signal.is_none();
-        if has_exited_by_itself || !self.stop.is_up_to_service() {
-            return;
-        }
-
-        self.has_timed_out = true;
-        self.stop_with(
-            Cause::Failure,
-            format!("the command has run for {length:?} (--max-time); stopping it"),
-        );
-    }
-
-    /// The longest time until [`advance`](Self::advance) must run again.
-    fn pause(&self) -> Duration {
-        // No event reports the end of a grandchild, or that the terminal can move. Both need polling.
-        let is_ending =
-            !self.stop.is_up_to_service() || self.exit_code.is_some() || self.reason != EndReason::Normal;
-        let needs_polling = is_ending || self.terminal.is_pending();
-        let mut pause = if needs_polling { POLL_INTERVAL } else { self.margins.check_interval() };
-
-        if let Some(deadline) = self.stop.deadline() {
-            pause = pause.min(deadline.saturating_since(Instant::now()));
-        }
-        if let Some((deadline, _)) = self.max_time {
-            pause = pause.min(deadline.saturating_since(Instant::now()));
-        }
-        pause
+        // The background jobs of a script ignore Ctrl-C, and may look like processes that clean up.
+        let may_be_deaf = !system::SHOWS_HANDLERS && self.lifecycle.stop_signal != Some(Signal::TERM);
+        // A handler is no promise to exit either: many servers take SIGHUP for a reload.
+        if may_be_deaf || self.history.is_unattended { Alive::Straggler } else { Alive::Service }
     }
 
     fn report_renewal_error(&mut self) {
@@ -376,50 +115,143 @@ impl<'a, L: Lease> Supervisor<'a, L> {
         }
     }
 
-    /// Keeps the first reason, but a loss without a cause may still get one.
-    fn set_reason(&mut self, reason: EndReason) {
-        let is_open = matches!(self.reason, EndReason::Normal | EndReason::LockLost(None));
-        if is_open && reason != EndReason::Normal {
-            self.reason = reason;
-        }
-    }
+    /// Notifies the front that the command has ended.
+    pub(super) fn finish(self) -> Outcome {
+        // A loss counts even if the command has just exited with 0. Its last step may have overlapped with the next holder.
+        let reason = match (self.lifecycle.reason, self.lease.loss()) {
+            (EndReason::Normal, loss @ Some(_)) => EndReason::LockLost(loss),
+            (reason, _) => reason,
+        };
 
-    /// Returns the terminal to the caller, and notifies the front that the command has ended.
-    fn finish(mut self) -> Outcome {
-        self.terminal.give_back();
-
-        // The lock may have been lost just as the command ended.
-        if let Some(reason) = self.lease.loss()
-            && self.reason == EndReason::Normal
-        {
-            self.reason = EndReason::LockLost(Some(reason));
-        }
-
-        if self.is_given_up {
-            self.front.warn(descendants::cannot_kill(&self.unkillable));
+        if self.lifecycle.is_given_up {
+            self.front.warn(descendants::cannot_kill(&self.lifecycle.unkillable));
         }
         self.front.set_free();
 
         Outcome {
-            exit_code: self.final_exit_code(),
-            reason: self.reason,
-            was_stop_requested: self.was_stop_requested,
-            has_survivors: self.is_given_up,
+            exit_code: self.lifecycle.final_exit_code(),
+            reason,
+            was_stop_requested: self.history.was_stop_requested,
+            has_survivors: self.lifecycle.is_given_up,
             was_cut_off: self.was_cut_off,
         }
     }
 
-    fn final_exit_code(&self) -> u8 {
-        if self.has_timed_out {
-            return exit::TIMED_OUT;
+    /// Whether the job may stay suspended. It needs a front that resumes it, and must not be due to end by force.
+    pub(super) fn may_be_suspended(&self) -> bool {
+        self.front.is_alive && !self.lifecycle.is_forced()
+    }
+
+    /// Kills the command, unless it has just begun to clean up after a key. It keeps the lock for that.
+    pub(super) fn front_died(&mut self) {
+        if !self.history.follows_key(Instant::now()) {
+            return self.handle(Event::FrontDied);
         }
 
-        let killed = exit::signal_code(Signal::KILL.as_raw());
-        match self.exit_code {
-            // A killed process has not finished its work, so this is no success.
-            Some(0) if self.stop.stage() == Stage::Killed => killed,
-            Some(code) => code,
-            None => killed,
+        self.history.is_unattended = true;
+        self.tree.resume_stopped();
+    }
+
+    /// Passes on a signal that the front or the listener has received. A late one has followed the command's end.
+    pub(super) fn forward(&mut self, received: Received, meaning: Meaning, is_late: bool) {
+        let Received { signal, target, .. } = received;
+        let undoes_own_signal =
+            meaning == Meaning::Resume && self.history.suspension == Some(Suspension::Forwarded);
+        let is_for_group = match target {
+            Target::Front | Target::ByName => false,
+            // A service stops its workers in its own order, also after `kill %1`.
+            Target::CallerGroup => self.front.rule.workload == Workload::Job || received.is_key(),
+            Target::CommandGroup => true,
+        };
+
+        self.tree.record_signal(signal, target, is_for_group);
+        self.history.record(received, meaning, Instant::now());
+        if meaning == Meaning::Stop {
+            self.handle(Event::StopSignal(signal));
+        }
+
+        // In a pipeline, the command may have reached the end of its input before Ctrl-C is repeated for it.
+        let is_interrupt = is_for_group && signal == Signal::INT && !is_late;
+        if is_interrupt && (target == Target::CommandGroup || descendants::find(self.tree.command).is_some())
+        {
+            self.front.send(&ToFront::Interrupted);
+        }
+
+        if is_for_group && (target == Target::CallerGroup || undoes_own_signal) {
+            self.tree.signal_group(signal);
+        }
+        self.signal_recipients(received, meaning);
+        if meaning == Meaning::Stop {
+            self.tree.resume_stopped();
+        }
+
+        // The command's death may be noticed before its cause.
+        let has_died_of_it = self.lifecycle.exit_code == Some(exit::signal_code(signal.as_raw()));
+        if target == Target::CommandGroup && has_died_of_it {
+            self.command_died_of(signal);
         }
     }
+
+    /// Sends the signal to those that the rule names, unless they have got it with the group.
+    fn signal_recipients(&mut self, received: Received, meaning: Meaning) {
+        let signal = received.signal;
+        let leaves_services = self.lifecycle.leaves_services;
+        let tree = &mut self.tree;
+
+        match meaning {
+            // A key is only for the group, and not for the background jobs of an interactive shell.
+            _ if received.is_key() && !tree.has_exited => tree.signal_command(signal),
+            Meaning::Notice | Meaning::Suspend | Meaning::Resume => tree.signal_job(signal),
+            Meaning::Stop | Meaning::Reload => tree.signal_service(signal, meaning, leaves_services),
+            Meaning::Fatal | Meaning::Ignored if !tree.has_exited => tree.signal_command(signal),
+            // A service that has outlived the command gets it as it would get a reload.
+            Meaning::Fatal | Meaning::Ignored => {
+                tree.signal_service(signal, Meaning::Reload, leaves_services)
+            }
+        }
+    }
+
+    /// Stops the processes of a command that died of a forwarded signal. It was probably their wrapper.
+    pub(super) fn command_died_of(&mut self, signal: Signal) {
+        // A signal such as SIGUSR1 becomes a request to stop only now. The other processes get the usual one.
+        if self.lifecycle.stop.stage() == Stage::Running && self.history.fatal_signals.contains(signal) {
+            self.history.was_stop_requested = true;
+            return self.stop_service(Signal::TERM);
+        }
+
+        // A shell with an exit trap catches the signal, and then dies of it. It was mistaken for the service.
+        let was_only_recipient = self.lifecycle.stop_signal == Some(signal) && self.tree.service().is_empty();
+        if was_only_recipient && self.lifecycle.stop.is_up_to_service() {
+            self.stop_service(signal);
+        }
+    }
+
+    fn stop_service(&mut self, signal: Signal) {
+        self.handle(Event::StopSignal(signal));
+        self.tree.signal_service(signal, Meaning::Stop, self.lifecycle.leaves_services);
+    }
+
+    /// Names the processes that keep the lock, although a key has ended the command itself.
+    pub(super) fn explain_wait(&mut self) {
+        let is_due = self.history.explain_at.is_some_and(|at| Instant::now() >= at);
+        if !is_due || !self.tree.has_exited || self.lifecycle.stop.stage() != Stage::Requested {
+            return;
+        }
+
+        self.history.explain_at = None;
+        let mut awaited = self.tree.processes();
+        awaited.retain(|process| self.tree.service().iter().any(|known| known.is(process)));
+        if awaited.is_empty() {
+            return;
+        }
+
+        self.front.info(format!(
+            "waits: the command has ended, but the lock is kept for {}; end these processes, or limit the wait with --stop-timeout",
+            names(&awaited)
+        ));
+    }
+}
+
+fn names(processes: &[Process]) -> String {
+    processes.iter().map(Process::to_string).collect::<Vec<_>>().join(", ")
 }

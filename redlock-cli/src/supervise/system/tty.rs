@@ -5,7 +5,7 @@ use std::io;
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{getpgid, getpgrp, getppid};
-use rustix::process::Pid;
+use rustix::process::{Pid, setpgid, setsid};
 use rustix::termios::{tcgetpgrp, tcsetpgrp};
 
 use super::process::Process;
@@ -90,4 +90,17 @@ fn has_borrowed_from(group: Pid, job: Pid) -> bool {
 
     let Some(lender) = leader.ancestors(&all).find(|ancestor| ancestor.is_in(job)) else { return false };
     !lender.is_shell()
+}
+
+/// Moves this process out of the session, and returns whether that worked. Unless a shell is left, the command's group is
+/// orphaned then. The kernel fails its use of the terminal instead of suspending it.
+pub(crate) fn leave_session(command_group: Pid) -> bool {
+    // The leader of a group cannot start a session.
+    let _ = setpgid(None, Some(command_group));
+    if setsid().is_ok() {
+        return true;
+    }
+
+    let _ = setpgid(None, None);
+    false
 }

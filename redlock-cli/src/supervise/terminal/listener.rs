@@ -28,7 +28,7 @@ const KERNEL: i32 = 0;
 
 /// The keeper's side.
 pub(crate) struct Listener {
-    pid: Pid,
+    pub(crate) pid: Pid,
     channel: Channel,
     filter: Filter,
 }
@@ -50,10 +50,6 @@ impl Listener {
         let child = without_signals(|| program.spawn())?;
 
         Ok(Self { pid: Pid::from_child(&child), channel, filter: Filter::default() })
-    }
-
-    pub(crate) fn pid(&self) -> Pid {
-        self.pid
     }
 
     /// Asks the process to report the remaining signals, and to exit.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use redlock::Instant;
-use rustix::process::{Pid, Signal, setpgid, setsid};
+use rustix::process::{Pid, Signal};
 
 use super::callers;
 use super::pipeline::{self, Paused};
@@ -42,8 +42,8 @@ struct Request {
 pub(crate) struct Loan {
     caller: Option<Pid>,
     command: Pid,
-    /// Whether the caller's group may need the terminal while the command runs.
-    is_shared: bool,
+    /// Whether the caller's group may need the terminal while the command runs. It is then lent only on request.
+    pub(crate) is_shared: bool,
     /// Whether the command has got the terminal. The shell of a suspended caller may have taken it since.
     is_lent: bool,
     /// Since when the caller has the terminal to handle a key.
@@ -54,13 +54,9 @@ pub(crate) struct Loan {
 
 impl Loan {
     /// Takes the ids of the two process groups. Without the caller's, the terminal never moves.
-    pub(crate) fn new(caller: Option<Pid>, command: Pid, is_shared: bool) -> Self {
+    pub(crate) fn new(caller: Option<Pid>, command: Pid) -> Self {
+        let is_shared = true;
         Self { caller, command, is_shared, is_lent: false, caller_turn: None, request: None, readers: None }
-    }
-
-    /// Lends the terminal only on request from now on.
-    pub(crate) fn set_shared(&mut self) {
-        self.is_shared = true;
     }
 
     pub(crate) fn lend_unless_shared(&mut self) {
@@ -164,18 +160,5 @@ impl Loan {
     fn has_settled(&self, all: &[Process]) -> bool {
         let is_command_busy = all.iter().any(|process| process.is_busy && process.is_in(self.command));
         !is_command_busy && !pipeline::readers(all).iter().any(|reader| reader.is_busy)
-    }
-
-    /// Moves this process out of the session, and returns whether that worked. Unless a shell is left, the command's group is
-    /// orphaned then. The kernel fails its use of the terminal instead of suspending it.
-    pub(crate) fn detach(&self) -> bool {
-        // The leader of a group cannot start a session.
-        let _ = setpgid(None, Some(self.command));
-        if setsid().is_ok() {
-            return true;
-        }
-
-        let _ = setpgid(None, None);
-        false
     }
 }
