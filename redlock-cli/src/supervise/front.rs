@@ -243,10 +243,8 @@ impl Front {
     }
 
     fn handle_messages(&mut self) {
-        while let Some(line) = self.channel.next_line() {
-            if let Some(message) = ToFront::parse(&line) {
-                self.handle_message(message);
-            }
+        while let Some(message) = self.channel.next_message() {
+            self.handle_message(message);
         }
     }
 
@@ -260,12 +258,12 @@ impl Front {
                     self.early_signals = self.witness.pending();
                 }
             }
-            ToFront::Until(until) => {
+            ToFront::Until { nanos } => {
                 // The first deadline means that a command has begun to run under the lock.
                 if self.until.is_none() {
                     self.notify(Notifier::active);
                 }
-                self.until = Some(until);
+                self.until = Some(Instant::from_nanos(nanos));
             }
             ToFront::Free => {
                 if self.grouping == Grouping::Caller {
@@ -279,11 +277,11 @@ impl Front {
 
             ToFront::Standby => self.notify(Notifier::standby),
             ToFront::Stopping => self.notify(Notifier::stopping),
-            ToFront::Info(text) => log::info(text),
-            ToFront::Warn(text) => log::warn(text),
+            ToFront::Info(text) => log::info(text.replace('\n', " ")),
+            ToFront::Warn(text) => log::warn(text.replace('\n', " ")),
 
-            ToFront::Stopped { number, resumes } => self.suspend(number, resumes),
-            ToFront::Relay(number) => self.relay(number),
+            ToFront::Stopped(signal, resumes) => self.suspend(signal, resumes),
+            ToFront::Relay(signal) => self.relay(signal),
             ToFront::Flush => self.is_flushing = true,
             ToFront::Interrupted => self.witness.clear_recent(),
         }

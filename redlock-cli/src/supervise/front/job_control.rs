@@ -78,7 +78,7 @@ impl Front {
         }
 
         self.is_flushing = false;
-        self.channel.send(&ToKeeper::Flushed.to_string());
+        self.channel.send(&ToKeeper::Flushed);
     }
 
     pub(super) fn report_closed_terminal(&mut self) {
@@ -92,7 +92,7 @@ impl Front {
         }
 
         self.has_reported_close = true;
-        self.channel.send(&ToKeeper::TerminalClosed.to_string());
+        self.channel.send(&ToKeeper::TerminalClosed);
     }
 
     fn has_hung_up(&self) -> bool {
@@ -105,13 +105,11 @@ impl Front {
         }
 
         let has_hung_up = self.has_hung_up();
-        self.channel.send(&ToKeeper::Signal(Received { signal, target, has_hung_up }).to_string());
+        self.channel.send(&ToKeeper::Signal(Received { signal, target, has_hung_up }));
     }
 
     /// Repeats a signal of the terminal for the caller's group. The command has got it already.
-    pub(super) fn relay(&mut self, number: i32) {
-        let Some(signal) = Signal::from_named_raw(number) else { return };
-
+    pub(super) fn relay(&mut self, signal: Signal) {
         listener::announce_relay();
         ignoring(signal, || signal_own_group(signal));
 
@@ -121,7 +119,7 @@ impl Front {
 
     /// Handles SIGTTIN or SIGTTOU: a process of the caller's group needs the terminal, and the kernel has stopped the others.
     pub(super) fn serve_caller(&mut self, signal: Signal) {
-        self.channel.send(&ToKeeper::ShareTerminal.to_string());
+        self.channel.send(&ToKeeper::ShareTerminal);
 
         // The shell has seen a calling script stop, and takes the terminal itself. In a plain pipeline it waits for this process.
         let group = tty::own_group();
@@ -129,13 +127,13 @@ impl Front {
         if !is_in_script && without_signals(|| tty::pass_within_job(group, group)) {
             signal_own_group(Signal::CONT);
         } else if !tty::is_foreground(group) {
-            self.channel.send(&ToKeeper::CallerSuspended.to_string());
+            self.channel.send(&ToKeeper::CallerSuspended);
             self.stop(signal, false);
         }
     }
 
     /// Stops like the command, so that the caller notices. `resumes` tells whether SIGCONT has overtaken the report.
-    pub(super) fn suspend(&mut self, number: i32, resumes: u64) {
+    pub(super) fn suspend(&mut self, cause: Signal, resumes: u64) {
         let is_outdated = resumes < self.resumes || self.suspended_at == Some(resumes);
         // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
         let is_for_group =
@@ -145,17 +143,14 @@ impl Front {
         }
 
         // SIGSTOP to the group would stop the witness too.
-        let signal = match Signal::from_named_raw(number) {
-            Some(Signal::STOP) | None => Signal::TSTP,
-            Some(signal) => signal,
-        };
+        let signal = if cause == Signal::STOP { Signal::TSTP } else { cause };
 
         if !self.can_suspend(signal) {
             // The kernel ignores Ctrl-Z for such a process, so the command goes on too.
-            if number == Signal::TSTP.as_raw() {
+            if cause == Signal::TSTP {
                 self.undo_suspension();
             } else if signal_rule::wants_terminal(signal) {
-                self.channel.send(&ToKeeper::Detach.to_string());
+                self.channel.send(&ToKeeper::Detach);
             }
             return;
         }

@@ -10,6 +10,7 @@ use rustix::net::{
     SendFlags, recvmsg, sendmsg,
 };
 use rustix::stdio::dup2_stdin;
+use serde::{Serialize, de::DeserializeOwned};
 
 /// One end of the socket. It never blocks, because the other process may be stopped.
 pub(crate) struct Channel {
@@ -38,8 +39,12 @@ impl Channel {
         !self.unsent.is_empty()
     }
 
+    pub(crate) fn send(&mut self, message: &impl Serialize) {
+        self.send_line(&serde_json::to_string(message).unwrap_or_default());
+    }
+
     /// Sends a line now, or as soon as the other process reads.
-    pub(crate) fn send(&mut self, line: &str) {
+    pub(crate) fn send_line(&mut self, line: &str) {
         self.unsent.extend_from_slice(line.as_bytes());
         self.unsent.push(b'\n');
         self.flush();
@@ -77,6 +82,11 @@ impl Channel {
                 Ok(_) | Err(_) => self.is_closed = true,
             }
         }
+    }
+
+    /// The next message that was read. Other lines are skipped.
+    pub(crate) fn next_message<M: DeserializeOwned>(&mut self) -> Option<M> {
+        std::iter::from_fn(|| self.next_line()).find_map(|line| serde_json::from_str(&line).ok())
     }
 
     /// The next whole line that was read.

@@ -147,8 +147,7 @@ impl FrontLink {
     /// The next message of the front; `None` once it is dead. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<ToKeeper> {
         loop {
-            while let Some(line) = self.channel.next_line() {
-                let Some(message) = ToKeeper::parse(&line) else { continue };
+            if let Some(message) = self.channel.next_message() {
                 let ToKeeper::Signal(received) = message else { return Some(message) };
                 if received.signal == Signal::CONT {
                     self.resumes += 1;
@@ -193,7 +192,7 @@ impl FrontLink {
 
     /// Notifies the front that this signal has suspended the command or the wait.
     pub(super) fn report_stop(&mut self, signal: Signal) {
-        self.send(&ToFront::Stopped { number: signal.as_raw(), resumes: self.resumes });
+        self.send(&ToFront::Stopped(signal, self.resumes));
     }
 
     /// Reports to the front until when the command may run.
@@ -215,7 +214,7 @@ impl FrontLink {
         }
 
         self.reported = Some(until);
-        self.send(&ToFront::Until(until));
+        self.send(&ToFront::Until { nanos: until.as_nanos() });
     }
 
     /// Notifies the front that nothing runs under the lock any more.
@@ -247,7 +246,7 @@ impl FrontLink {
     }
 
     pub(super) fn send(&mut self, message: &ToFront) {
-        self.channel.send(&message.to_string());
+        self.channel.send(message);
     }
 
     /// Whether the front is a job of its own, and neither a step of a script nor the command of an outer run.

@@ -54,7 +54,7 @@ impl Listener {
 
     /// Asks the process to report the remaining signals, and to exit.
     pub(crate) fn dismiss(&mut self) {
-        self.channel.send("");
+        self.channel.send_line("");
     }
 
     /// The terminal's next signal; `None` once the process has exited. Cancel safe.

@@ -69,7 +69,7 @@ impl OwnGroup {
         }
         // The front passes Ctrl-Z on when it suspends itself.
         if signal != Signal::TSTP {
-            supervisor.front.send(&ToFront::Relay(signal.as_raw()));
+            supervisor.front.send(&ToFront::Relay(signal));
         }
     }
 
