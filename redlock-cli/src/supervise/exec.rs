@@ -61,7 +61,7 @@ fn prepare(args: &Args) -> io::Result<()> {
         channel::receive_stdin()?;
     }
 
-    tty::unblock_sigttou()
+    Ok(tty::sigttou().thread_unblock()?)
 }
 
 #[cfg(test)]

@@ -12,8 +12,7 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use redlock::Instant;
-use rustix::io::Errno;
-use rustix::process::{Pid, Resource, Signal, WaitOptions, WaitStatus, getrlimit, wait};
+use rustix::process::{Pid, Resource, Signal, WaitOptions, WaitStatus, getrlimit};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
@@ -29,7 +28,6 @@ use super::systemd::Notifier;
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::signal_mask::without_signals;
-use job_control::Death;
 use witness::Witness;
 
 /// The shortest pause between two checks of the keeper.
@@ -55,21 +53,15 @@ pub(crate) fn front(options: &SignalArgs, workload: Workload, clean_up: impl FnO
 
     let mut death = None;
     let code = exit::block_on_supervising(async {
-        // Conflicting options are refused before any process starts.
-        options.rule(workload)?;
-        require_proc()?;
-        let grouping = options.grouping()?;
-        grouping.validate(workload)?;
-
-        let (code, death_by_signal) = run(workload, grouping, options.stop_timeout).await?;
+        let (code, death_by_signal) = run(options, workload).await?;
         death = death_by_signal;
         Ok(code.into())
     });
 
     clean_up();
-    if let Some(death) = death {
+    if let Some(signal) = death {
         log::flush();
-        death.die();
+        job_control::die_of(signal);
     }
     code
 }
@@ -87,18 +79,20 @@ fn require_proc() -> Result<(), CliError> {
 }
 
 /// Starts the keeper and watches it to its end. Returns the exit code, and any signal to die of instead.
-async fn run(
-    workload: Workload,
-    grouping: Grouping,
-    stop_timeout: Option<Duration>,
-) -> Result<(u8, Option<Death>), CliError> {
+async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Signal>), CliError> {
+    // Conflicting options are refused before any process starts.
+    options.rule(workload)?;
+    require_proc()?;
+    let grouping = options.grouping()?;
+    grouping.validate(workload)?;
+
     adopt_orphans();
 
     // Signals wait until both the witness and this process can record them.
     let (witness, signals) = without_signals(|| (start_witness(grouping), Signals::catch_handled()));
     let mut signals = signals?;
     let mut children = signal(SignalKind::child())?;
-    let mut front = Front::start(workload, grouping, stop_timeout, witness, signals.ignored())?;
+    let mut front = Front::start(workload, grouping, options.stop_timeout, witness, signals.ignored)?;
 
     // The keeper and the command must inherit the ignored signals, so handlers are installed after the start.
     signals.catch_ignored()?;
@@ -107,7 +101,11 @@ async fn run(
         Signals::catch(if lends_terminal { &[Signal::TTIN, Signal::TTOU] } else { &[] })?;
 
     loop {
-        front.reap();
+        descendants::reap(WaitOptions::empty(), |child, status| {
+            if child == front.keeper {
+                front.keeper_status = Some(status);
+            }
+        });
         front.handle_messages();
 
         // Only the closed socket shows that the keeper's last message was read.
@@ -115,13 +113,16 @@ async fn run(
             && front.channel.is_closed()
         {
             let code = front.finish(status)?;
-            return Ok((code, front.death(code)));
+            let death = front.fatal_group_signal(code).filter(|&signal| !front.ignored.contains(signal));
+            return Ok((code, death));
         }
 
         front.confirm_flush();
         front.report_closed_terminal();
         front.detect_own_suspension();
-        front.ping_watchdog();
+        if let Some(notifier) = &mut front.notifier {
+            notifier.ping(front.until.is_some());
+        }
 
         let pause = front.pause();
         tokio::select! {
@@ -255,7 +256,7 @@ impl Front {
                 system::track_group(self.command);
                 self.witness.clear_recent();
                 if self.grouping == Grouping::Caller {
-                    self.early_signals = self.witness.pending();
+                    self.early_signals = self.witness.update().pending;
                 }
             }
             ToFront::Until { nanos } => {
@@ -294,25 +295,6 @@ impl Front {
         }
     }
 
-    fn ping_watchdog(&mut self) {
-        if let Some(notifier) = &mut self.notifier {
-            notifier.ping(self.until.is_some());
-        }
-    }
-
-    /// Collects every child that has ended, and records the status of the keeper.
-    fn reap(&mut self) {
-        system::forget_empty_groups();
-
-        loop {
-            match wait(WaitOptions::NOHANG) {
-                Ok(Some((pid, status))) if pid == self.keeper => self.keeper_status = Some(status),
-                Ok(Some(_)) | Err(Errno::INTR) => {}
-                Ok(None) | Err(_) => return,
-            }
-        }
-    }
-
     /// The loop turns at least once in [`MAX_PAUSE`], unless this process was stopped. The keeper could not send everything then.
     fn detect_own_suspension(&mut self) {
         let now = Instant::now();
@@ -325,7 +307,7 @@ impl Front {
     /// The time until the next ping of the watchdog or the next check of the keeper.
     fn pause(&self) -> Duration {
         let mut pause = MAX_PAUSE;
-        if let Some(interval) = self.notifier.as_ref().and_then(Notifier::ping_interval) {
+        if let Some(interval) = self.notifier.as_ref().and_then(|notifier| notifier.ping_interval) {
             pause = pause.min(interval);
         }
         if let Some(until) = self.until {

@@ -18,12 +18,11 @@ mod tree;
 use std::io;
 
 use redlock::Instant;
-use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, wait};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
-use super::{ipc::messages::ToFront, options::margins::Margins, system};
+use super::{ipc::messages::ToFront, options::margins::Margins, system, system::descendants};
 use crate::exit;
 use front_link::FrontLink;
 use history::History;
@@ -57,7 +56,11 @@ pub(crate) async fn run(
     let mut supervisor = Supervisor { lease, front, lifecycle, history, tree, was_cut_off: false };
 
     loop {
-        let has_processes = reap(&mut supervisor, &mut job_control);
+        let has_children = descendants::reap(WaitOptions::UNTRACED, |child, status| {
+            child_changed(child, status, &mut supervisor, &mut job_control);
+        });
+        let has_processes =
+            supervisor.lifecycle.awaits_processes() && (has_children || system::has_orphans());
         let reporter = job_control.reporter(&supervisor);
         if supervisor.lifecycle.may_release(has_processes, reporter) {
             job_control.leave_terminal_to_caller();
@@ -118,22 +121,6 @@ async fn or_pending<T>(future: Option<impl Future<Output = T>>) -> T {
     match future {
         Some(future) => future.await,
         None => std::future::pending().await,
-    }
-}
-
-/// Collects every process that has ended. Returns whether one is left that must be waited for.
-fn reap(supervisor: &mut Supervisor<'_>, job_control: &mut JobControl) -> bool {
-    system::forget_empty_groups();
-
-    loop {
-        match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
-            Ok(Some((pid, status))) => child_changed(pid, status, supervisor, job_control),
-            Err(Errno::INTR) => {}
-            // Children still run.
-            Ok(None) => return supervisor.lifecycle.awaits_processes(),
-            // No child is left.
-            Err(_) => return supervisor.lifecycle.awaits_processes() && system::has_orphans(),
-        }
     }
 }
 

@@ -35,7 +35,7 @@ const QUEUE_LENGTH: usize = 64;
 pub(super) struct Notifier {
     queue: SyncSender<String>,
     /// The time between two pings, if the unit has `WatchdogSec`.
-    ping_interval: Option<Duration>,
+    pub(super) ping_interval: Option<Duration>,
     pinged_at: Instant,
     /// Shared with the relay.
     phase: Arc<Mutex<Phase>>,
@@ -47,16 +47,12 @@ impl Notifier {
     pub(super) fn start(keeper: &mut Command, stop_timeout: Option<Duration>) -> Option<Self> {
         let name = env::var_os(SOCKET).filter(|name| !name.is_empty())?;
 
-        match Self::connect(name.as_bytes(), keeper, stop_timeout) {
-            Ok(notifier) => Some(notifier),
-            Err(error) => {
-                log::warn(format_args!(
-                    "cannot notify the service manager at {SOCKET}={}: {error}",
-                    name.display()
-                ));
-                None
-            }
-        }
+        let address = format!("{SOCKET}={}", name.display());
+        Self::connect(name.as_bytes(), keeper, stop_timeout)
+            .inspect_err(|error| {
+                log::warn(format!("cannot notify the service manager at {address}: {error}"))
+            })
+            .ok()
     }
 
     fn connect(name: &[u8], keeper: &mut Command, stop_timeout: Option<Duration>) -> io::Result<Self> {
@@ -113,10 +109,6 @@ impl Notifier {
             self.pinged_at = now;
             self.send("WATCHDOG=1");
         }
-    }
-
-    pub(super) fn ping_interval(&self) -> Option<Duration> {
-        self.ping_interval
     }
 
     fn send(&self, message: &str) {

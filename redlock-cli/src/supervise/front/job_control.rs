@@ -12,22 +12,14 @@ use crate::supervise::system::signals::{ignoring, with_default_action};
 use crate::supervise::system::{self, descendants, tty};
 use crate::supervise::terminal::listener;
 
-/// The signal that the front dies of. A shell ends a loop only if its child has died of Ctrl-C, and shows 128 + N for that too.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Death {
-    signal: Signal,
-}
+/// A shell ends a loop only if its child has died of Ctrl-C. Returns only in the first process of a PID namespace.
+pub(super) fn die_of(signal: Signal) {
+    // A core dump would hold passwords.
+    let no_core = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
+    let _ = rustix::process::setrlimit(rustix::process::Resource::Core, no_core);
+    system::forbid_piped_core_dump();
 
-impl Death {
-    /// Returns only in the first process of a PID namespace.
-    pub(super) fn die(self) {
-        // A core dump would hold passwords.
-        let no_core = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
-        let _ = rustix::process::setrlimit(rustix::process::Resource::Core, no_core);
-        system::forbid_piped_core_dump();
-
-        with_default_action(self.signal, || signal_self(self.signal));
-    }
+    with_default_action(signal, || signal_self(signal));
 }
 
 fn signal_self(signal: Signal) {
@@ -45,7 +37,7 @@ impl Front {
         let target = self.claim(signal);
         self.send(signal, target);
         // The group may have been suspended again, and the keeper must get that last.
-        if signal == Signal::CONT && self.witness.is_suspended() {
+        if signal == Signal::CONT && self.witness.update().is_suspended {
             self.send(Signal::TSTP, target);
         }
     }
@@ -65,7 +57,7 @@ impl Front {
 
     /// Whether the group has got a signal that could end a command, and this process has yet to pass it on.
     fn has_pending_fatal_signal(&mut self) -> bool {
-        let pending = self.witness.pending();
+        let pending = self.witness.update().pending;
         signal_rule::HANDLED
             .iter()
             .any(|&(_, signal)| signal_rule::is_fatal(signal) && pending.contains(signal))
@@ -137,7 +129,7 @@ impl Front {
         let is_outdated = resumes < self.resumes || self.suspended_at == Some(resumes);
         // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
         let is_for_group =
-            self.grouping == Grouping::Own && tty::has_terminal() && !self.witness.is_suspended();
+            self.grouping == Grouping::Own && tty::has_terminal() && !self.witness.update().is_suspended;
         if is_outdated || self.witness.was_continued() {
             return;
         }
@@ -162,7 +154,7 @@ impl Front {
     fn undo_suspension(&mut self) {
         // The kernel takes the keeper of such a service for a shell, and so has suspended the caller too.
         let keeper_counts_as_shell = self.grouping == Grouping::Caller && self.workload == Workload::Service;
-        if keeper_counts_as_shell && self.witness.is_suspended() && descendants::is_orphaned_group() {
+        if keeper_counts_as_shell && self.witness.update().is_suspended && descendants::is_orphaned_group() {
             signal_own_group(Signal::CONT);
         } else {
             self.send(Signal::CONT, Target::Front);
@@ -209,27 +201,17 @@ impl Front {
         }
     }
 
-    /// The signal to die of instead of exiting with this code. A signal to this process alone is reported by the code.
-    pub(super) fn death(&mut self, code: u8) -> Option<Death> {
-        let signal = self.fatal_group_signal(code)?;
-        if self.ignored.contains(signal) {
-            return None;
-        }
-
-        Some(Death { signal })
-    }
-
-    /// The signal to the caller's whole group that has ended the run with this exit code.
-    fn fatal_group_signal(&mut self, code: u8) -> Option<Signal> {
+    /// The signal to the caller's whole group that has ended the run with this exit code. The front dies of it.
+    pub(super) fn fatal_group_signal(&mut self, code: u8) -> Option<Signal> {
         if let Some(signal) = Signal::from_named_raw(i32::from(code) - 128)
             && signal_rule::is_fatal(signal)
-            && self.witness.has_seen(signal)
+            && self.witness.update().seen.contains(signal)
         {
             return Some(signal);
         }
 
         // Ctrl-C during the release must end a loop too, but must not hide a lost lock.
-        if code != exit::TRY_LATER && self.witness.came_too_late(Signal::INT) {
+        if code != exit::TRY_LATER && self.witness.update().recent.contains(Signal::INT) {
             return Some(Signal::INT);
         }
 

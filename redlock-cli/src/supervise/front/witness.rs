@@ -28,14 +28,19 @@ pub(super) struct Witness {
     process: Option<(Child, UnixStream)>,
     /// Each request names it, once it has started.
     pub(super) keeper: Option<Pid>,
+    signals: GroupSignals,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct GroupSignals {
     /// Whether the group got SIGTSTP, and no SIGCONT since. The front receives the two in any order.
-    is_suspended: bool,
+    pub(super) is_suspended: bool,
     /// All signals to the group so far.
-    seen: SignalSet,
+    pub(super) seen: SignalSet,
     /// Those that the front has yet to handle.
-    pending: SignalSet,
-    /// Those that came since a command last started or was interrupted.
-    recent: SignalSet,
+    pub(super) pending: SignalSet,
+    /// Those that came since a command last started or was interrupted. No command was left to handle them.
+    pub(super) recent: SignalSet,
 }
 
 impl Witness {
@@ -58,68 +63,43 @@ impl Witness {
 
     /// Records that the signals so far are up to the command.
     pub(super) fn clear_recent(&mut self) {
-        self.update();
-        self.recent = SignalSet::default();
+        self.update().recent = SignalSet::default();
     }
 
     /// Whether a signal that the front has received went to the whole group. Call it once for each.
     pub(super) fn claim(&mut self, signal: Signal) -> bool {
-        self.update();
-        let is_for_group = self.pending.take(signal);
+        let is_for_group = self.update().pending.take(signal);
         if !is_for_group && signal == Signal::CONT {
             // The keeper continues the command.
-            self.is_suspended = false;
+            self.signals.is_suspended = false;
         }
         is_for_group
     }
 
-    /// The signals to the group that the front has yet to handle.
-    pub(super) fn pending(&mut self) -> SignalSet {
-        self.update();
-        self.pending
-    }
-
     /// Whether the group runs again after a SIGCONT that the front has yet to handle.
     pub(super) fn was_continued(&mut self) -> bool {
-        self.update();
-        self.pending.contains(Signal::CONT) && !self.is_suspended
-    }
-
-    pub(super) fn is_suspended(&mut self) -> bool {
-        self.update();
-        self.is_suspended
-    }
-
-    /// Whether the group ever got this signal.
-    pub(super) fn has_seen(&mut self, signal: Signal) -> bool {
-        self.update();
-        self.seen.contains(signal)
-    }
-
-    /// Whether the group got this signal when no command was left to handle it.
-    pub(super) fn came_too_late(&mut self, signal: Signal) -> bool {
-        self.update();
-        self.recent.contains(signal)
+        self.update().pending.contains(Signal::CONT) && !self.signals.is_suspended
     }
 
     /// Fetches the signals that the group has got since the last call. Ends a witness that does not reply.
-    fn update(&mut self) {
-        let Some((_, socket)) = &mut self.process else { return };
+    pub(super) fn update(&mut self) -> &mut GroupSignals {
+        let Some((_, socket)) = &mut self.process else { return &mut self.signals };
         let Ok(new) = request_signals(socket, self.keeper) else {
             self.end();
-            return;
+            return &mut self.signals;
         };
 
         // SIGSTOP stands for a SIGTSTP that no SIGCONT has followed.
         if new.contains(Signal::STOP) {
-            self.is_suspended = true;
+            self.signals.is_suspended = true;
         } else if new.contains(Signal::CONT) {
-            self.is_suspended = false;
+            self.signals.is_suspended = false;
         }
 
-        self.seen.extend(new);
-        self.pending.extend(new);
-        self.recent.extend(new);
+        self.signals.seen.extend(new);
+        self.signals.pending.extend(new);
+        self.signals.recent.extend(new);
+        &mut self.signals
     }
 
     /// Kills and collects the process.

@@ -1,9 +1,9 @@
 //! The keeper's connection to the front.
 
-use std::env;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
+use std::{env, io};
 
 use redlock::{Instant, ReleaseError};
 use rustix::process::{Pid, Signal};
@@ -48,7 +48,7 @@ impl FrontLink {
     /// Connects to the front that has started this process. Needs a runtime, and must come before any other thread is started.
     pub(crate) fn connect(options: &SignalArgs, workload: Workload) -> Result<Self, CliError> {
         adopt_orphans();
-        tty::block_sigttou()?;
+        tty::sigttou().thread_block().map_err(io::Error::from)?;
         // The command reads the front's stdin, and the configuration may come from there.
         let socket = channel::receive_stdin()?;
         Ok(Self {
@@ -136,7 +136,7 @@ impl FrontLink {
 
     /// Whether the signal was ignored at the start, as under `nohup`, and the command is not known to have changed that.
     fn is_ignored(&self, signal: Signal, command: Option<Pid>) -> bool {
-        if !self.signals.ignored().contains(signal) {
+        if !self.signals.ignored.contains(signal) {
             return false;
         }
 

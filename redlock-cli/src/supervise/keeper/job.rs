@@ -52,10 +52,8 @@ impl Job {
     /// The command line is the program and its arguments.
     pub(crate) fn new(lock: &LockName, command_line: Vec<OsString>) -> Self {
         // The holder of a permit gets the name of the semaphore, and its slot separately.
-        let (name, slot) = match lock.permit() {
-            Some((semaphore, slot)) => (semaphore, Some(slot)),
-            None => (lock.clone(), None),
-        };
+        let (semaphore, slot) = lock.permit().unzip();
+        let name = semaphore.as_ref().unwrap_or(lock);
 
         let lock_name = OsStr::from_bytes(name.as_bytes()).to_owned();
         Self { command_line, lock_name, slot, leaves_services: false, max_time: None }

@@ -39,18 +39,18 @@ impl JobControl {
     ) -> io::Result<(Self, Tree)> {
         if front.grouping == Grouping::Own && !tty::has_terminal() && system::KILLS_WITH_PARENT {
             let command = job.spawn(token, Some(NEW_GROUP), None)?;
-            return Ok((Self::NoTerminal, Tree::new(command, Some(command), Grouping::Own)));
+            return Ok((Self::NoTerminal, Tree::new(command, Some(command))));
         }
 
         // The new process waits for its stdin, so that the command begins after job control is set up.
         let (ours, theirs) = UnixStream::pair()?;
         let started = if front.grouping == Grouping::Own {
             let command = job.spawn(token, Some(NEW_GROUP), Some(theirs))?;
-            let mut tree = Tree::new(command, Some(command), Grouping::Own);
+            let mut tree = Tree::new(command, Some(command));
             (Self::OwnGroup(OwnGroup::start(front.group, &mut tree)), tree)
         } else {
             let command = job.spawn(token, front.group.map(Pid::as_raw_pid), Some(theirs))?;
-            let tree = Tree::new(command, front.group, Grouping::Caller);
+            let tree = Tree::new(command, front.group);
             (Self::CallerGroup(CallerGroup::start(front.rule.workload, &tree)), tree)
         };
 

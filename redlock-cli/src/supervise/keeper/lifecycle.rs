@@ -235,11 +235,11 @@ impl Lifecycle {
 
     /// Takes the step of the stop that is due.
     fn escalate(&mut self, alive: Alive, now: Instant) -> Vec<Action> {
-        let action = self.stop.step(alive, now);
-        match action {
+        match self.stop.step(alive, now) {
             None => Vec::new(),
+            Some(stop::Action::Terminate(Scope::Steps)) => vec![Action::Terminate(Scope::Steps)],
             Some(stop::Action::Terminate(scope)) => {
-                self.leaves_services &= scope == Scope::Steps;
+                self.leaves_services = false;
                 vec![Action::Terminate(scope)]
             }
             Some(stop::Action::Kill(limit)) => self.kill(EndReason::Normal, Some(KillNotice::Limit(limit))),

@@ -51,7 +51,11 @@ impl Supervisor<'_> {
                 Action::Terminate(scope) => self.terminate(scope),
                 Action::Kill(notice) => self.kill(notice),
                 Action::ClearDeadline => self.front.set_free(),
-                Action::ReportRenewalError => self.report_renewal_error(),
+                Action::ReportRenewalError => {
+                    let Some(error) = self.lease.renewal_error() else { continue };
+                    self.was_cut_off = true;
+                    self.front.warn(error.to_string());
+                }
                 Action::Warn(text) => self.front.warn(text),
             }
         }
@@ -80,8 +84,10 @@ impl Supervisor<'_> {
             return self.tree.terminate_steps();
         }
 
+        let names = names(self.tree.terminate(&self.tree.processes()));
+        self.tree.resume_stopped();
+
         // An interrupted service may still exit with 0, so it needs a warning.
-        let names = self.tree.terminate_all();
         match scope {
             Scope::All(Limit { length, option, .. }) if !names.is_empty() => self.front.warn(format!(
                 "the command has used most of its {length:.1?} to stop ({option}); sending SIGTERM to {names}"
@@ -106,13 +112,6 @@ impl Supervisor<'_> {
         let may_be_deaf = !system::SHOWS_HANDLERS && self.lifecycle.stop_signal != Some(Signal::TERM);
         // A handler is no promise to exit either: many servers take SIGHUP for a reload.
         if may_be_deaf || self.history.is_unattended { Alive::Straggler } else { Alive::Service }
-    }
-
-    fn report_renewal_error(&mut self) {
-        if let Some(error) = self.lease.renewal_error() {
-            self.was_cut_off = true;
-            self.front.warn(error.to_string());
-        }
     }
 
     /// Notifies the front that the command has ended.

@@ -4,9 +4,8 @@ use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use super::recipients::{Reach, Recipients, Search, steps};
 use crate::supervise::ipc::messages::Target;
-use crate::supervise::options::grouping::Grouping;
 use crate::supervise::signal_rule::Meaning;
-use crate::supervise::system::descendants::{self, Delivery, Killer};
+use crate::supervise::system::descendants::{Delivery, Killer};
 use crate::supervise::system::process::{Process, group_of};
 use crate::supervise::system::{self, signals::SignalSet};
 
@@ -23,7 +22,6 @@ pub(super) struct Tree {
     pub(super) has_exited: bool,
     /// The process group in which the command has started. It may be the caller's, so never signal it as a whole.
     pub(super) group: Option<Pid>,
-    grouping: Grouping,
     /// A child of the keeper that is no part of the command.
     pub(super) listener: Option<Pid>,
     /// The signals that last went to the command's whole group.
@@ -36,12 +34,11 @@ pub(super) struct Tree {
 }
 
 impl Tree {
-    pub(super) fn new(command: Pid, group: Option<Pid>, grouping: Grouping) -> Self {
+    pub(super) fn new(command: Pid, group: Option<Pid>) -> Self {
         Self {
             command,
             has_exited: false,
             group,
-            grouping,
             listener: None,
             group_signals: SignalSet::default(),
             steps: Vec::new(),
@@ -69,7 +66,7 @@ impl Tree {
 
     /// The running processes of the command.
     pub(super) fn processes(&self) -> Vec<Process> {
-        let mut processes = descendants::all();
+        let mut processes = system::find_descendants();
         processes.retain(|process| !self.is_listener(process));
         processes
     }
@@ -150,7 +147,12 @@ impl Tree {
         let tree = self.processes();
         let Recipients { wrappers, service } = self.record_recipients(&tree, Signal::TERM, is_first);
         if service.is_empty() {
-            self.terminate_command(&tree);
+            // The tree may not show the command.
+            if let Some(command) = self.command_in(&tree) {
+                self.terminate([command]);
+            } else {
+                self.signal_command(Signal::TERM);
+            }
         }
 
         // A script that has got SIGTERM before may be cleaning up. Steps that it has started since are spared.
@@ -164,15 +166,6 @@ impl Tree {
         self.resume_stopped();
     }
 
-    /// Sends SIGTERM to the command itself, even if the tree does not show it.
-    fn terminate_command(&mut self, tree: &[Process]) {
-        if let Some(command) = self.command_in(tree) {
-            self.terminate([command]);
-        } else {
-            self.signal_command(Signal::TERM);
-        }
-    }
-
     /// Interrupts the steps of scripts, so that their traps can run. The stop then waits for these steps too.
     pub(super) fn terminate_steps(&mut self) {
         let steps = std::mem::take(&mut self.steps);
@@ -180,16 +173,9 @@ impl Tree {
         self.asked.service.extend(steps);
     }
 
-    /// Sends SIGTERM to every process that has not got it yet, and returns their names.
-    pub(super) fn terminate_all(&mut self) -> String {
-        let names = self.terminate(&self.processes());
-        self.resume_stopped();
-        names.join(", ")
-    }
-
-    /// Sends SIGTERM to those that have not got it yet, and returns their names. A second SIGTERM often aborts a clean-up.
-    fn terminate<'p>(&mut self, processes: impl IntoIterator<Item = &'p Process>) -> Vec<String> {
-        let mut names = Vec::new();
+    /// Sends SIGTERM to those that have not got it yet, and returns them. A second SIGTERM often aborts a clean-up.
+    pub(super) fn terminate<'p>(&mut self, processes: impl IntoIterator<Item = &'p Process>) -> &[Process] {
+        let earlier = self.asked.terminated.len();
         for process in processes {
             if self.was_terminated(process) {
                 continue;
@@ -197,10 +183,9 @@ impl Tree {
 
             if process.send(Signal::TERM).is_ok() {
                 self.asked.terminated.push(process.clone());
-                names.push(process.to_string());
             }
         }
-        names
+        &self.asked.terminated[earlier..]
     }
 
     fn was_terminated(&self, process: &Process) -> bool {
@@ -274,8 +259,8 @@ impl Tree {
 
     /// Signals the command's process group, but no process of the caller.
     pub(super) fn signal_group(&self, signal: Signal) {
-        if self.grouping == Grouping::Caller {
-            // Children come first. The witness of a nested run must have the signal before its front asks.
+        if self.group != Some(self.command) {
+            // The group is the caller's. Children come first: the witness of a nested run must have the signal before its front asks.
             for process in self.processes().iter().rev().filter(|process| self.is_member(process)) {
                 let _ = process.send(signal);
             }

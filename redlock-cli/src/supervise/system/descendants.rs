@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use redlock::Instant;
 use rustix::io::Errno;
-use rustix::process::{Pid, Signal, WaitOptions, kill_process_group, wait};
+use rustix::process::{Pid, Signal, WaitOptions, WaitStatus, kill_process_group, wait};
 
 use super::process::Process;
 use crate::supervise::system;
@@ -38,14 +38,23 @@ pub(crate) fn cannot_kill(refused: &[String]) -> String {
     )
 }
 
-/// The running processes below this one. A parent comes before its children.
-pub(crate) fn all() -> Vec<Process> {
-    system::find_descendants()
+/// Collects every child that has ended. Returns whether a child is left.
+pub(crate) fn reap(options: WaitOptions, mut on_change: impl FnMut(Pid, WaitStatus)) -> bool {
+    system::forget_empty_groups();
+
+    loop {
+        match wait(WaitOptions::NOHANG | options) {
+            Ok(Some((child, status))) => on_change(child, status),
+            Err(Errno::INTR) => {}
+            Ok(None) => return true,
+            Err(_) => return false,
+        }
+    }
 }
 
 /// The process below this one that has this id.
 pub(crate) fn find(pid: Pid) -> Option<Process> {
-    all().into_iter().find(|process| process.local_pid() == Some(pid))
+    system::find_descendants().into_iter().find(|process| process.local_pid() == Some(pid))
 }
 
 /// Sends SIGKILL to every process below this one.
@@ -54,12 +63,14 @@ pub(crate) fn kill() -> Delivery {
     system::signal_tracked_groups(Signal::STOP);
 
     let mut delivery = Delivery::default();
-    for process in all() {
+    for process in system::find_descendants() {
         match process.send(Signal::KILL) {
             Ok(()) => {
                 // The workers of a hidden process would otherwise run until it has freed its memory.
-                if process.is_hidden {
-                    kill_group_led_by(&process);
+                if process.is_hidden
+                    && let Some(group) = process.local_pid()
+                {
+                    let _ = kill_process_group(group, Signal::KILL);
                 }
                 delivery.signalled.push(process);
             }
@@ -71,12 +82,6 @@ pub(crate) fn kill() -> Delivery {
 
     system::signal_tracked_groups(Signal::KILL);
     delivery
-}
-
-fn kill_group_led_by(leader: &Process) {
-    if let Some(group) = leader.local_pid() {
-        let _ = kill_process_group(group, Signal::KILL);
-    }
 }
 
 /// Kills the processes below this one, in repeated attempts.

@@ -19,7 +19,7 @@ pub(crate) struct Signals {
     wanted: Vec<Signal>,
     streams: Vec<(Signal, tokio::signal::unix::Signal)>,
     /// The signals that this process ignored at its start.
-    ignored: SignalSet,
+    pub(crate) ignored: SignalSet,
 }
 
 impl Signals {
@@ -54,11 +54,6 @@ impl Signals {
             }
             Ok(())
         })
-    }
-
-    /// The signals that this process ignored at its start.
-    pub(crate) fn ignored(&self) -> SignalSet {
-        self.ignored
     }
 
     /// The next signal. Cancel safe.

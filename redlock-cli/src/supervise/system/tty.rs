@@ -10,18 +10,8 @@ use rustix::termios::{tcgetpgrp, tcsetpgrp};
 
 use super::process::Process;
 
-/// Lets this thread change the foreground group from the background, where SIGTTOU would stop it. Threads and processes that it starts
-/// later inherit this.
-pub(crate) fn block_sigttou() -> io::Result<()> {
-    Ok(sigttou().thread_block()?)
-}
-
-/// Undoes [`block_sigttou`].
-pub(crate) fn unblock_sigttou() -> io::Result<()> {
-    Ok(sigttou().thread_unblock()?)
-}
-
-fn sigttou() -> SigSet {
+/// The mask that lets a thread change the foreground group from the background. Its later threads and children inherit it.
+pub(crate) fn sigttou() -> SigSet {
     SigSet::from(Signal::SIGTTOU)
 }
 
