@@ -226,6 +226,8 @@ impl Lifecycle {
         match (self.stop.stage(), reporter) {
             // A process may have started another one just before its death.
             (Stage::Killed, _) => actions.push(Action::Kill(None)),
+            // No report may delay the kill. After a revocation, only this limit orders it.
+            _ if self.stop.is_kill_due(now) => actions.push(Action::Inspect),
             // If a signal has ended the command, the other processes are no orphans. So its report comes first.
             (_, Some(Reporter::Listener)) | (Stage::Running, Some(Reporter::Front)) => {}
             _ => actions.push(Action::Inspect),

@@ -158,6 +158,10 @@ impl Stop {
         Some(action)
     }
 
+    pub(super) fn is_kill_due(&self, now: Instant) -> bool {
+        self.limit.is_some_and(|limit| limit.end <= now)
+    }
+
     /// The hardest action that is due.
     fn due_action(&self, alive: Alive, now: Instant) -> Option<Action> {
         let scheduled = self.schedule().filter(|(at, _)| *at <= now).map(|(_, action)| action).last();
