@@ -3,6 +3,9 @@
 //! 1. The kill is ordered before the validity ends: see [`Lifecycle::step`].
 //! 2. A valid lock is kept while a process runs, even one that cannot be killed: see [`Lifecycle::may_release`].
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use redlock::{Instant, LostReason};
