@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{env, fmt};
 
 use redlock::node::NodeError;
-use redlock::{AcquireError, BuildError};
+use redlock::{AcquireError, BuildError, Quorum};
 use rustix::io::Errno;
 use tracing::Level;
 
@@ -92,11 +92,8 @@ impl From<BuildError> for CliError {
         let message = error.to_string();
         match error {
             BuildError::InitIncomplete { .. } => Self::Unavailable(message),
-            BuildError::NoQuorum { .. } => {
-                // The last clause is advice for programs.
-                let cause = message.rsplit_once("; ").map_or(&*message, |(cause, _)| cause);
-                Self::Unavailable(cause.to_owned())
-            }
+            BuildError::NoQuorum { quorum, nodes } => Self::Unavailable(describe_no_quorum(quorum, &nodes)),
+            BuildError::Misconfigured { nodes } => Self::Misconfigured(message + nested_login_hint(&nodes)),
             BuildError::Threads(_) => Self::Other(message),
             BuildError::NotBuilt { feature } => Self::Misconfigured(format!(
                 "this redlock was built without {feature}: install it with `cargo install --path redlock-cli --locked --features {feature}`"
@@ -132,6 +129,7 @@ impl From<AcquireError> for CliError {
 impl CliError {
     /// The error for a query that these nodes have made fail.
     pub(crate) fn of_nodes(nodes: &[NodeError], message: String) -> Self {
+        let message = message + nested_login_hint(nodes);
         let is_transient = nodes.iter().all(|node| node.kind.is_transient());
         if is_transient { Self::Unavailable(message) } else { Self::Misconfigured(message) }
     }
@@ -161,20 +159,39 @@ impl CliError {
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         if !matches!(self, Self::Interrupted(_)) {
-            log::message(
-                Level::ERROR,
-                format_args!("{}{}", self.message(), nested_login_hint(self.message())),
-            );
+            log::message(Level::ERROR, self.message());
             hints::for_text(self.message()).into_iter().for_each(log::info);
         }
         self.exit_code()
     }
 }
 
+/// Names the nodes that did not reply, grouped by their errors. The library's message ends with advice for programs.
+fn describe_no_quorum(quorum: Quorum, failed: &[NodeError]) -> String {
+    let mut groups = Vec::new();
+    for error in failed {
+        let alike = failed.iter().filter(|other| other.detail == error.detail);
+        let addresses: Vec<_> = alike.map(|other| &*other.node).collect();
+        let group = format!("{}: {}", addresses.join(", "), error.detail);
+        if !groups.contains(&group) {
+            groups.push(group);
+        }
+    }
+
+    let s = if quorum.nodes() == 1 { "" } else { "s" };
+    format!(
+        "no quorum: {} of {} node{s} must answer, and {} did not: {}",
+        quorum.size(),
+        quorum.nodes(),
+        failed.len(),
+        groups.join("; ")
+    )
+}
+
 /// Explains a missing login under another `run` or `elect`, which has removed the password from the environment.
-fn nested_login_hint(message: &str) -> &'static str {
+fn nested_login_hint(nodes: &[NodeError]) -> &'static str {
     let is_nested = env::var_os(LOCK_NAME).is_some() && env::var_os(PASSWORD).is_none();
-    if !is_nested || !message.contains("NOAUTH") {
+    if !is_nested || !nodes.iter().any(NodeError::needs_login) {
         return "";
     }
 

@@ -5,6 +5,7 @@
 //! (scripts, pipelining, batching, reconnecting) is up to the backend.
 
 mod abilities;
+mod cause;
 #[cfg_attr(
     not(any(feature = "redis", feature = "testing")),
     allow(dead_code, reason = "only nodes across a network estimate clocks")
@@ -39,6 +40,7 @@ pub use crate::id::{
     Incarnation, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, OwnerId, PeriodRecord, Stage,
 };
 pub use abilities::{Abilities, Durability, LateRequests};
+pub(crate) use cause::Cause;
 pub use clock::ClockReading;
 pub use description::Description;
 pub use error::{Effect, NodeError, NodeErrorKind};
@@ -49,6 +51,8 @@ pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
+#[cfg(feature = "redis")]
+pub(crate) use finding::ON_KEYS;
 #[cfg(feature = "etcd")]
 pub(crate) use finding::unreachable_advice;
 pub use finding::{Finding, FindingKind, Persistence, Severity};
@@ -91,6 +95,9 @@ pub type Watch = NodeFuture<()>;
 /// * **Runtimes.** Any executor may poll the futures, and the first poll may run in the caller's thread. A future
 ///   may use tokio's timers and tasks if the program uses its locks only within a tokio runtime. For the
 ///   blocking API, leave them to that one task.
+/// * **No blocking.** Neither a method nor its future may block its thread. That thread also renews all locks of the
+///   client, so a blocking call stops their renewals. Run a blocking driver on a thread of its own.
+/// * **Panics.** A panic fails only that request, with [`Effect::Unknown`].
 /// * **Dropping** a returned future abandons the reply, not the request. Its effect is then unknown.
 /// * **No retries.** A request takes effect at most once. The caller decides whether to send it again.
 /// * **Deadlines.** A store refuses a request that it would run after its `deadline`
@@ -318,7 +325,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 
     /// The store's own clock according to its latest reply. `None` before the first reply, and if the store
-    /// does not report its time. A store with a [settable clock](Abilities::settable_clock) must report it.
+    /// does not report its time. A store with a [settable clock](Abilities::settable_clock) must report it, or it
+    /// never votes. That ability is on by default, so turn it off if this always returns `None`.
     fn clock(&self) -> Option<ClockReading>;
 
     /// The known status of the node's data, without a request. It may be outdated.

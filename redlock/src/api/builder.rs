@@ -193,6 +193,9 @@ impl LocksBuilder {
 
     /// Adds a node of any kind, for example your own implementation of [`Node`].
     ///
+    /// Its methods and futures must not block their thread, because that stops the renewals of all locks. A panic
+    /// fails only that request, with an [unknown effect](crate::node::Effect::Unknown).
+    ///
     /// A node of this library that you start yourself does not know the [node timeout](Self::node_timeout). It waits
     /// for a silent server as long as its connect timeout.
     pub fn node(mut self, node: Arc<dyn Node>) -> Self {

@@ -194,7 +194,9 @@ impl RedisNode {
             ConnectionState::Disconnected(failure) if !failure.kind.is_transient() => {
                 Err(failure.to_error(&self.address))
             }
-            ConnectionState::Disconnected(failure) => Err(self.not_connected(&failure.detail)),
+            ConnectionState::Disconnected(failure) => {
+                Err(self.not_connected(&failure.detail).with_cause(failure.cause))
+            }
         }
     }
 

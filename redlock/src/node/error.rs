@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::Cause;
 use crate::id::{Readable, debug_as_message, shortened};
 
 /// A request to a node failed.
@@ -19,6 +20,7 @@ pub struct NodeError {
     pub detail: String,
     /// Whether only one member of the node has failed, such as a master of a Cluster. `detail` names it.
     pub(crate) is_of_member: bool,
+    pub(crate) cause: Cause,
 }
 
 debug_as_message!(NodeError);
@@ -85,26 +87,37 @@ impl NodeError {
         format!("{}{more}", Readable(short))
     }
 
-    /// Whether nothing listens at the address of the node.
-    pub(crate) fn is_connection_refused(&self) -> bool {
-        Self::mentions_refusal(&self.detail)
-    }
-
-    pub(crate) fn mentions_refusal(detail: &str) -> bool {
-        detail.to_ascii_lowercase().contains("connection refused")
-    }
-
     pub(crate) fn new(node: &Arc<str>, kind: NodeErrorKind, effect: Effect, detail: String) -> Self {
-        Self { node: Arc::clone(node), kind, effect, detail, is_of_member: false }
+        Self {
+            node: Arc::clone(node),
+            kind,
+            effect,
+            detail,
+            is_of_member: false,
+            cause: Cause::of_kind(kind),
+        }
+    }
+
+    pub(crate) fn with_cause(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    fn with_guessed_cause(self) -> Self {
+        Self { cause: Cause::of_text(self.kind, &self.detail), ..self }
+    }
+
+    /// Whether the server requires a login, and this client has sent none.
+    pub fn needs_login(&self) -> bool {
+        self.cause == Cause::LoginRequired
     }
 
     /// An error of a request that has certainly not taken effect.
     pub fn without_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self::new(node, kind, Effect::None, detail.into())
+        Self::new(node, kind, Effect::None, detail.into()).with_guessed_cause()
     }
 
     /// An error of a request that may have taken effect.
     pub fn with_unknown_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self::new(node, kind, Effect::Unknown, detail.into())
+        Self::new(node, kind, Effect::Unknown, detail.into()).with_guessed_cause()
     }
 }

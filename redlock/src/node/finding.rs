@@ -6,7 +6,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::NodeError;
+use super::{Cause, NodeError};
 use crate::id::Readable;
 
 /// How bad a finding is. The order is ascending, so the worst is the greatest.
@@ -369,8 +369,8 @@ impl FindingKind {
             Self::PoliciesDiffer { .. } => "set all of them to noeviction",
             Self::NotExamined => "check by hand that it neither forgets nor evicts locks",
             Self::Unreadable { .. } => "allow this client to read it, or check it by hand",
-            Self::Unreachable { error } => unreachable_advice(&error.detail),
-            Self::Unusable { error } if doubts_scheme(&error.detail) => SCHEME_ADVICE,
+            Self::Unreachable { error } => unreachable_advice(error.cause),
+            Self::Unusable { error } if error.cause.doubts_scheme() => SCHEME_ADVICE,
             // The error itself says what was expected.
             Self::Unusable { .. } => return None,
             Self::HasReplicas { .. } => {
@@ -448,41 +448,27 @@ const SCHEME_ADVICE: &str = "the port is open, so check the server's log and the
     etcds:// and zookeepers:// use TLS, and the schemes without the last s do not";
 
 /// The advice for a server whose failure may pass. One that has replied, or has accepted a connection, runs already.
-pub(crate) fn unreachable_advice(detail: &str) -> &'static str {
-    const START: &str = "start it, or check its address and the network";
-
-    // The error of an ensemble describes all its members. Those that are down come first.
-    if NodeError::mentions_refusal(detail) {
-        return START;
+pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
+    match cause {
+        Cause::Refused | Cause::MemberRefused | Cause::NoContact | Cause::Other => {
+            "start it, or check its address and the network"
+        }
+        Cause::Silent => {
+            "check whether the server is frozen or overloaded, and check its address and the network"
+        }
+        _ if cause.doubts_scheme() => SCHEME_ADVICE,
+        _ => "remove that cause if it lasts; `redlock wait` ends when the node serves again",
     }
-    if doubts_scheme(detail) {
-        return SCHEME_ADVICE;
-    }
-    if shows_running_server(detail) {
-        return "remove that cause if it lasts; `redlock wait` ends when the node serves again";
-    }
-
-    START
 }
 
-/// Whether the server has replied that it cannot serve now.
-fn shows_running_server(detail: &str) -> bool {
-    const REPLIES: [&str; 6] =
-        ["max number of clients", "too many open connections", "LOADING", "BUSY", "no leader", "a leader?"];
-
-    REPLIES.iter().any(|words| detail.contains(words))
-}
-
-/// Whether a backend suspects that only one side uses TLS.
-fn doubts_scheme(detail: &str) -> bool {
-    ["agree on TLS", "speak TLS", "only TLS", "without TLS?"].iter().any(|words| detail.contains(words))
-}
+/// Separates the command from the pattern of keys in an entry of [`FindingKind::NotPermitted`].
+pub(crate) const ON_KEYS: &str = " on keys ";
 
 /// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into `~redlock:*`.
 fn acl_rules(missing: &[String]) -> String {
     let mut rules: Vec<String> = Vec::new();
     for permission in missing {
-        let rule = match permission.split_once(" on keys ") {
+        let rule = match permission.split_once(ON_KEYS) {
             Some((_, keys)) => format!("~{keys}"),
             None => format!("+{}", permission.to_lowercase().replace(' ', "|")),
         };

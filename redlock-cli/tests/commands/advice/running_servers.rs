@@ -1,6 +1,6 @@
 //! `doctor` does not advise to start a server that runs.
 
-use redlock::testing::servers::RedisServer;
+use redlock::testing::servers::{RedisCluster, RedisServer};
 use redlock_testkit::support::Certificates;
 
 use crate::support::{Finished, at, configured, finish};
@@ -73,4 +73,24 @@ fn server_at_its_client_limit_needs_no_start() {
     drop(occupants);
     server.restart().unwrap();
     finish(configured(&[server.url()], "restartGuard = false", &["wait"])).exits(0);
+}
+
+#[test]
+fn frozen_server_needs_no_start() {
+    let server = RedisServer::start().unwrap();
+    server.pause().unwrap();
+    finish(at(&[server.url()], DOCTOR)).exits(69).prints("-> check whether the server is frozen");
+
+    server.resume().unwrap();
+    finish(at(&[server.url()], DOCTOR)).exits(0);
+}
+
+#[test]
+fn cluster_member_without_slots_needs_no_start() {
+    let cluster = RedisCluster::start(1).unwrap();
+    let member = cluster.master(0);
+    member.command(&["CLUSTER", "FLUSHSLOTS"]).unwrap();
+
+    let ran = finish(at(&[member.url()], &["doctor", "--cluster"])).exits(69);
+    ran.prints("it knows no slots").prints("-> remove that cause");
 }

@@ -18,13 +18,13 @@ use tokio::net::TcpStream;
 
 use super::access::Access;
 use super::endpoint::Endpoint;
-use super::failure::{Cause, Failure, io_message, lack_of_descriptors};
+use super::failure::{Failure, io_cause, io_message};
 use super::task::{Timed, within};
 #[cfg(feature = "_tls")]
 use super::tls::Tls;
 use super::tls_files::{TlsProblem, TlsProfile};
 use crate::env::Env;
-use crate::node::{FindingKind, NodeErrorKind};
+use crate::node::{Cause, FindingKind, NodeErrorKind};
 use secrets::{Rotation, SecretThreads};
 pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
 
@@ -93,16 +93,27 @@ impl Dialer {
         name: &str,
         work: impl Future<Output = Result<T, E>> + Send + 'a,
     ) -> impl Future<Output = Result<T, E>> {
+        self.step_or(factor, name, work, |timeout| timeout)
+    }
+
+    /// As [`long_step`](Self::long_step), if a timeout can have another cause than a silent server. `explain` adds it.
+    pub(crate) fn step_or<'a, T, E: From<Failure>>(
+        &'a self,
+        factor: u32,
+        name: &str,
+        work: impl Future<Output = Result<T, E>> + Send + 'a,
+        explain: fn(Failure) -> Failure,
+    ) -> impl Future<Output = Result<T, E>> {
         let timeout = self.access.connect_timeout.saturating_mul(factor);
         let work: Timed<'a, _> = within(&*self.env, timeout, work);
-        async move { work.await.unwrap_or_else(|| Err(self.on_timeout(timeout, factor, name).into())) }
+        async move { work.await.unwrap_or_else(|| Err(explain(self.on_timeout(timeout, factor, name)).into())) }
     }
 
     fn on_timeout(&self, timeout: Duration, factor: u32, step: &str) -> Failure {
         self.timeouts.fetch_add(1, Ordering::Relaxed);
         let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
         let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {step}");
-        no_contact(detail)
+        Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
     }
 
     /// The addresses of a server; at least one.
@@ -123,9 +134,9 @@ impl Dialer {
                     Err(error) => io_message(&error),
                 };
                 let detail = format!("the host {host} does not resolve ({reason})");
-                Err(no_contact(detail))
+                Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
             };
-            self.long_step(LOOKUP_FACTOR, &format!("the DNS lookup of {host}"), lookup).await
+            self.step_or(LOOKUP_FACTOR, &format!("the DNS lookup of {host}"), lookup, no_contact).await
         })
     }
 
@@ -147,7 +158,8 @@ impl Dialer {
             if let Some(tls) = self.current_tls().await {
                 let handshake = super::tls::handshake(Arc::clone(&tls.config), &server.host, stream);
                 // A server without TLS takes the handshake for an unfinished command, and waits for its end.
-                let stream = self.step("the TLS handshake; does the server speak TLS?", handshake).await?;
+                let stream =
+                    self.step_or(1, "the TLS handshake", handshake, super::handshake::may_lack_tls).await?;
                 return Ok((Stream::Tls(Box::new(stream)), peer));
             }
 
@@ -177,7 +189,8 @@ impl Dialer {
 
             // Every address must get its turn within the timeout.
             let share = self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX);
-            self.step("the TCP connect", self.race(addresses, ATTEMPT_DELAY.min(share))).await
+            self.step_or(1, "the TCP connect", self.race(addresses, ATTEMPT_DELAY.min(share)), no_contact)
+                .await
         })
     }
 
@@ -215,7 +228,7 @@ impl Dialer {
                 NodeErrorKind::Denied,
                 "permission denied; this user must be able to write to the socket",
             ),
-            _ => Failure::new(NodeErrorKind::Unreachable, io_message(&error)),
+            _ => Failure::of_io(&error),
         };
         let connecting =
             async { tokio::net::UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
@@ -231,7 +244,7 @@ pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8
             let _ = greet(stream, request).await;
             true
         }
-        Err(failure) => failure.cause != Cause::NoContact,
+        Err(failure) => failure.cause.is_reaction(),
     }
 }
 
@@ -247,7 +260,8 @@ async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
 
     match written.and(flushed).and(first_byte) {
         Ok(first) if first != TLS_ALERT => Ok(()),
-        _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")),
+        _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")
+            .with_cause(Cause::SchemeInDoubt)),
     }
 }
 
@@ -263,14 +277,12 @@ fn connect_failure(errors: &[io::Error]) -> Failure {
     reasons.dedup();
     let detail = reasons.join(", ");
 
-    if errors.iter().any(|error| lack_of_descriptors(&error.to_string()).is_some()) {
-        return no_contact(detail);
-    }
-    Failure::new(NodeErrorKind::Unreachable, detail)
+    let causes: Vec<_> = errors.iter().map(io_cause).collect();
+    Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::of_addresses(&causes))
 }
 
-fn no_contact(detail: String) -> Failure {
-    Failure { cause: Cause::NoContact, ..Failure::new(NodeErrorKind::Unreachable, detail) }
+fn no_contact(failure: Failure) -> Failure {
+    failure.with_cause(Cause::NoContact)
 }
 
 #[cfg(all(unix, feature = "redis"))]
@@ -290,5 +302,16 @@ mod tests {
             let opened = Err(connect_failure(&[error]));
             assert_eq!(futures::executor::block_on(gets_reaction(opened, b"")), is_reaction);
         }
+    }
+
+    #[test]
+    fn name_is_refused_only_if_all_its_addresses_refuse() {
+        use io::ErrorKind::{ConnectionRefused, HostUnreachable};
+        let cause = |kinds: [io::ErrorKind; 2]| connect_failure(&kinds.map(io::Error::from)).cause;
+
+        assert_eq!(cause([ConnectionRefused, ConnectionRefused]), Cause::Refused);
+        assert_eq!(cause([ConnectionRefused, HostUnreachable]), Cause::MemberRefused);
+        assert_eq!(cause([HostUnreachable, ConnectionRefused]), Cause::MemberRefused);
+        assert_eq!(connect_failure(&[]).cause, Cause::Other);
     }
 }

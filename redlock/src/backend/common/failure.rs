@@ -4,19 +4,8 @@ use std::io;
 use std::sync::Arc;
 
 use super::credentials::Credentials;
-use crate::node::{Effect, NodeError, NodeErrorKind};
-
-/// The cause of a failure, as far as it decides the next attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Cause {
-    /// The server's first replies have no ids in the right places. One misplaced reply looks the same, so a second
-    /// connection must confirm it.
-    Unmatched,
-    /// An attempt to connect has timed out, or has failed before it left this machine.
-    NoContact,
-    /// Any other cause.
-    Other,
-}
+use super::endpoint::Endpoint;
+use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
 /// A [`NodeError`] without its node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,12 +15,34 @@ pub(crate) struct Failure {
     pub(crate) effect: Effect,
     pub(crate) cause: Cause,
     pub(crate) detail: String,
+    /// The part of `detail` that asks whether both sides use TLS. Usually empty.
+    pub(crate) tls_question: &'static str,
 }
 
 impl Failure {
     /// A failure that has changed nothing on the server.
     pub(crate) fn new(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self { kind, effect: Effect::None, cause: Cause::Other, detail: detail.into() }
+        Self {
+            kind,
+            effect: Effect::None,
+            cause: Cause::of_kind(kind),
+            detail: detail.into(),
+            tls_question: "",
+        }
+    }
+
+    /// The failure of a store whose addresses have all failed. `detail` quotes them.
+    pub(crate) fn of_addresses(kind: NodeErrorKind, detail: String, failed: &[(Endpoint, Self)]) -> Self {
+        let causes: Vec<_> = failed.iter().map(|(_, failure)| failure.cause).collect();
+        let mut questions = failed.iter().map(|(_, failure)| failure.tls_question);
+        let tls_question = questions.find(|question| !question.is_empty()).unwrap_or_default();
+
+        Self { cause: Cause::of_addresses(&causes), tls_question, ..Self::new(kind, detail) }
+    }
+
+    /// The failure of a connection that the system reports.
+    pub(crate) fn of_io(error: &io::Error) -> Self {
+        Self::new(NodeErrorKind::Unreachable, io_message(error)).with_cause(io_cause(error))
     }
 
     /// The failure of a kind of node that Windows does not have.
@@ -55,6 +66,10 @@ impl Failure {
         Self { cause: Cause::Unmatched, ..wrong_protocol("its replies do not match the requests") }
     }
 
+    pub(crate) fn with_cause(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
     pub(crate) fn with_effect(self, effect: Effect) -> Self {
         Self { effect, ..self }
     }
@@ -74,33 +89,47 @@ impl Failure {
         self
     }
 
-    /// Removes a final question about TLS from the failure of a connection that was closed or silent.
-    pub(crate) fn without_tls_question(mut self) -> Self {
-        if self.kind == NodeErrorKind::Unreachable
-            && let Some((facts, question)) = self.detail.rsplit_once("; ")
-            && question.contains("TLS")
-            && question.ends_with('?')
-        {
-            self.detail.truncate(facts.len());
-        }
-        self
+    /// Appends a question about TLS to the failure of a new connection that was closed or silent.
+    pub(crate) fn with_tls_question(self, question: &'static str) -> Self {
+        let cause = if self.cause == Cause::Silent { Cause::SilentHandshake } else { Cause::SchemeInDoubt };
+        Self { cause, detail: format!("{}; {question}", self.detail), tls_question: question, ..self }
     }
 
-    pub(crate) fn is_connection_refused(&self) -> bool {
-        NodeError::mentions_refusal(&self.detail)
+    /// Takes that question back, because the settings have worked before.
+    pub(crate) fn without_tls_question(self) -> Self {
+        if self.kind != NodeErrorKind::Unreachable || self.tls_question.is_empty() {
+            return self;
+        }
+
+        let cause = match self.cause {
+            Cause::SilentHandshake => Cause::Silent,
+            Cause::SchemeInDoubt => Cause::Other,
+            cause => cause,
+        };
+        let detail = self.detail.replace(&format!("; {}", self.tls_question), "");
+        Self { cause, detail, tls_question: "", ..self }
     }
 
     pub(crate) fn to_error(&self, node: &Arc<str>) -> NodeError {
-        let Self { kind, effect, detail, .. } = self.clone();
-        NodeError::new(node, kind, effect, detail)
+        NodeError::new(node, self.kind, self.effect, self.detail.clone()).with_cause(self.cause)
     }
 }
 
-/// The lack of file descriptors that a message reports, if any. Errors about files keep only the text of their cause.
+/// `ENFILE` and `EMFILE`, or `ERROR_TOO_MANY_OPEN_FILES`.
+const NO_DESCRIPTORS: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
+
+pub(crate) fn io_cause(error: &io::Error) -> Cause {
+    if error.raw_os_error().is_some_and(|code| NO_DESCRIPTORS.contains(&code)) {
+        return Cause::Local;
+    }
+
+    if error.kind() == io::ErrorKind::ConnectionRefused { Cause::Refused } else { Cause::Other }
+}
+
+/// The lack of file descriptors that a message reports in the system's words, if any. Public errors about files keep
+/// only the text of their cause.
 pub(crate) fn lack_of_descriptors(message: &str) -> Option<io::Error> {
-    /// `ENFILE` and `EMFILE`, or `ERROR_TOO_MANY_OPEN_FILES`.
-    const CODES: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
-    CODES
+    NO_DESCRIPTORS
         .iter()
         .map(|&code| io::Error::from_raw_os_error(code))
         .find(|error| message.contains(&error.to_string()))
@@ -118,7 +147,7 @@ pub(crate) fn permanent_kind(members: impl IntoIterator<Item = NodeErrorKind>) -
 
 /// The text of an I/O error as part of a sentence, without its number.
 pub(crate) fn io_message(error: &io::Error) -> String {
-    // The library recognises a refusal by these words. Windows has others, in the user's language.
+    // Users search for these words. Windows has others, in the user's language.
     if error.kind() == io::ErrorKind::ConnectionRefused {
         return "connection refused".to_owned();
     }
@@ -141,7 +170,7 @@ mod tests {
     fn refusal_is_recognised_in_any_language() {
         let error =
             io::Error::new(io::ErrorKind::ConnectionRefused, "Verbindung verweigert. (os error 10061)");
-        assert!(Failure::new(NodeErrorKind::Unreachable, io_message(&error)).is_connection_refused());
+        assert_eq!(Failure::of_io(&error).cause, Cause::Refused);
     }
 
     #[test]
@@ -150,5 +179,20 @@ mod tests {
             io_message(&io::Error::other("No such host is known. (os error 11001)")),
             "no such host is known"
         );
+    }
+
+    #[test]
+    fn words_set_no_cause() {
+        let failure = Failure::new(NodeErrorKind::Unreachable, "the proxy says: connection refused");
+        assert_eq!(failure.to_error(&"node".into()).cause, Cause::Other);
+    }
+
+    #[test]
+    fn tls_question_is_taken_back_with_its_cause() {
+        let silent = Failure::new(NodeErrorKind::Unreachable, "no reply").with_cause(Cause::Silent);
+        let asked = silent.clone().with_tls_question("is it encrypted?").about("master");
+
+        assert!(asked.cause.doubts_scheme());
+        assert_eq!(asked.without_tls_question(), silent.about("master"));
     }
 }

@@ -3,10 +3,10 @@
 use std::io;
 
 use super::failure::Failure;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
-/// The explanation of a reply in plain text.
-pub(crate) const NOT_TLS: &str = "the server does not speak TLS on this port";
+/// Parts of rustls' errors for a reply in plain text.
+const PLAIN_TEXT: &[&str] = &["InvalidContentType", "corrupt message"];
 
 /// Explanations of rustls' errors. Each is known by a part of its text or its name, since clients pass on either.
 const MEANINGS: &[(&[&str], &str)] = &[
@@ -36,18 +36,27 @@ const MEANINGS: &[(&[&str], &str)] = &[
         &["CertificateRequired", "BadCertificate", "UnknownCa", "UnknownCA", "alert: DecryptError"],
         "the server requires a trusted client certificate (certFile, keyFile)",
     ),
-    (&["InvalidContentType", "corrupt message"], NOT_TLS),
 ];
 
 /// Explains why a handshake failed, and what to do.
-pub(crate) fn failed(error: &str) -> String {
-    let meaning = MEANINGS.iter().find(|(parts, _)| parts.iter().any(|part| error.contains(part)));
-    match meaning {
-        Some((_, meaning)) => format!("TLS failed: {meaning}"),
-        None => format!(
-            "TLS failed: {error}; does the server speak TLS, and do both sides trust each other's certificates?"
-        ),
+pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Failure {
+    let has_any = |parts: &[&str]| parts.iter().any(|part| error.contains(part));
+    let failure = |reason: &str| Failure::new(kind, reason).about("TLS failed");
+
+    if let Some((_, meaning)) = MEANINGS.iter().find(|(parts, _)| has_any(parts)) {
+        return failure(meaning);
     }
+    if has_any(PLAIN_TEXT) {
+        return failure("the server does not speak TLS on this port").with_cause(Cause::PlainText);
+    }
+
+    failure(error)
+        .with_tls_question("does the server speak TLS, and do both sides trust each other's certificates?")
+}
+
+/// Explains the timeout of a handshake.
+pub(crate) fn may_lack_tls(timeout: Failure) -> Failure {
+    timeout.with_tls_question("does the server speak TLS?")
 }
 
 /// Classifies an error of a TLS stream. rustls reports a refusal as invalid data.
@@ -56,5 +65,5 @@ pub(crate) fn of_io(error: &io::Error) -> Failure {
         io::ErrorKind::InvalidData => NodeErrorKind::Tls,
         _ => NodeErrorKind::Unreachable,
     };
-    Failure::new(kind, failed(&error.to_string()))
+    failed(kind, &error.to_string())
 }

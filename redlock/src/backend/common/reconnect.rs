@@ -9,10 +9,10 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
-use super::failure::{Cause, Failure};
+use super::failure::Failure;
 use super::task::within;
 use crate::env::Env;
-use crate::node::{NodeError, NodeErrorKind, NodeFuture};
+use crate::node::{Cause, NodeError, NodeErrorKind, NodeFuture};
 use crate::telemetry::Link;
 
 /// The longest pause before the first new attempt. It doubles with each failure.
@@ -74,7 +74,7 @@ impl<S> Connectivity<S> {
     pub(crate) fn on_opened(&self) {
         self.state.send_if_modified(|state| {
             let is_outdated =
-                matches!(state, ConnectionState::Disconnected(failure) if failure.is_connection_refused());
+                matches!(state, ConnectionState::Disconnected(failure) if failure.cause.has_refusal());
             if is_outdated {
                 let detail = "the server has returned, and the connection is being set up";
                 *state = ConnectionState::Disconnected(Failure::new(NodeErrorKind::Unreachable, detail));

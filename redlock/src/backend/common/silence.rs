@@ -17,7 +17,7 @@ use super::failure::Failure;
 use super::task::within;
 use crate::env::{Env, lock};
 use crate::id::{Instant, Ttl, millis_up};
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
 /// A connection with waiting requests is closed after this time without a reply, or after a longer node timeout.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
@@ -156,6 +156,7 @@ pub(crate) async fn until_silent<
 
 fn no_reply(silence: Duration) -> Failure {
     Failure::new(NodeErrorKind::Unreachable, format!("no reply to any request within {silence:?}"))
+        .with_cause(Cause::Silent)
 }
 
 /// A time without replies, and the new connections that are tried in it.

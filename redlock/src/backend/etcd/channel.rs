@@ -64,7 +64,9 @@ pub(super) async fn connect(
     }
 
     // The dialer manages passwords and certificates, so it must learn that they were refused.
-    let refusal = DialFailure::new(failure.kind, failure.detail).of_login(credentials.as_ref());
+    let refusal = DialFailure::new(failure.kind, failure.detail)
+        .with_cause(failure.cause)
+        .of_login(credentials.as_ref());
     Err(Failure { try_elsewhere: failure.try_elsewhere, ..dialer.on_failure(refusal).into() })
 }
 

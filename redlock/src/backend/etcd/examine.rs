@@ -146,7 +146,7 @@ impl EtcdState {
             )),
             Err(failure) => Some((
                 format!("its member {address} does not answer: {}", failure.detail),
-                unreachable_advice(&failure.detail),
+                unreachable_advice(failure.cause),
             )),
         }
     }

@@ -8,7 +8,7 @@ use etcd_client::Error;
 use crate::backend::common::failure::Failure as DialFailure;
 use crate::backend::common::task::within;
 use crate::env::Env;
-use crate::node::{Effect, NodeError, NodeErrorKind};
+use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
@@ -22,6 +22,7 @@ pub(super) struct Failure {
     pub(super) kind: NodeErrorKind,
     /// The effect of the one request to etcd that failed.
     pub(super) effect: Effect,
+    pub(super) cause: Cause,
     pub(super) detail: String,
     /// The lease that was named does not exist.
     pub(super) is_lease_gone: bool,
@@ -37,11 +38,16 @@ impl Failure {
         Self {
             kind,
             effect: Effect::None,
+            cause: Cause::of_kind(kind),
             detail: detail.into(),
             is_lease_gone: false,
             try_elsewhere: false,
             log_in_again: false,
         }
+    }
+
+    pub(super) fn with_cause(self, cause: Cause) -> Self {
+        Self { cause, ..self }
     }
 
     pub(super) fn try_elsewhere(self) -> Self {
@@ -70,7 +76,7 @@ impl Failure {
     }
 
     pub(super) fn into_error(self, node: &Arc<str>) -> NodeError {
-        NodeError::new(node, self.kind, self.effect, self.detail)
+        NodeError::new(node, self.kind, self.effect, self.detail).with_cause(self.cause)
     }
 
     /// Classifies a member's error reply, or the lack of a reply. `may_need_tls`: whether a lack of TLS can be the cause.
@@ -97,12 +103,12 @@ impl Failure {
 
 impl From<DialFailure> for Failure {
     fn from(failure: DialFailure) -> Self {
-        match failure.kind {
-            NodeErrorKind::Unreachable => {
-                Self::unreachable(failure.kind, failure.about("cannot connect").detail)
-            }
-            kind => Self::unreachable(kind, failure.detail),
-        }
+        let failure = if failure.kind == NodeErrorKind::Unreachable {
+            failure.about("cannot connect")
+        } else {
+            failure
+        };
+        Self::unreachable(failure.kind, failure.detail).with_cause(failure.cause)
     }
 }
 
@@ -150,7 +156,8 @@ fn of_server(message: &str) -> Failure {
         );
     }
     if contains_any(message, &["user name is empty", "user name not found"]) {
-        return refusal(Denied, message, "it requires a login: give user and password");
+        return refusal(Denied, message, "it requires a login: give user and password")
+            .with_cause(Cause::LoginRequired);
     }
     if message.contains("authentication is not enabled") {
         return refusal(
@@ -220,7 +227,7 @@ fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
     if contains_any(&all, &["certificate", "BadCertificate", "HandshakeFailure", "corrupt message", "alert"])
     {
         #[cfg(feature = "_tls")]
-        return Failure::unreachable(NodeErrorKind::Tls, crate::backend::common::handshake::failed(causes));
+        return crate::backend::common::handshake::failed(NodeErrorKind::Tls, causes).into();
         #[cfg(not(feature = "_tls"))]
         return Failure::unreachable(NodeErrorKind::Tls, format!("TLS failed: {causes}"));
     }
@@ -238,10 +245,13 @@ fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
         return wrong_protocol(text).with_unknown_effect();
     }
 
-    let hint =
-        if may_need_tls { "; the server may be restarting, or may accept only TLS (etcds://)" } else { "" };
+    let (cause, hint) = if may_need_tls {
+        (Cause::SchemeInDoubt, "; the server may be restarting, or may accept only TLS (etcds://)")
+    } else {
+        (Cause::Other, "")
+    };
     let detail = format!("the connection ended before the reply: {text}{hint}");
-    Failure::unreachable(NodeErrorKind::Disconnected, detail).with_unknown_effect()
+    Failure::unreachable(NodeErrorKind::Disconnected, detail).with_cause(cause).with_unknown_effect()
 }
 
 /// The causes of an error, the deepest last, each once.

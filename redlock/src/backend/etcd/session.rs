@@ -11,7 +11,6 @@ use super::failure::{Failure, Result, dial_failure};
 use super::socket::Socket;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::Cause;
 use crate::backend::common::silence::{Ttls, until_silent};
 use crate::backend::common::task::Task;
 use crate::node::NodeErrorKind;
@@ -90,7 +89,7 @@ impl Session {
         if failure.kind == NodeErrorKind::Disconnected
             && let Some(silence) = self.socket().and_then(|socket| socket.failure())
         {
-            return Failure { detail: silence.detail, ..failure };
+            return Failure { detail: silence.detail, cause: silence.cause, ..failure };
         }
         failure
     }
@@ -153,7 +152,7 @@ impl Monitor {
                 ping(channel).await;
                 true
             }
-            Err(error) => dial_failure(&error).is_none_or(|failure| failure.cause != Cause::NoContact),
+            Err(error) => dial_failure(&error).is_none_or(|failure| failure.cause.is_reaction()),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::io;
 use super::codec::SETTINGS;
 use crate::backend::common::failure::{Failure, io_message};
 use crate::backend::common::handshake;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
 /// The advice for a server that does not behave like memcached.
 const HINT: &str =
@@ -21,29 +21,35 @@ pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {
 
 /// The server ended the connection. Another kind of server does that before its first reply.
 pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
-    let detail = if has_replied {
-        format!("the server closed the connection ({why})")
-    } else {
-        format!(
-            "the server closed the connection before it answered anything ({why}); is it restarting, or a \
-             proxy that has no server or, like twemproxy, lacks commands? Otherwise, {HINT}"
-        )
-    };
-    Failure::new(NodeErrorKind::Unreachable, detail)
+    if has_replied {
+        return Failure::new(NodeErrorKind::Unreachable, format!("the server closed the connection ({why})"));
+    }
+
+    let detail = format!("the server closed the connection before it answered anything ({why})");
+    Failure::new(NodeErrorKind::Unreachable, detail).with_tls_question(
+        "is it restarting, or a proxy that has no server or, like twemproxy, lacks commands? Otherwise, is it \
+         memcached 1.6 or later (memcached://, or memcacheds:// for TLS), and do both sides agree on TLS?",
+    )
+}
+
+/// Explains the timeout of a first command. A server with TLS takes it for an unfinished handshake, and waits.
+pub(super) fn may_need_tls(timeout: Failure) -> Failure {
+    timeout.with_tls_question("do both sides agree on TLS?")
 }
 
 /// The server is up, and does not behave like memcached.
 pub(super) fn protocol_error(why: &str) -> Failure {
-    let detail = format!("the server does not speak memcached's protocol here: {why}; {HINT}");
-    Failure::new(NodeErrorKind::Protocol, detail)
+    let detail = format!("the server does not speak memcached's protocol here: {why}");
+    Failure::new(NodeErrorKind::Protocol, detail).with_tls_question(HINT)
 }
 
 /// A failure to connect. A server at its connection limit says so in plain text, even on a TLS port.
 pub(super) fn of_dial(failure: Failure) -> Failure {
-    if !failure.detail.ends_with(handshake::NOT_TLS) {
+    if failure.cause != Cause::PlainText {
         return failure;
     }
     Failure::new(NodeErrorKind::Unreachable, format!("{failure}, or has too many open connections"))
+        .with_cause(failure.cause)
 }
 
 /// A read has got `SERVER_ERROR`: the server lacks memory for the reply, or a proxy lacks its server.
@@ -60,7 +66,8 @@ pub(super) fn unsupported(text: &str, command: &str) -> Failure {
     let text = printable(text);
     let (kind, detail) = match text.as_str() {
         "CLIENT_ERROR unauthenticated" => {
-            (NodeErrorKind::Denied, "the server requires a user and a password, and none is given".to_owned())
+            let detail = "the server requires a user and a password, and none is given";
+            return Failure::new(NodeErrorKind::Denied, detail).with_cause(Cause::LoginRequired);
         }
         "CLIENT_ERROR authentication failure" => {
             (NodeErrorKind::Denied, "the server refuses the user or the password".to_owned())

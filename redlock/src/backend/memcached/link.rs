@@ -10,7 +10,7 @@ use futures::future::{Either, select};
 use super::clock::{MAX_END, MAX_FIRST_ROUND_TRIP, MAX_RELATIVE_END, Process};
 use super::codec::{Pipeline, Response};
 use super::connection::{self, Connection, Exchange, Outcome};
-use super::failure::{of_dial, protocol_error};
+use super::failure::{may_need_tls, of_dial, protocol_error};
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
 use super::{addresses, canary, keys};
@@ -194,7 +194,7 @@ async fn log_in(
 
     let pipeline = Pipeline::default().log_in(credentials.user(), &credentials.password);
     let login = call(shard, connection, pipeline);
-    let exchange = shard.dialer.step("the login; do both sides agree on TLS?", login).await?;
+    let exchange = shard.dialer.step_or(1, "the login", login, may_need_tls).await?;
     if exchange.replies != [Response::Stored] {
         return Err(protocol_error("its reply to the login is malformed"));
     }
@@ -206,8 +206,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     log_in(shard, connection, attempt.credentials).await?;
 
     let stats = call(shard, connection, Pipeline::default().stats().settings());
-    // A server with TLS takes a command for an unfinished handshake, and waits for its end.
-    let exchange = shard.dialer.step("the first command (stats); do both sides agree on TLS?", stats).await?;
+    let exchange = shard.dialer.step_or(1, "the first command (stats)", stats, may_need_tls).await?;
     let [Response::Stats(stats), Response::Stats(settings)] = exchange.replies.as_slice() else {
         return Err(protocol_error("its reply to stats is malformed").into());
     };

@@ -6,6 +6,7 @@ use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::keys;
 use super::shard::Shard;
+use crate::backend::common::failure::Failure;
 use crate::backend::common::period::parse;
 use crate::node::{Effect, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest};
 
@@ -43,6 +44,6 @@ impl Shard {
         }
 
         let detail = "other clients keep changing the period record";
-        Err(NodeError::without_effect(&self.node, NodeErrorKind::NotReady, detail))
+        Err(Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.node))
     }
 }

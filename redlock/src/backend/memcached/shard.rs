@@ -139,10 +139,11 @@ impl Shard {
     pub(super) async fn run(&self, session: &Session, pipeline: Pipeline) -> Result<Exchange, NodeError> {
         match session.connection.call(pipeline, &*self.env).await {
             Outcome::Replied(exchange) => Ok(exchange),
-            Outcome::NotSent(why) => Err(self.not_connected(&why.detail)),
+            Outcome::NotSent(why) => Err(self.not_connected(&why.detail).with_cause(why.cause)),
             Outcome::Lost(why) => {
                 let detail = format!("the connection ended before the reply: {}", why.detail);
-                Err(NodeError::with_unknown_effect(&self.node, NodeErrorKind::Disconnected, detail))
+                Err(NodeError::with_unknown_effect(&self.node, NodeErrorKind::Disconnected, detail)
+                    .with_cause(why.cause))
             }
         }
     }

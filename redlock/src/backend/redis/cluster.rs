@@ -21,6 +21,7 @@ use futures::future::BoxFuture;
 use tokio::sync::Notify;
 
 use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{Task, within};
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys;
@@ -175,7 +176,7 @@ impl RedisClusterNode {
 
         self.state.refresh_due.notify_one();
         let detail = format!("no master of the Cluster keeps slot {slot} now");
-        Err(NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail))
+        Err(Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address))
     }
 
     /// Turns an error of one master into one of the Cluster. Requests a refresh of the slots if that may help.

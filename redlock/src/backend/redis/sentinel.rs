@@ -38,7 +38,7 @@ pub(super) use confirm::{VoteContext, confirm_grants, send_confirmed};
 pub(super) use diagnosis::diagnosis;
 use listing::MonitoredReplica;
 pub(super) use state::FailoverState;
-use warnings::{Cause, warn_until_resolved};
+use warnings::{Risk, warn_until_resolved};
 
 /// The longest pause between two queries whether the master is still the one that we are connected to.
 const MAX_POLL_PAUSE: Duration = Duration::from_secs(5);
@@ -224,7 +224,7 @@ async fn query_one(
     let (replicas, master) = replies.map_err(with_login_hint)?;
 
     let master = read(&master)?;
-    let denied = Cause::ListDenied(sentinel.clone());
+    let denied = Risk::ListDenied(sentinel.clone());
     if replicas.is_some() {
         state.failover.warnings.resolve(|cause| *cause == denied);
     } else if with_replicas && master.is_some() {
@@ -336,7 +336,7 @@ impl NoMaster {
             return Failure::new(kind, detail);
         }
         let detail = format!("no sentinel has named the master `{master_name}`: {failed}");
-        Failure::new(kind, detail)
+        Failure::of_addresses(kind, detail, &self.failed)
     }
 }
 

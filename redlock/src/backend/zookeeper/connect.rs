@@ -18,7 +18,7 @@ use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
 use crate::id::Instant;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
 /// The time between two attempts at one address, while some attempt hangs.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -244,9 +244,12 @@ async fn find_reasons(shared: &ZooKeeperState) -> Failure {
         }
     };
 
+    let may_need_tls = shared.config.access.tls.is_none() && !shared.dialer.was_accepted();
+    let cause = if may_need_tls { Cause::SchemeInDoubt } else { Cause::CannotServe };
+
     let attempts = shared.config.members.iter().map(|member| async move {
         let failure = match reach(&shared.dialer, member).await {
-            Ok(()) => Failure::new(NodeErrorKind::NotReady, no_session),
+            Ok(()) => Failure::new(NodeErrorKind::NotReady, no_session).with_cause(cause),
             Err(failure) => failure,
         };
         failure.about(&member.to_string())
@@ -262,8 +265,9 @@ async fn find_reasons(shared: &ZooKeeperState) -> Failure {
         None => reported.kind,
     };
 
+    let cause = Cause::of_members(failures.iter().map(|failure| failure.cause));
     let reasons: Vec<_> = failures.into_iter().map(|failure| failure.detail).collect();
-    Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; ")))
+    Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; "))).with_cause(cause)
 }
 
 /// Opens a connection and closes it. A ZooKeeper without TLS ends a handshake by closing the connection. So does

@@ -229,7 +229,7 @@ impl Driver {
         use NodeErrorKind::{Disconnected, NotReady, Unreachable};
         let attempts_early = self.nodes[node].reconnect().is_some();
         match error.kind {
-            Disconnected | Unreachable if error.is_connection_refused() => {
+            Disconnected | Unreachable if error.cause.has_refusal() => {
                 attempts_early.then_some(MAX_WAIT_IF_REFUSED.min(ttl / 8))
             }
             Disconnected | Unreachable | NotReady => Some(MAX_WAIT),

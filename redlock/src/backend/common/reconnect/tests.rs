@@ -121,10 +121,12 @@ fn wrong_password_gets_no_early_attempts() {
 
 #[test]
 fn opened_connection_replaces_only_a_refusal() {
-    for (detail, is_kept) in [("connection refused", false), ("no reply within 2s", true)] {
+    for (cause, is_kept) in [(Cause::Refused, false), (Cause::Silent, true)] {
         let state = Connectivity::<()>::new();
-        state.set(ConnectionState::Disconnected(Failure::new(NodeErrorKind::Unreachable, detail)));
+        state.set(ConnectionState::Disconnected(
+            Failure::new(NodeErrorKind::Unreachable, "down").with_cause(cause),
+        ));
         state.on_opened();
-        assert_eq!(state.first().now_or_never().unwrap().unwrap_err().detail == detail, is_kept);
+        assert_eq!(state.first().now_or_never().unwrap().unwrap_err().cause == cause, is_kept);
     }
 }

@@ -14,7 +14,7 @@ use crate::backend::common::addresses::{self, StrayLog, Wording};
 use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, permanent_kind};
-use crate::node::{Diagnosis, FindingKind, NodeErrorKind};
+use crate::node::{Cause, Diagnosis, FindingKind, NodeErrorKind};
 use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
 
 const WORDING: Wording = Wording { stores: "Redis Clusters", remedy: "list only members of one Cluster" };
@@ -189,7 +189,7 @@ async fn compare_all(state: &ClusterState) -> Vec<FindingKind> {
 
 /// The failure after every seed has failed to report the slots.
 fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
-    let alone = failed.iter().find(|(_, failure)| failure.detail.contains("cluster support disabled"));
+    let alone = failed.iter().find(|(_, failure)| failure.cause == Cause::NoCluster);
     if let Some((member, _)) = alone {
         let detail = format!(
             "{member} is not a member of a Redis Cluster (cluster_enabled:0), which cluster = true or \
@@ -202,12 +202,14 @@ fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
     let details: Vec<_> =
         failed.iter().map(|(member, failure)| format!("{member}: {}", failure.detail)).collect();
     let detail = format!("no member of the Cluster reports the slot map: {}", details.join("; "));
-    Failure::new(kind.unwrap_or(NodeErrorKind::Unreachable), detail)
+    Failure::of_addresses(kind.unwrap_or(NodeErrorKind::Unreachable), detail, failed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::common::fixture::local;
+    use crate::backend::redis::codec::failure::refused_command;
 
     fn failed(kind: NodeErrorKind, detail: &str) -> (Endpoint, Failure) {
         (Endpoint { host: "h".to_owned(), port: 1 }, Failure::new(kind, detail))
@@ -215,9 +217,9 @@ mod tests {
 
     #[test]
     fn server_without_cluster_support_gets_advice() {
-        let refused = "the server refused CLUSTER: ERR This instance has cluster support disabled";
+        let refused = refused_command("CLUSTER", "ERR This instance has cluster support disabled");
         let unreachable = failed(NodeErrorKind::Unreachable, "connection refused");
-        let failure = no_map(&[unreachable, failed(NodeErrorKind::Protocol, refused)]);
+        let failure = no_map(&[unreachable, (local(1), refused)]);
         assert_eq!(failure.kind, NodeErrorKind::Unsupported);
         assert!(failure.detail.contains("[lock.redlock]"), "{}", failure.detail);
     }

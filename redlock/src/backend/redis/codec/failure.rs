@@ -7,17 +7,19 @@ use fred::error::{Error, ErrorKind};
 
 use crate::backend::common::failure::{Failure, io_message};
 use crate::backend::common::handshake;
-use crate::node::{NodeError, NodeErrorKind};
+use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
 /// A failed connection attempt of fred. `tls`: whether it used TLS.
 pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
     let text = error.details();
     match error.kind() {
-        ErrorKind::Auth => Failure::new(NodeErrorKind::Denied, text),
+        ErrorKind::Auth => of_reply(NodeErrorKind::Denied, text, text.to_owned()),
         ErrorKind::Protocol | ErrorKind::Parse | ErrorKind::InvalidArgument | ErrorKind::NotFound => {
             not_redis(&format!("its reply is malformed: {text}"))
         }
-        ErrorKind::Timeout => Failure::new(NodeErrorKind::Unreachable, "no reply in time"),
+        ErrorKind::Timeout => {
+            Failure::new(NodeErrorKind::Unreachable, "no reply in time").with_cause(Cause::Silent)
+        }
         ErrorKind::IO => of_io(&restore_io_error(text), tls),
         #[cfg(feature = "_tls")]
         ErrorKind::Tls => Failure::new(NodeErrorKind::Tls, text),
@@ -28,7 +30,7 @@ pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
         // All other error replies. fred knows at most their first word.
         _ => {
             let kind = server_error(text).unwrap_or(NodeErrorKind::Unreachable);
-            Failure::new(kind, format!("the server refused the connection: {text}{}", remedy(text)))
+            of_reply(kind, text, format!("the server refused the connection: {text}{}", remedy(text)))
         }
     }
 }
@@ -68,18 +70,18 @@ const PROTOCOL_HINT: &str =
 
 /// A server that is up and does not behave like Redis.
 pub(crate) fn not_redis(why: &str) -> Failure {
-    let detail = format!("the server does not speak Redis's protocol here: {why}; {PROTOCOL_HINT}");
-    Failure::new(NodeErrorKind::Protocol, detail)
+    let detail = format!("the server does not speak Redis's protocol here: {why}");
+    Failure::new(NodeErrorKind::Protocol, detail).with_tls_question(PROTOCOL_HINT)
 }
 
 /// The connection ended while it was being set up. Another kind of server does that, and so does one that is
 /// shutting down.
 pub(crate) fn closed_early(why: &str) -> Failure {
-    let detail = format!(
-        "the server closed the connection while it was being set up ({why}); is it restarting, or a proxy \
-         that has no server or, like twemproxy, lacks commands? Otherwise, {PROTOCOL_HINT}"
-    );
-    Failure::new(NodeErrorKind::Unreachable, detail)
+    let detail = format!("the server closed the connection while it was being set up ({why})");
+    Failure::new(NodeErrorKind::Unreachable, detail).with_tls_question(
+        "is it restarting, or a proxy that has no server or, like twemproxy, lacks commands? Otherwise, is it \
+         Redis or Valkey (redis://, or rediss:// for TLS), and do both sides agree on TLS?",
+    )
 }
 
 /// The kinds of I/O errors that mean that the server has closed the connection.
@@ -94,7 +96,7 @@ pub(crate) fn of_io(error: &io::Error, tls: bool) -> Failure {
     match error.kind() {
         io::ErrorKind::InvalidData if tls => handshake::of_io(error),
         _ if is_closed(error) => closed_early(&io_message(error)),
-        _ => Failure::new(NodeErrorKind::Unreachable, io_message(error)),
+        _ => Failure::of_io(error),
     }
 }
 
@@ -166,7 +168,7 @@ const REASONS: &[(&str, NodeErrorKind)] = &[
     ("CROSSSLOT", NodeErrorKind::Unsupported),
 ];
 /// A password was given to a server that has none.
-pub(crate) const NO_PASSWORD: &str = "AUTH <password> called without any password configured";
+const NO_PASSWORD: &str = "AUTH <password> called without any password configured";
 
 /// Finds the reason of an error reply among [`REASONS`]. Versions put different text before it: "ERR ",
 /// "@user_script: 2: -", "ERR Error running script (call to f_0a): @user_script:2: ". The first match counts,
@@ -201,9 +203,35 @@ pub(crate) fn has_reason(text: &str, wanted: &str) -> bool {
     reason(text).is_some_and(|(found, _)| found == wanted)
 }
 
-/// Whether the server closes the connection after this error reply.
-pub(crate) fn is_final(text: &str) -> bool {
-    has_reason(text, "max number of clients") || has_reason(text, "DENIED")
+/// The cause of an error reply. Any reply shows that the server runs.
+pub(crate) fn cause_of(text: &str) -> Cause {
+    match reason(text).map(|(lead, _)| lead) {
+        Some("NOSCRIPT") => Cause::NoScript,
+        Some("NOAUTH") => Cause::LoginRequired,
+        Some("NOPERM") => Cause::NoPermission,
+        Some("NOREPLICAS") => Cause::NoReplicas,
+        Some("CLUSTERDOWN") => Cause::ClusterDown,
+        Some("DENIED") => Cause::ProtectedMode,
+        Some("max number of clients") => Cause::ConnectionLimit,
+        Some(NO_PASSWORD) => Cause::UnusedPassword,
+        None if text.contains("cluster support disabled") => Cause::NoCluster,
+        _ => Cause::CannotServe,
+    }
+}
+
+/// The failure for the error reply `text`.
+fn of_reply(kind: NodeErrorKind, text: &str, detail: String) -> Failure {
+    Failure::new(kind, detail).with_cause(cause_of(text))
+}
+
+/// The failure for an error reply, in the server's words alone.
+pub(crate) fn verbatim(text: &str) -> Failure {
+    of_reply(server_error(text).unwrap_or(NodeErrorKind::Protocol), text, text.to_owned())
+}
+
+/// Whether the server closes the connection after an error reply with this cause.
+pub(crate) fn is_final(cause: Cause) -> bool {
+    matches!(cause, Cause::ConnectionLimit | Cause::ProtectedMode)
 }
 
 /// An error reply without the hash and the line of our script. Redis 6.2 ends some replies with a line break.
@@ -216,11 +244,6 @@ fn without_script(text: &str) -> &str {
         .split_once(" script: ")
         .map_or(message, |(message, _)| message)
         .trim_end_matches(['\r', '\n', '.'])
-}
-
-/// The setting that makes the server refuse all writes with this reply, if it is a setting.
-pub(crate) fn refusing_setting(text: &str) -> Option<&'static str> {
-    has_reason(text, "NOREPLICAS").then_some(NEEDED_REPLICAS)
 }
 
 /// How many replicas a server must have to take writes. Before Redis 7.0 scripts write all the same.
@@ -262,7 +285,7 @@ pub(crate) fn refused_command(name: &str, text: &str) -> Failure {
         None if may_be_outage => NodeErrorKind::NotReady,
         None => NodeErrorKind::Protocol,
     };
-    Failure::new(kind, format!("the server refused {name}: {text}{}", remedy(text)))
+    of_reply(kind, text, format!("the server refused {name}: {text}{}", remedy(text)))
 }
 
 /// An error reply to one of our scripts. `acl_rule` returns all permissions that the user needs, since not every
@@ -288,15 +311,14 @@ pub(crate) fn refused_by_server(
     // Only a known reason proves that the script has changed nothing.
     let detail = format!("{operation} was refused: {}{hint}", without_script(text));
     match kind {
-        Some(kind) => NodeError::without_effect(node, kind, detail),
-        None => NodeError::with_unknown_effect(node, NodeErrorKind::Protocol, detail),
+        Some(kind) => of_reply(kind, text, detail).to_error(node),
+        None => of_reply(NodeErrorKind::Protocol, text, detail).with_effect(Effect::Unknown).to_error(node),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::Effect;
 
     fn io(text: &str, tls: bool) -> Failure {
         of_attempt(&Error::new(ErrorKind::IO, text.to_owned()), tls)
@@ -306,7 +328,10 @@ mod tests {
     fn io_errors_say_what_happened_in_plain_words() {
         let refused =
             io(r#"Os { code: 111, kind: ConnectionRefused, message: "Connection refused" }"#, false);
-        assert_eq!(refused, Failure::new(NodeErrorKind::Unreachable, "connection refused"));
+        assert_eq!(
+            refused,
+            Failure::new(NodeErrorKind::Unreachable, "connection refused").with_cause(Cause::Refused)
+        );
         let handshake = "Custom { kind: InvalidData, error: InvalidCertificate(UnknownIssuer) }";
         let untrusted = io(handshake, true);
         assert_eq!(untrusted.kind, NodeErrorKind::Tls);

@@ -3,6 +3,7 @@
 use super::RedisConfig;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::keys;
+use crate::node::Cause;
 
 /// The commands that every node needs.
 const COMMANDS: [&str; 12] = [
@@ -64,10 +65,10 @@ pub(crate) fn is_expected(permission: &str, config: &RedisConfig) -> bool {
 
 /// Adds all needed permissions to a failure, since not every server says which one is missing.
 pub(crate) fn with_rule(failure: Failure, config: &RedisConfig) -> Failure {
-    if !failure.detail.contains("NOPERM") {
+    if failure.cause != Cause::NoPermission {
         return failure;
     }
-    Failure::new(failure.kind, format!("{}; the ACL user needs {}", failure.detail, rule(config)))
+    Failure { detail: format!("{}; the ACL user needs {}", failure.detail, rule(config)), ..failure }
 }
 
 /// The pattern of all locks' main keys.

@@ -12,10 +12,9 @@ use super::request::{Attempt, NEVER};
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::until;
 use crate::backend::redis::RedisNode;
-use crate::backend::redis::codec::failure::has_reason;
 use crate::backend::redis::session::state::Session;
 use crate::id::Instant;
-use crate::node::{NodeError, NodeRequest, ReplyTo};
+use crate::node::{Cause, NodeError, NodeRequest, ReplyTo};
 
 /// A flush can hit the load that the previous flush has caused.
 const MAX_REPEATS: u8 = 3;
@@ -96,7 +95,7 @@ fn has_same_scripts(one: &Session, other: &Session) -> bool {
 }
 
 fn lacks_script(error: &NodeError) -> bool {
-    has_reason(&error.detail, "NOSCRIPT")
+    error.cause == Cause::NoScript
 }
 
 fn has_session(state: &ConnectionState<Session>, session: &Arc<Session>) -> bool {

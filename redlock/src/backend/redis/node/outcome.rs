@@ -1,5 +1,6 @@
 //! Turns the outcome of a script call into a node's reply or error.
 
+use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::failure::{has_reason, refused_by_server};
@@ -48,7 +49,7 @@ impl RedisNode {
             Outcome::Replied(ScriptReply::Refused(text)) => self.refused(session, script, &text),
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
             Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
-            Outcome::NotSent(why) => self.not_connected(&why.detail),
+            Outcome::NotSent(why) => self.not_connected(&why.detail).with_cause(why.cause),
             Outcome::Lost(why) => self.disconnected(&why),
             Outcome::GivenUp(waited) => {
                 let detail = format!("no reply within {waited:.1?}");
@@ -68,7 +69,7 @@ impl RedisNode {
         // Only the guard's keys still lie in other slots once the connection knows of the shards.
         if has_reason(text, "CROSSSLOT") && !self.state.config.restart_guard {
             let detail = "the server is sharded (CROSSSLOT); further requests use one slot each";
-            return NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail);
+            return Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address);
         }
 
         refused_by_server(&self.address, script.name(), text, || acl::rule(&self.state.config))
@@ -91,10 +92,10 @@ impl RedisNode {
                 "it is new, restarted or flushed, and its marker cannot be written: {}",
                 error.detail
             );
-            return NodeError::without_effect(&self.address, error.kind, detail);
+            return NodeError::without_effect(&self.address, error.kind, detail).with_cause(error.cause);
         }
         let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
-        NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
+        Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address)
     }
 
     /// A server that sends a malformed reply loses its connection.

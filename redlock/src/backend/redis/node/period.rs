@@ -7,14 +7,14 @@ use fred::interfaces::Resp3Frame;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::parse;
 use crate::backend::redis::RedisNode;
-use crate::backend::redis::codec::failure::{has_reason, not_redis};
+use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::config::acl;
 use crate::backend::redis::session::state::Session;
 use crate::id::millis_up;
-use crate::node::{Effect, NodeError, PeriodRecord, PeriodRequest};
+use crate::node::{Cause, Effect, NodeError, PeriodRecord, PeriodRequest};
 
 impl RedisNode {
     pub(crate) async fn apply_period(
@@ -51,7 +51,7 @@ impl RedisNode {
         let reply = match outcome.of_command(Script::Period.name(), false) {
             Ok(reply) => reply,
             Err(failure) => {
-                if has_reason(&failure.detail, "NOSCRIPT") {
+                if failure.cause == Cause::NoScript {
                     session.connection.on_missing_script();
                 }
                 let effect = if request.write.is_some() { Effect::Unknown } else { Effect::None };

@@ -22,7 +22,7 @@ use crate::backend::redis::transport::connection::{self, Connection, Peer};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
 use crate::env::lock;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
 /// Runs until the node is dropped.
 pub(crate) async fn run(state: Arc<NodeState>) {
@@ -64,7 +64,9 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
     };
 
     if is_discovered {
-        failure.detail = format!("master {}: {}", config.address(), failure.detail);
+        // The sentinels have replied, so the node as a whole refuses no connections.
+        failure.cause = if failure.cause == Cause::Refused { Cause::MemberRefused } else { failure.cause };
+        return failure.about(&format!("master {}", config.address()));
     }
     failure
 }

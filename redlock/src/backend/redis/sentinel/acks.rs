@@ -9,16 +9,15 @@ use std::time::Duration;
 use fred::types::Value;
 
 use super::query_timeout;
-use super::warnings::{Cause, warn};
+use super::warnings::{Risk, warn};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
-use crate::backend::redis::codec::failure::has_reason;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::session::script_loading;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 
 /// The pause after a new connection has failed.
@@ -64,18 +63,18 @@ pub(super) async fn request_on_new_connection(
         Err(failure) => failure,
     };
 
-    if has_reason(&failure.detail, "NOPERM") {
-        give_up(state, Cause::WaitDenied);
+    if failure.cause == Cause::NoPermission {
+        give_up(state, Risk::WaitDenied);
     } else if failure.kind == NodeErrorKind::Unsupported {
-        give_up(state, Cause::WaitFails(failure.detail));
+        give_up(state, Risk::WaitFails(failure.detail));
     } else {
-        warn(state, Cause::WaitFails(failure.detail));
+        warn(state, Risk::WaitFails(failure.detail));
     }
     None
 }
 
 /// Sends no further `WAIT` until the next reconnect. Each denied one would leave an entry in the `ACL LOG`.
-pub(super) fn give_up(state: &NodeState, cause: Cause) {
+pub(super) fn give_up(state: &NodeState, cause: Risk) {
     state.failover.master().refuses_wait = true;
     warn(state, cause);
 }

@@ -14,6 +14,7 @@ use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
+use crate::node::Cause;
 use crate::protocol::safety::failover::claims::{Claim, Role};
 
 /// Completes the reply of a sentinel, whose name resolves to `addresses`.
@@ -50,7 +51,7 @@ pub(super) async fn collect(
 
     match query_master(state, &claim.master).await {
         Ok(info) => add_info(&mut claim, &info),
-        Err(failure) if failure.is_connection_refused() => claim.role = Role::Refused,
+        Err(failure) if failure.cause == Cause::Refused => claim.role = Role::Refused,
         Err(_) => {}
     }
     claim

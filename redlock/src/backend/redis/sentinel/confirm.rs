@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 use super::listing::{MasterInfo, read_info};
-use super::warnings::{Cause, report_protection, warn};
+use super::warnings::{Risk, report_protection, warn};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
@@ -308,7 +308,7 @@ fn conclude(
                 report_protection(state);
             }
             for gap in gaps {
-                warn(state, Cause::Replica(gap));
+                warn(state, Risk::Replica(gap));
             }
             Some(Ok(()))
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::join;
 
-use super::warnings::Cause;
+use super::warnings::Risk;
 use super::{acks, confirm, suspects};
 use crate::backend::common::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
@@ -46,7 +46,7 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
 async fn request_acks(state: &NodeState, session: &Session) {
     let command = [vec!["WAIT".into()], acks::wait_arguments()].concat();
     if preflight::is_denied(state, session, command).await {
-        return acks::give_up(state, Cause::WaitDenied);
+        return acks::give_up(state, Risk::WaitDenied);
     }
 
     acks::request_on_new_connection(state, &session.config).await;

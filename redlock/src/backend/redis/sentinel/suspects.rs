@@ -8,7 +8,7 @@ use futures::future::{join, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::listing::read_info;
-use super::warnings::{Cause, warn_until_resolved};
+use super::warnings::{Risk, warn_until_resolved};
 use super::{SentinelReply, poll_pause, query_one, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
@@ -19,6 +19,7 @@ use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
 use crate::compact::join_all;
+use crate::node::Cause;
 use crate::protocol::safety::failover::Gap;
 use crate::protocol::safety::failover::suspect::{Inquiry, SentinelReport};
 
@@ -98,7 +99,7 @@ fn report_of_query(
 ) -> SentinelReport {
     match result {
         Some(Ok(reply)) => report(reply, master, suspect),
-        Some(Err(failure)) if failure.is_connection_refused() => SentinelReport::Stopped,
+        Some(Err(failure)) if failure.cause == Cause::Refused => SentinelReport::Stopped,
         Some(Err(_)) | None => SentinelReport::Unknown,
     }
 }
@@ -130,7 +131,7 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
     let connect = async { state.dialer.open_tcp(state.dialer.resolve(replica).await?).await };
     let address = match within_running_time(state, connect).await {
         Some(Ok((_, address))) => address,
-        Some(Err(failure)) if failure.is_connection_refused() => return Inquiry::Stopped,
+        Some(Err(failure)) if failure.cause == Cause::Refused => return Inquiry::Stopped,
         Some(Err(_)) | None => return Inquiry::Unreachable,
     };
 
@@ -158,7 +159,7 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
 
     // Sentinels may still choose a replica whose link is down.
     if field(&info, "master_link_status") == Some("down") {
-        warn_until_resolved(state, Cause::Replica(Gap::NotReplicating(replica.clone())));
+        warn_until_resolved(state, Risk::Replica(Gap::NotReplicating(replica.clone())));
     }
     Inquiry::NotPromoted
 }
@@ -295,5 +296,17 @@ mod tests {
             state.failover.master().replicas.decide(&grant, &state.protections, START),
             Decision::Wait
         );
+    }
+
+    #[test]
+    fn sentinel_has_stopped_only_if_all_its_addresses_refuse() {
+        for (cause, expected) in [
+            (Cause::Refused, SentinelReport::Stopped),
+            (Cause::MemberRefused, SentinelReport::Unknown),
+            (Cause::CannotServe, SentinelReport::Unknown),
+        ] {
+            let failure = Failure::new(NodeErrorKind::Unreachable, "connection refused").with_cause(cause);
+            assert_eq!(report_of_query(Some(&Err(failure)), &local(1), &local(2)), expected);
+        }
     }
 }

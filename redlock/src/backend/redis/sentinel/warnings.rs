@@ -15,7 +15,7 @@ const RETENTION: Duration = Duration::from_secs(60);
 
 /// A reason why the protection is off.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Cause {
+pub(super) enum Risk {
     /// A replica may lack the master's writes, or its role is unknown.
     Replica(Gap<Endpoint>),
     /// The user lacks the permission for `WAIT`.
@@ -36,7 +36,7 @@ enum Ends {
 }
 
 struct Warning {
-    cause: Cause,
+    cause: Risk,
     seen_at: Instant,
     ends: Ends,
 }
@@ -46,16 +46,16 @@ struct Warning {
 pub(super) struct Warnings(Mutex<Vec<Warning>>);
 
 /// Logs a cause that each renewal shows, unless it is known.
-pub(super) fn warn(state: &NodeState, cause: Cause) {
+pub(super) fn warn(state: &NodeState, cause: Risk) {
     log(state, &cause, Ends::WhenUnseen);
 }
 
 /// Logs a cause that renewals do not show, unless it is known.
-pub(super) fn warn_until_resolved(state: &NodeState, cause: Cause) {
+pub(super) fn warn_until_resolved(state: &NodeState, cause: Risk) {
     log(state, &cause, Ends::WhenResolved);
 }
 
-fn log(state: &NodeState, cause: &Cause, ends: Ends) {
+fn log(state: &NodeState, cause: &Risk, ends: Ends) {
     let is_new = state.failover.warnings.record(cause, ends, state.env.now());
     if is_new {
         events::failover_unprotected(&state.config.address(), &cause.description(), cause.advice());
@@ -72,7 +72,7 @@ pub(super) fn report_protection(state: &NodeState) {
 
 impl Warnings {
     /// Returns whether the cause is new.
-    fn record(&self, cause: &Cause, ends: Ends, now: Instant) -> bool {
+    fn record(&self, cause: &Risk, ends: Ends, now: Instant) -> bool {
         let mut warnings = lock(&self.0);
         let is_known = warnings.iter().any(|known| known.cause == *cause && known.is_recent(now));
 
@@ -82,7 +82,7 @@ impl Warnings {
     }
 
     /// Lets the matching causes end, unless they are seen again.
-    pub(super) fn resolve(&self, is_resolved: impl Fn(&Cause) -> bool) {
+    pub(super) fn resolve(&self, is_resolved: impl Fn(&Risk) -> bool) {
         for warning in lock(&self.0).iter_mut() {
             if is_resolved(&warning.cause) {
                 warning.ends = Ends::WhenUnseen;
@@ -101,7 +101,7 @@ impl Warnings {
         true
     }
 
-    pub(super) fn current(&self, now: Instant) -> Vec<Cause> {
+    pub(super) fn current(&self, now: Instant) -> Vec<Risk> {
         let warnings = lock(&self.0);
         let current = warnings.iter().filter(|warning| warning.is_recent(now));
         current.map(|warning| warning.cause.clone()).collect()
@@ -118,7 +118,7 @@ impl Warning {
     }
 }
 
-impl Cause {
+impl Risk {
     /// The replica that does not receive the master's writes, if that is the cause.
     pub(super) fn detached_replica(&self) -> Option<&Endpoint> {
         if let Self::Replica(Gap::NotReplicating(replica)) = self { Some(replica) } else { None }

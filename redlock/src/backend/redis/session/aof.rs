@@ -16,12 +16,13 @@ use super::state::NodeState;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
 use crate::backend::common::task::sleep;
-use crate::backend::redis::codec::failure::{has_reason, not_redis};
+use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::codec::server_info::{Server, field, is_at_least};
 use crate::backend::redis::codec::{keys, reply};
 use crate::backend::redis::transport::connection::Connection;
 use crate::id::Roster;
+use crate::node::Cause;
 use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
 
 /// The shortest pause between two signatures.
@@ -135,7 +136,7 @@ pub(crate) async fn keep_signed(state: &NodeState) -> Infallible {
 
         let signed =
             sign(&session.connection, &session.server, &session.hashes, &session.marker, session.aof).await;
-        if signed.is_err_and(|failure| has_reason(&failure.detail, "NOSCRIPT")) {
+        if signed.is_err_and(|failure| failure.cause == Cause::NoScript) {
             session.connection.on_missing_script();
         }
     }

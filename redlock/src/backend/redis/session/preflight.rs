@@ -90,7 +90,7 @@ pub(crate) struct Readings {
     /// Whether it cuts a damaged end from its AOF when it starts.
     repairs_aof: bool,
     /// The error reply with which it refuses every write, if it does.
-    refusal: Option<String>,
+    refusal: Option<Failure>,
     /// The permissions that the scripts need and the ACL denies.
     missing: Result<Vec<String>, Unread>,
     /// Whether the ACL certainly forbids `CLIENT TRACKING`.
@@ -335,5 +335,5 @@ async fn query(
     name: &'static str,
     arguments: Vec<Value>,
 ) -> Result<Resp3Frame, Unread> {
-    connection.command(name, arguments).await.map_err(|failure| judge::unread(&failure.detail))
+    connection.command(name, arguments).await.map_err(|failure| judge::unread(&failure))
 }

@@ -103,7 +103,7 @@ impl ConnectionGuard {
         let has_replied = matches!(outcome, Outcome::Replied(_));
         // After a final error, the login would not learn the reason.
         match outcome.of_command("PING", true) {
-            Err(failure) if !has_replied || is_final(&failure.detail) => Err(failure),
+            Err(failure) if !has_replied || is_final(failure.cause) => Err(failure),
             _ => Ok(()),
         }
     }

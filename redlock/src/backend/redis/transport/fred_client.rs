@@ -24,6 +24,7 @@ use super::login;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
+use crate::backend::common::handshake::may_lack_tls;
 use crate::backend::common::reconnect::{Control, ControlRequest};
 use crate::backend::redis::codec::call_id::CallId;
 use crate::backend::redis::codec::{failure, reply};
@@ -118,13 +119,13 @@ impl ClientGuard {
             };
 
             // fred does not report its progress, so these steps share a timeout.
-            let timeout_factor = if config.has_tls() { 2 } else { 1 };
-            let steps = if config.has_tls() {
-                "the connect, the TLS handshake or the login; does the server speak TLS?"
+            if config.has_tls() {
+                dialer
+                    .step_or(2, "the connect, the TLS handshake or the login", connecting, may_lack_tls)
+                    .await?;
             } else {
-                "the connect or the login"
-            };
-            dialer.long_step(timeout_factor, steps, connecting).await?;
+                dialer.step("the connect or the login", connecting).await?;
+            }
             Ok(guard)
         })
     }

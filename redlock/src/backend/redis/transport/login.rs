@@ -12,9 +12,8 @@ use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
-use crate::backend::redis::codec::failure::{NO_PASSWORD, has_reason};
 use crate::backend::redis::config::RedisConfig;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 use crate::telemetry::events;
 
 /// The shortest pause between two logins. A provider may return its cached token until that expires.
@@ -44,7 +43,7 @@ pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Sen
     let arguments = credentials.username.iter().chain([&credentials.password]).map(Value::from).collect();
     match dialer.step("the login", auth(arguments)).await {
         // Preflight warns of it.
-        Err(failure) if failure.detail.contains(NO_PASSWORD) => Ok(()),
+        Err(failure) if failure.cause == Cause::UnusedPassword => Ok(()),
         Err(failure) => Err(failure.of_login(Some(credentials))),
         Ok(_) => Ok(()),
     }
@@ -98,5 +97,5 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
 /// A full server closes a new connection at once, even before the TLS handshake. So its error may be lost.
 fn may_be_full(failure: &Failure) -> bool {
     matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Tls)
-        || has_reason(&failure.detail, "max number of clients")
+        || failure.cause == Cause::ConnectionLimit
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{Obstacle, ObstacleKind, Readiness, Usage};
-use crate::node::{MemoryStatus, NodeErrorKind};
+use crate::node::{Cause, MemoryStatus, NodeErrorKind};
 
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -205,9 +205,7 @@ impl fmt::Display for ObstacleText<'_> {
 
         match kind {
             // The short text would hide which member of the node has failed, such as a master of a Cluster.
-            ObstacleKind::Failed(error)
-                if error.detail.ends_with("connection refused") && !error.is_of_member =>
-            {
+            ObstacleKind::Failed(error) if error.cause == Cause::Refused && !error.is_of_member => {
                 write!(f, " refuse{s} connections")
             }
             // Messages of servers may end with a full stop.

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::engine::fleet::voting::health::{NodeHealth, Shift};
-use crate::node::{Effect, Node, NodeError, NodeErrorKind};
+use crate::node::{Cause, Effect, Node, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::validation::{Purpose, Rejection};
 
@@ -15,11 +15,13 @@ const MEDIAN: &str = "the median of the nodes' clocks";
 const UNCHECKED: &str = "its vote counts once it has passed the preflight checks";
 /// The detail for a grant whose marker has yet to be probed.
 const UNJUDGED: &str = "its marker is new to this client, and is being checked";
+/// The detail for a grant of a user's store that has a clock to watch, and does not show it.
+const NO_CLOCK: &str = "it has not reported its time, so its vote does not count; return the store's time from \
+    Node::clock, or set settable_clock to false in Node::abilities if nobody can set the clock that ends its TTLs";
 
 /// Whether this error stands for the grant of a server that was not vetted yet.
 pub(crate) fn awaits_vetting(error: &NodeError) -> bool {
-    // `Driver::reject` may append the result of the latest checks, so only the start is compared.
-    [UNCHECKED, UNJUDGED].iter().any(|reason| error.detail.starts_with(reason))
+    error.cause == Cause::Unvetted
 }
 
 /// The error that stands for the reply of `node`.
@@ -42,6 +44,9 @@ pub(crate) fn error(
             format!("has moved and is {}", Shift(by).relative_to("what it was")),
             "its vote does not count",
         ),
+        Rejection::ClockUnwatched(None) if nodes[node].clock().is_none() => {
+            (NodeErrorKind::Clock, NO_CLOCK.to_owned())
+        }
         Rejection::ClockUnwatched(distance) => {
             let window = health.map(|health| health.guard.quarantine).unwrap_or_default();
             let state = match distance {
@@ -84,7 +89,11 @@ pub(crate) fn error(
 
     // The node has run the request. So it may have stored something, unless the request has only inspected a lock.
     let effect = if purpose == Purpose::Query { Effect::None } else { Effect::Unknown };
-    NodeError::new(&nodes[node].address().into(), kind, effect, detail)
+    let error = NodeError::new(&nodes[node].address().into(), kind, effect, detail);
+    match rejection {
+        Rejection::Unchecked | Rejection::Unjudged => error.with_cause(Cause::Unvetted),
+        _ => error,
+    }
 }
 
 /// The kind and the detail for an untrusted clock. `for_votes` is the consequence if the reply is a vote.

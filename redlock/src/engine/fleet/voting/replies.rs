@@ -154,8 +154,7 @@ impl Driver {
         }
 
         let error = rejection::error(rejection, evidence.purpose(), node, &self.nodes, self.health.as_ref());
-        let awaits_vetting = matches!(rejection, Rejection::Unchecked | Rejection::Unjudged);
-        if !awaits_vetting {
+        if !rejection::awaits_vetting(&error) {
             return error;
         }
 

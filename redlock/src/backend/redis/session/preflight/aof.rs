@@ -19,7 +19,7 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     let [fsync, ..] = &readings.settings;
     let access = match fsync {
         Ok(_) => SettingsAccess::Readable,
-        Err(why) if why.is_about_permissions() => SettingsAccess::Denied { user: user.to_owned() },
+        Err(why) if why.is_about_permissions => SettingsAccess::Denied { user: user.to_owned() },
         Err(_) => SettingsAccess::Hidden,
     };
 

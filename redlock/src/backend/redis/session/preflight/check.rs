@@ -13,12 +13,12 @@ use futures::future::BoxFuture;
 
 use super::judge::Unread;
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::failure::has_reason;
+use crate::backend::redis::codec::failure::verbatim;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::script_loading::load_and_call;
 use crate::backend::redis::transport::connection::Connection;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
 /// The same on every server, so the handshake can call it before it knows the process. A call with a key [binds](Server::bind) it.
 pub(crate) const SCRIPT: &str = include_str!("../../codec/scripts/check.lua");
@@ -38,7 +38,7 @@ pub(super) enum May {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checked {
     /// The error reply to a write that would have changed nothing.
-    pub(super) refusal: Option<String>,
+    pub(super) refusal: Option<Failure>,
     /// In the order of the commands; `None`: it cannot test them (Redis 6).
     pub(super) may: Option<Vec<May>>,
 }
@@ -64,10 +64,10 @@ impl CheckResult {
                     failure.about("it cannot run the lock's Lua scripts, which need TIME and cmsgpack");
                 Err(Failure::new(NodeErrorKind::Unsupported, failure.detail))
             }
-            _ if has_reason(&failure.detail, "CLUSTERDOWN") => {
-                Ok(Self::ScriptReply(Checked { refusal: Some(failure.detail), may: None }))
+            _ if failure.cause == Cause::ClusterDown => {
+                Ok(Self::ScriptReply(Checked { refusal: Some(failure), may: None }))
             }
-            _ => Ok(Self::Unread(super::judge::unread(&failure.detail))),
+            _ => Ok(Self::Unread(super::judge::unread(&failure))),
         }
     }
 
@@ -106,7 +106,7 @@ pub(super) fn check<'a>(
         if let Some(refusal) = connection.script_refusal()
             && failure.kind == NodeErrorKind::NotReady
         {
-            return Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }));
+            return Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal), may: None }));
         }
         CheckResult::of(failure, "EVALSHA")
     })
@@ -147,7 +147,7 @@ pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {
     let may = codes.iter().map(parse_permission).collect::<Option<Vec<_>>>()?;
 
     Some(Checked {
-        refusal: if refusal.is_empty() { None } else { Some(refusal.to_owned()) },
+        refusal: if refusal.is_empty() { None } else { Some(verbatim(refusal)) },
         may: if may.is_empty() { None } else { Some(may) },
     })
 }

@@ -3,31 +3,35 @@
 use std::time::Duration;
 
 use super::{Readings, SETTINGS, aof};
-use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, has_reason, refusing_setting, server_error};
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::dropped_commands;
 use crate::id::Readable;
-use crate::node::{FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
+use crate::node::{Cause, FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
 
 /// Why something could not be read, in the server's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Unread(String);
+pub(super) struct Unread {
+    reason: String,
+    /// Whether the user lacks a permission, or may lack it. Otherwise the server has refused for another reason.
+    pub(super) is_about_permissions: bool,
+}
 
 impl Unread {
     pub(super) fn new(reason: impl Into<String>) -> Self {
-        Self(reason.into())
+        Self { reason: reason.into(), is_about_permissions: false }
     }
 
-    /// Whether the user lacks a permission, or may lack it. Otherwise the server has refused for another reason.
-    pub(super) fn is_about_permissions(&self) -> bool {
-        self.0.contains("NOPERM") || self.0.contains("permission")
+    pub(super) fn denied(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), is_about_permissions: true }
     }
 }
 
 /// The reason without the arguments that a server repeats, so that equal reasons are reported once.
-pub(super) fn unread(failure: &str) -> Unread {
-    let reason = failure.split_once(", with args").map_or(failure, |(reason, _)| reason);
-    Unread::new(reason)
+pub(super) fn unread(failure: &Failure) -> Unread {
+    let reason = failure.detail.split(", with args").next().unwrap_or_default();
+    if failure.cause == Cause::NoPermission { Unread::denied(reason) } else { Unread::new(reason) }
 }
 
 /// How this client is connected.
@@ -66,7 +70,7 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind
     let mut judgement = Judgement { info: &readings.info, found: Vec::new(), unread: Vec::new() };
     judgement.topology();
     judgement.memory();
-    judgement.writes(readings.refusal.as_deref());
+    judgement.writes(readings.refusal.as_ref());
     judgement.persistence(readings, client);
     judgement.disk_failures(readings);
     judgement.replay(readings);
@@ -122,12 +126,12 @@ impl Judgement<'_> {
     }
 
     /// Reports a server that takes no writes. `refusal` is its error reply to one.
-    fn writes(&mut self, refusal: Option<&str>) {
-        if let Some(text) = refusal
-            && refuses_all_writes(text)
+    fn writes(&mut self, refusal: Option<&Failure>) {
+        if let Some(refusal) = refusal
+            && refuses_all_writes(refusal)
         {
-            let setting = refusing_setting(text).map(str::to_owned);
-            self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
+            let setting = (refusal.cause == Cause::NoReplicas).then(|| NEEDED_REPLICAS.to_owned());
+            self.found.push(FindingKind::RefusesWrites { reason: refusal.detail.clone(), setting });
             return;
         }
 
@@ -340,7 +344,7 @@ impl Judgement<'_> {
 
     /// The unreadable settings, by reason.
     fn unreadable(&mut self) {
-        for (what, Unread(reason)) in std::mem::take(&mut self.unread) {
+        for (what, Unread { reason, .. }) in std::mem::take(&mut self.unread) {
             let known = self.found.iter_mut().find_map(|kind| match kind {
                 FindingKind::Unreadable { what, reason: known } if *known == reason => Some(what),
                 _ => None,
@@ -367,8 +371,8 @@ fn is_nearly(used: u64, limit: u64) -> bool {
 }
 
 /// A missing permission is no such error. It has its own finding.
-fn refuses_all_writes(error: &str) -> bool {
-    server_error(error) == Some(NodeErrorKind::ReadOnly) || has_reason(error, "CLUSTERDOWN")
+fn refuses_all_writes(refusal: &Failure) -> bool {
+    refusal.kind == NodeErrorKind::ReadOnly || refusal.cause == Cause::ClusterDown
 }
 
 /// The finding for a server that syncs each write.

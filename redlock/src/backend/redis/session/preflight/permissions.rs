@@ -7,6 +7,7 @@ use super::judge::Unread;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::id::LockName;
+use crate::node::ON_KEYS;
 
 /// The optional permission to read settings, as a rule spells it.
 pub(super) const CONFIG_GET: &str = "+config|get";
@@ -81,7 +82,7 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
         if is_key_allowed && !is_command_allowed {
             missing.push(need.name.to_owned());
         } else {
-            missing.push(format!("{} on keys {}", need.name, need.keys));
+            missing.push(format!("{}{ON_KEYS}{}", need.name, need.keys));
         }
     }
 
@@ -101,7 +102,7 @@ pub(super) fn may_send(
         Some(May::Yes | May::NoSuchCommand) => Ok(()),
         Some(May::No) => {
             let user = config.access.login.username.as_deref().unwrap_or("default");
-            Err(Unread::new(format!("user {user} lacks the permission ({permission})")))
+            Err(Unread::denied(format!("user {user} lacks the permission ({permission})")))
         }
         None if acl::is_expected(permission, config)
             || (permission == CONFIG_GET && config.expects_config_get) =>
@@ -113,7 +114,7 @@ pub(super) fn may_send(
 }
 
 fn untestable() -> Unread {
-    Unread::new(
+    Unread::denied(
         "Redis 6 cannot test permissions, and would record a refusal in its ACL LOG; `redlock doctor --try` tries them",
     )
 }

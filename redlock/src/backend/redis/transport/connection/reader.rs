@@ -17,7 +17,7 @@ use super::{Connection, Outcome, resp};
 use crate::backend::common::dial::ReadHalf;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::{
-    closed_early, has_reason, is_closed, is_final, not_redis, of_io, refused_command, server_error,
+    cause_of, closed_early, has_reason, is_closed, is_final, not_redis, of_io, refused_command, server_error,
 };
 use crate::backend::redis::codec::reply::{self, ScriptReply};
 use crate::env::lock;
@@ -83,7 +83,7 @@ impl Reader {
 
         match end {
             // A server at its limit of clients, or in protected mode, sends an error and closes the connection.
-            End::Closed | End::Broken(_) if is_final(&held_error) => {
+            End::Closed | End::Broken(_) if is_final(cause_of(&held_error)) => {
                 refused_command("the connection", &held_error)
             }
             End::Mismatch(Mismatch { has_seen_id: true }) => Failure::reply_mismatch(),

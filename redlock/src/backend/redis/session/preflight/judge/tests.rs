@@ -2,6 +2,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
+use crate::backend::redis::codec::failure::verbatim;
 use crate::node::Severity;
 
 /// The INFO of a healthy server, with these lines replaced.
@@ -60,7 +61,7 @@ fn bad(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
 }
 
 fn denied() -> Unread {
-    Unread::new("the server refused CONFIG: NOPERM")
+    Unread::denied("the server refused CONFIG: NOPERM")
 }
 
 #[test]
@@ -210,7 +211,7 @@ fn config_reply_must_name_the_setting() {
 fn write_refusal_names_the_setting() {
     let refuses = |text: &str| {
         let mut readings = readings(info(&[]));
-        readings.refusal = Some(text.to_owned());
+        readings.refusal = Some(verbatim(text));
         let kinds = bad(&readings, &HERE);
         kinds.first().map(|kind| (kind.severity(), format!("{kind}; {}", kind.advice().unwrap())))
     };

@@ -1,0 +1,159 @@
+//! The causes of failures. Safety rules, retries and advice read these, and never the text of an error.
+//!
+//! A backend sets the cause where it gets the error of the system or the server. Code that rewords an error keeps it.
+#![cfg_attr(
+    not(all(feature = "redis", feature = "memcached", feature = "zookeeper")),
+    allow(dead_code, reason = "no backend has all causes")
+)]
+
+use super::NodeErrorKind;
+
+/// The cause of a failure, as far as a decision depends on it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// Every address refuses connections. Only this cause suggests to a safety rule that a server has stopped.
+    Refused,
+    /// At least one member or address refuses connections. Others may run.
+    MemberRefused,
+    /// The name does not resolve, or the TCP connect has timed out.
+    NoContact,
+    /// The attempt has not left this process, which lacks descriptors or credentials.
+    Local,
+    /// The server has not replied in time.
+    Silent,
+
+    /// The server is silent in a step that also hangs if only one side uses TLS.
+    SilentHandshake,
+    /// The server has closed a new connection or sent nonsense, as if only one side used TLS.
+    SchemeInDoubt,
+    /// The server has replied to a TLS handshake in plain text.
+    PlainText,
+    /// The server's first replies have no ids in the right places. One misplaced reply looks the same, so a second
+    /// connection must confirm it.
+    Unmatched,
+
+    /// The server runs, but cannot serve now.
+    CannotServe,
+    /// The server accepts no further client.
+    ConnectionLimit,
+    /// The server accepts only local clients.
+    ProtectedMode,
+    /// The server requires a login, and has got none.
+    LoginRequired,
+    /// The server has got a password, and needs none.
+    UnusedPassword,
+    /// The user lacks a permission.
+    NoPermission,
+    /// The server has lost a script.
+    NoScript,
+    /// The server refuses writes until it has more replicas.
+    NoReplicas,
+    /// The server's Cluster serves no request.
+    ClusterDown,
+    /// The server is no member of any Cluster.
+    NoCluster,
+
+    /// The grant comes from a server that this client has yet to check.
+    Unvetted,
+    /// No decision depends on the cause.
+    Other,
+}
+
+impl Cause {
+    /// The cause that the kind implies, unless a backend knows a more precise one.
+    pub(crate) fn of_kind(kind: NodeErrorKind) -> Self {
+        match kind {
+            NodeErrorKind::Timeout => Self::Silent,
+            NodeErrorKind::NotReady | NodeErrorKind::Overloaded | NodeErrorKind::ReadOnly => {
+                Self::CannotServe
+            }
+            _ => Self::Other,
+        }
+    }
+
+    /// Guesses the cause for a user's own store, which can only pass on the words of its driver.
+    pub(super) fn of_text(kind: NodeErrorKind, detail: &str) -> Self {
+        const REPLIES: [&str; 5] =
+            ["max number of clients", "too many open connections", "LOADING", "BUSY", "no leader"];
+
+        if detail.to_ascii_lowercase().contains("connection refused") {
+            return Self::Refused;
+        }
+        if REPLIES.iter().any(|words| detail.contains(words)) {
+            return Self::CannotServe;
+        }
+
+        if kind == NodeErrorKind::Timeout { Self::Silent } else { Self::Other }
+    }
+
+    /// The cause for a name whose addresses have all failed. It is refused only if each of them is.
+    pub(crate) fn of_addresses(causes: &[Self]) -> Self {
+        if !causes.is_empty() && causes.iter().all(|&cause| cause == Self::Refused) {
+            return Self::Refused;
+        }
+
+        Self::of_members(causes.iter().copied())
+    }
+
+    /// The cause for a group whose members have all failed. It is the one that an operator should remove first.
+    pub(crate) fn of_members(causes: impl IntoIterator<Item = Self>) -> Self {
+        match causes.into_iter().max_by_key(|cause| cause.urgency()) {
+            Some(Self::Refused) => Self::MemberRefused,
+            Some(cause) => cause,
+            None => Self::Other,
+        }
+    }
+
+    fn urgency(self) -> u8 {
+        match self {
+            Self::Local | Self::LoginRequired => 4,
+            Self::Refused | Self::MemberRefused => 3,
+            _ if self.doubts_scheme() => 2,
+            Self::NoContact | Self::Silent | Self::Other => 0,
+            _ => 1,
+        }
+    }
+
+    /// Whether any address has refused the connection. This may set a pace, but proves nothing.
+    pub(crate) fn has_refusal(self) -> bool {
+        matches!(self, Self::Refused | Self::MemberRefused)
+    }
+
+    /// Whether the other side has replied, refused or closed. A slow server does none of these.
+    pub(crate) fn is_reaction(self) -> bool {
+        !matches!(self, Self::NoContact | Self::Local | Self::Silent | Self::SilentHandshake)
+    }
+
+    /// Whether only one side may be using TLS.
+    pub(crate) fn doubts_scheme(self) -> bool {
+        matches!(self, Self::SilentHandshake | Self::SchemeInDoubt | Self::PlainText | Self::Unmatched)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cause::*;
+    use super::*;
+
+    #[test]
+    fn group_has_its_most_urgent_cause_in_any_order() {
+        for (one, other, expected) in [
+            (Refused, SchemeInDoubt, MemberRefused),
+            (Refused, LoginRequired, LoginRequired),
+            (SchemeInDoubt, CannotServe, SchemeInDoubt),
+            (CannotServe, NoContact, CannotServe),
+        ] {
+            assert_eq!(Cause::of_members([one, other]), expected);
+            assert_eq!(Cause::of_members([other, one]), expected);
+        }
+    }
+
+    #[test]
+    fn own_store_is_judged_by_the_words_of_its_driver() {
+        let cause = |detail| Cause::of_text(NodeErrorKind::Unreachable, detail);
+
+        assert_eq!(cause("Connection refused (os error 111)"), Refused);
+        assert_eq!(cause("etcdserver: no leader"), CannotServe);
+        assert_eq!(cause("no route to host"), Other);
+    }
+}
