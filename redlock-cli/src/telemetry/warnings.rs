@@ -14,18 +14,18 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::log;
 
-/// The messages of four events, and the start of the fifth one's reason.
-const SETTINGS_CONFLICT: &str = "settings conflict";
-const UNPROTECTED_FAILOVER: &str = "a planned failover can give a lock a second holder";
-const PROTECTED_FAILOVER: &str = "a planned failover is protected again";
-const STRAY_ADDRESS: &str = "an address leads to another store";
-const NOT_A_MEMBER: &str = "it is not a member of node set";
+/// The names that the library gives these events.
+const SETTINGS_CONFLICT: &str = "settings_conflict";
+const UNPROTECTED_FAILOVER: &str = "failover_unprotected";
+const PROTECTED_FAILOVER: &str = "failover_protected";
+const STRAY_ADDRESS: &str = "stray_address";
+const NOT_A_MEMBER: &str = "node_not_member";
 
 static STATE: Mutex<State> = Mutex::new(State { seen: BTreeSet::new(), deferred: Some(Vec::new()) });
 
 struct State {
-    /// The node, the message and the advice of each warning so far.
-    seen: BTreeSet<(String, String, String)>,
+    /// The node, the name and the advice of each warning so far.
+    seen: BTreeSet<(String, &'static str, String)>,
     /// The warnings that wait for [`show`]. `None` after that call.
     deferred: Option<Vec<String>>,
 }
@@ -34,12 +34,12 @@ impl State {
     /// Returns whether the event is new.
     fn record(&mut self, fields: Fields) -> bool {
         // The last line must not claim a protection that has ended again.
-        if fields.message == PROTECTED_FAILOVER {
-            self.seen.retain(|(node, message, _)| *node != fields.node || message != UNPROTECTED_FAILOVER);
+        if fields.name == PROTECTED_FAILOVER {
+            self.seen.retain(|(node, name, _)| *node != fields.node || *name != UNPROTECTED_FAILOVER);
             return true;
         }
 
-        self.seen.insert((fields.node, fields.message, fields.advice))
+        self.seen.insert((fields.node, fields.name, fields.advice))
     }
 }
 
@@ -75,7 +75,7 @@ struct WarningLayer;
 
 impl<S: Subscriber> Layer<S> for WarningLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut fields = Fields::default();
+        let mut fields = Fields { name: event.metadata().name(), ..Fields::default() };
         event.record(&mut fields);
         let Some(warning) = fields.warning() else { return };
 
@@ -95,6 +95,7 @@ impl<S: Subscriber> Layer<S> for WarningLayer {
 /// The fields of an event. A missing one is empty.
 #[derive(Default)]
 struct Fields {
+    name: &'static str,
     message: String,
     node: String,
     reason: String,
@@ -104,21 +105,14 @@ struct Fields {
 impl Fields {
     /// The text for the user, if this event is shown.
     fn warning(&self) -> Option<String> {
-        let Self { message, node, reason, advice } = self;
-        if message == SETTINGS_CONFLICT || message == STRAY_ADDRESS {
-            return Some(format!("warning: {reason}; {advice}"));
+        let Self { name, message, node, reason, advice } = self;
+        match *name {
+            SETTINGS_CONFLICT | STRAY_ADDRESS => Some(format!("warning: {reason}; {advice}")),
+            UNPROTECTED_FAILOVER => Some(format!("warning: {node}: {message}: {reason}; {advice}")),
+            PROTECTED_FAILOVER => Some(format!("{node}: {message}")),
+            NOT_A_MEMBER => Some(format!("warning: {node}: {reason}")),
+            _ => None,
         }
-        if message == UNPROTECTED_FAILOVER {
-            return Some(format!("warning: {node}: {message}: {reason}; {advice}"));
-        }
-        if message == PROTECTED_FAILOVER {
-            return Some(format!("{node}: {message}"));
-        }
-        if reason.starts_with(NOT_A_MEMBER) {
-            return Some(format!("warning: {node}: {reason}"));
-        }
-
-        None
     }
 }
 
@@ -142,8 +136,8 @@ impl Visit for Fields {
 #[test]
 fn failover_warning_returns_after_its_end() {
     let mut state = State { seen: BTreeSet::new(), deferred: None };
-    let mut is_shown = |message: &str| {
-        let fields = Fields { message: message.to_owned(), ..Fields::default() };
+    let mut is_shown = |name| {
+        let fields = Fields { name, ..Fields::default() };
         fields.warning().is_some() && state.record(fields)
     };
 

@@ -18,7 +18,7 @@ use tokio::sync::Notify;
 
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
-use crate::node::{NodeError, NodeErrorKind};
+use crate::node::{Cause, NodeError, NodeErrorKind};
 use crate::protocol::{Departures, Envelope, Flow, Link, NodeMask, Quorum, RequestEnd, Sent};
 use crate::telemetry::{Meters, events};
 use gate::Gate;
@@ -29,7 +29,7 @@ pub(crate) use submit::{reply_within, submit};
 /// Some capacity returns without a wake-up, for example when a reservation expires.
 const TICK: Duration = Duration::from_millis(20);
 
-/// The detail of the error that [`is_skipped`] recognises.
+/// The detail of an error with [`Cause::Skipped`].
 const SKIPPED: &str = "not asked: it cannot keep up with the requests of this client";
 
 /// Sends a request, or reports that it is never sent. Runs under no mutex.
@@ -61,7 +61,7 @@ struct State {
 
 /// Whether a request was dropped from the outbox of a node that replies.
 pub(crate) fn is_skipped(error: &NodeError) -> bool {
-    error.kind == NodeErrorKind::Overloaded && error.detail == SKIPPED
+    error.cause == Cause::Skipped
 }
 
 impl Dispatcher {
@@ -198,7 +198,7 @@ impl Dispatcher {
         if is_lagging {
             events::node_lags(address);
         }
-        NodeError::without_effect(address, NodeErrorKind::Overloaded, SKIPPED)
+        NodeError::without_effect(address, NodeErrorKind::Overloaded, SKIPPED).with_cause(Cause::Skipped)
     }
 
     /// Releases the mutex, and wakes the background task if it runs.

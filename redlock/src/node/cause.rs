@@ -55,6 +55,8 @@ pub(crate) enum Cause {
 
     /// The grant comes from a server that this client has yet to check.
     Unvetted,
+    /// The request was not sent, because the node cannot keep up with this client.
+    Skipped,
     /// No decision depends on the cause.
     Other,
 }

@@ -126,6 +126,11 @@ pub(crate) fn node_foreign(node: &str, reason: impl Display) {
     event!(ERROR, NODE, node, reason = &*reason.to_string(), "node cannot be used");
 }
 
+/// As [`node_foreign`], for a server that the roster lacks. The command shows it without `--log`.
+pub(crate) fn node_not_member(node: &str, reason: &str) {
+    event!(ERROR, NODE, name: "node_not_member", node, reason, "node cannot be used");
+}
+
 /// `by` is the distance by which the clock has moved.
 pub(crate) fn node_clock_moved(node: &str, by: impl Display) {
     event!(WARN, NODE, node, by = &*by.to_string(), "clock of node has moved");

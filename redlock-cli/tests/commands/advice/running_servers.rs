@@ -91,6 +91,6 @@ fn cluster_member_without_slots_needs_no_start() {
     let member = cluster.master(0);
     member.command(&["CLUSTER", "FLUSHSLOTS"]).unwrap();
 
-    let ran = finish(at(&[member.url()], &["doctor", "--cluster"])).exits(69);
+    let ran = finish(at(&[member.admin_url()], &["doctor", "--cluster"])).exits(69);
     ran.prints("it knows no slots").prints("-> remove that cause");
 }

@@ -18,7 +18,7 @@ use crate::backend::common::tls::LoadedTls;
 use crate::backend::common::tls_files::TlsFiles;
 use crate::env::lock;
 use crate::id::Instant;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
 /// Servers and files never change at the same instant. A refusal counts as transient for this long, so that
 /// waiters outlast the gap.
@@ -57,6 +57,11 @@ enum Acceptance {
     RefusedSince(Instant),
 }
 
+/// Explains a timeout in which no server was involved.
+fn local(timeout: Failure) -> Failure {
+    timeout.with_cause(Cause::Local)
+}
+
 impl Dialer {
     /// The current credentials for the server at `address`. `None`: no login is configured.
     pub(crate) async fn credentials(
@@ -77,7 +82,7 @@ impl Dialer {
                 let fetching = async {
                     provider.fetch(address, &self.env, &self.threads.provider).await.map_err(failed)
                 };
-                self.long_step(LOOKUP_FACTOR, "the call of the credentials provider", fetching).await?
+                self.step_or(LOOKUP_FACTOR, "the call of the credentials provider", fetching, local).await?
             }
         };
 
@@ -98,7 +103,7 @@ impl Dialer {
                 || Failure::new(NodeErrorKind::NotReady, "the read of the password file was cancelled");
             let first_read =
                 async { self.threads.password.run(&*self.env, read).await.ok_or_else(cancelled) };
-            self.long_step(LOOKUP_FACTOR, "the read of the password file", first_read).await?
+            self.step_or(LOOKUP_FACTOR, "the read of the password file", first_read, local).await?
         };
 
         let reason = match result {

@@ -159,7 +159,11 @@ impl NodeMonitor<'_> {
 
         match current {
             LoggedState::Foreign(mismatch) => {
-                events::node_foreign(address, self.health.error(node, &address.into(), mismatch).detail)
+                let reason = self.health.error(node, &address.into(), mismatch).detail;
+                match mismatch {
+                    ConfigMismatch::NotInRoster { .. } => events::node_not_member(address, &reason),
+                    _ => events::node_foreign(address, reason),
+                }
             }
             LoggedState::Quarantined(_) => {
                 self.driver.meters.quarantined(node);
