@@ -80,7 +80,7 @@ fn wrong_own_clock_ends_leases_and_pending_acquisitions() {
         fleet.run(fleet.monitor().inspect());
     });
 
-    assert!(pending.is_err());
+    assert_fails(&pending, "once the clock was watched");
     assert_eq!(guard.state(), LockState::Lost(LostReason::ClockMoved));
     assert_eq!(fleet.monitor().health.loss_since(0), Some(LostReason::ClockMoved));
 }

@@ -1,5 +1,6 @@
 //! A fleet and one client on virtual time. The client's monitor inspects the nodes only when the test says so.
 
+use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 pub(super) use std::time::Duration;
@@ -39,6 +40,13 @@ pub(super) struct Fleet {
 
 pub(super) fn name() -> LockName {
     LockName::new(NAME).unwrap()
+}
+
+/// Checks the reason, because one variant of an error stands for many rules.
+#[track_caller]
+pub(super) fn assert_fails<T>(result: &Result<T, impl Debug>, reason: &str) {
+    let Err(error) = result else { panic!("it has succeeded; expected: {reason}") };
+    assert!(format!("{error:?}").contains(reason), "{error:?}; expected: {reason}");
 }
 
 fn builder_of(time: &VirtualEnv, servers: &[Arc<Server>]) -> LocksBuilder {

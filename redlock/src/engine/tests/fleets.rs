@@ -36,7 +36,10 @@ fn new_fleet_proves_nothing_while_old_locks_may_be_valid() {
     move_addresses(&fleet);
 
     assert_eq!(fleet.run(fleet.locks.look(NAME)).unwrap().occupancy(), Occupancy::Unknown);
-    assert!(fleet.run(fleet.locks.lock(NAME).retries(0).acquire()).is_err());
+    assert_fails(
+        &fleet.run(fleet.locks.lock(NAME).retries(0).acquire()),
+        "leads to another fleet than before",
+    );
     assert!(matches!(fleet.vote(0), Err(Rejection::NewFleet(_))));
 }
 
@@ -104,7 +107,7 @@ fn query_awaits_a_member_that_has_joined_another_fleet() {
     let view = fleet.run(inspect(fleet.driver(), name(), SECOND));
     assert_eq!(view.occupancy(), Occupancy::Unknown);
     assert!(!view.is_free());
-    assert!(fleet.run(fleet.locks.list()).is_err());
+    assert_fails(&fleet.run(fleet.locks.list()), "node2: the nodes of this list are in different fleets");
 }
 
 #[test]
@@ -113,7 +116,7 @@ fn query_judges_markers_that_the_monitor_has_not_seen() {
     fleet.server(0).store = 3;
     fleet.fail(2..3, Call::ReadPeriod);
 
-    assert!(fleet.run(fleet.locks.period(NAME)).is_err());
+    assert_fails(&fleet.run(fleet.locks.period(NAME)), "node0: it has joined another fleet");
 }
 
 #[test]

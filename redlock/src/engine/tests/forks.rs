@@ -41,8 +41,8 @@ fn child_holds_nothing() {
     assert_child_sends_nothing(&fleet, || {
         assert_eq!(guard.lost().now_or_never(), Some(Some(LostReason::Forked)));
         assert!(guard.valid_until() <= fleet.time.now());
-        assert!(guard.extend().now_or_never().unwrap().is_err());
-        assert!(fleet.locks.lock("other").acquire().now_or_never().unwrap().is_err());
+        assert_fails(&guard.extend().now_or_never().unwrap(), "the lock is lost: it belongs to the parent");
+        assert_fails(&fleet.locks.lock("other").acquire().now_or_never().unwrap(), "built in the parent");
     });
 }
 
@@ -64,9 +64,15 @@ fn child_gets_no_reply_from_any_node() {
     let driver = fleet.driver();
 
     Process::as_child(|| {
-        assert!(driver.probe_each([0], SECOND).now_or_never().unwrap()[0].1.is_err());
-        assert!(driver.inspect(&name(), SECOND, |_| false).now_or_never().unwrap()[0].1.is_err());
-        assert!(driver.list(0).now_or_never().unwrap().is_err());
+        assert_fails(
+            &driver.probe_each([0], SECOND).now_or_never().unwrap()[0].1,
+            "the parent of this forked process",
+        );
+        assert_fails(
+            &driver.inspect(&name(), SECOND, |_| false).now_or_never().unwrap()[0].1,
+            "the parent of this forked process",
+        );
+        assert_fails(&driver.list(0).now_or_never().unwrap(), "the parent of this forked process");
     });
 }
 

@@ -55,7 +55,7 @@ fn raise_on_a_server_that_has_voted_already_does_not_count() {
 
     let result = fleet.interrupt(fleet.locks.lock(NAME).retries(0).acquire(), || fleet.server(1).store = 0);
     assert!(fleet.count(1, Call::Raise) > 0);
-    assert!(result.is_err());
+    assert_fails(&result, "it is the same server as node0");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn earlier_holder_has_no_part_in_the_next_hold() {
     assert!(ended.now_or_never().is_some());
     assert!(matches!(fleet.run(extension), Err(ExtendError::Released)));
 
-    assert!(fleet.run(view.extend()).is_err());
+    assert_fails(&fleet.run(view.extend()), "the lock has been released");
     assert_eq!(fleet.count(0, Call::Extend), 1);
     assert!(second.is_valid());
 }

@@ -138,10 +138,10 @@ fn init_writes_nothing_without_the_counters_of_a_node() {
     fleet.stores[2].flush();
 
     fleet.server(0).hides_counter_bound = true;
-    assert!(fleet.run(fleet.monitor().init()).is_err());
+    assert_fails(&fleet.run(fleet.monitor().init()), "node0: another client keeps changing its marker");
 
     fleet.fail(0..1, Call::Probe);
-    assert!(fleet.run(fleet.monitor().init()).is_err());
+    assert_fails(&fleet.run(fleet.monitor().init()), "node0: failed by the test");
     assert_eq!(fleet.count(2, Call::Mark), 0);
 }
 
@@ -152,7 +152,7 @@ fn init_founds_a_fleet_on_the_same_server_for_every_list() {
     fleet.server(2).instance = Some("a".to_owned());
     fleet.fail(2..3, Call::Mark);
 
-    assert!(fleet.run(fleet.builder(1..3).init()).is_err());
+    assert_fails(&fleet.run(fleet.builder(1..3).init()), "node2: failed by the test");
     assert_eq!(fleet.count(1, Call::Mark), 0);
 }
 
@@ -178,7 +178,7 @@ fn init_fails_if_an_outdated_roster_stays() {
     let fleet = Fleet::new(3);
     fleet.fail(1..2, Call::SwapRoster);
 
-    assert!(fleet.run(fleet.builder(1..4).init()).is_err());
+    assert_fails(&fleet.run(fleet.builder(1..4).init()), "node1: failed by the test");
 }
 
 #[test]
@@ -200,7 +200,7 @@ fn start_fails_if_a_majority_is_outside_the_roster() {
         fleet.set_roster(node, &format!("{}\noutside 0", fleet.roster(2).unwrap()));
     }
 
-    assert!(fleet.run(fleet.builder(0..3).build()).is_err());
+    assert_fails(&fleet.run(fleet.builder(0..3).build()), "node0, node1: it is not a member of node set 0");
 }
 
 #[test]

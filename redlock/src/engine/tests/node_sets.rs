@@ -38,7 +38,7 @@ fn plan_on_a_minority_opens_nothing() {
     let fleet = Fleet::new(3);
     fleet.fail(0..2, Call::SwapRoster);
 
-    assert!(fleet.run(removal_of_first(&fleet).open()).is_err());
+    assert_fails(&fleet.run(removal_of_first(&fleet).open()), "(1 ready, 2 needed): node0: failed");
     assert_eq!(fleet.roster(2).unwrap().latest(), Some(0));
     assert_eq!(fleet.count(2, Call::Mark), 0);
 }
@@ -48,10 +48,10 @@ fn plan_that_stays_on_a_node_is_not_abandoned() {
     let fleet = Fleet::new(3);
     let change = removal_of_first(&fleet);
     fleet.fail(0..2, Call::SwapRoster);
-    assert!(fleet.run(change.open()).is_err());
+    assert_fails(&fleet.run(change.open()), "(1 ready, 2 needed): node0: failed");
 
     fleet.fail(2..3, Call::SwapRoster);
-    assert!(fleet.run(change.abandon()).is_err());
+    assert_fails(&fleet.run(change.abandon()), "(0 ready, 1 needed): node2: failed");
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn node_of_another_fleet_is_not_added() {
     fleet.run(fleet.builder(3..4).init()).unwrap();
     let theirs = fleet.marker(3);
 
-    assert!(fleet.run(addition(&fleet).open()).is_err());
+    assert_fails(&fleet.run(addition(&fleet).open()), "node3 is in use");
     assert_eq!(fleet.marker(3), theirs);
 }
 
@@ -89,7 +89,7 @@ fn silent_node_that_stays_stops_the_change_before_it_closes() {
     fleet.run(change.open()).unwrap();
     fleet.server(1).is_down = true;
 
-    assert!(fleet.run(change.finish()).is_err());
+    assert_fails(&fleet.run(change.finish()), "node1 cannot be reached");
     assert_eq!(fleet.run(change.progress()).unwrap(), Progress::Open);
 }
 
@@ -103,7 +103,7 @@ fn marker_counts_only_if_its_probe_confirms_it() {
     assert_eq!(fleet.count(1, Call::Probe), 2);
 
     fleet.server(1).hides_counter_bound = true;
-    assert!(fleet.run(change.progress()).is_err());
+    assert_fails(&fleet.run(change.progress()), "(1 ready, 2 needed): the others have lost");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn second_address_of_a_member_is_not_added() {
     fleet.server(0).instance = Some("same".to_owned());
     fleet.server(3).instance = Some("same".to_owned());
 
-    assert!(fleet.run(addition(&fleet).open()).is_err());
+    assert_fails(&fleet.run(addition(&fleet).open()), "node3 is the same server as node0");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn change_is_validated_again_after_the_quarantine_of_the_added_node() {
         fleet.server(0).instance = Some("same".to_owned());
         fleet.server(1).instance = Some("same".to_owned());
     });
-    assert!(result.is_err());
+    assert_fails(&result, "node1 is the same server as node0");
     assert_eq!(fleet.marker(0).charter.epoch, 0);
 }
 
@@ -155,7 +155,7 @@ fn other_plan_on_one_node_stops_a_change_before_its_first_write() {
     planned.plan = Some((1, Members::of(["other"])));
     fleet.set_roster(2, &planned.to_string());
 
-    assert!(fleet.run(removal_of_first(&fleet).open()).is_err());
+    assert_fails(&fleet.run(removal_of_first(&fleet).open()), "another change plans node set 1");
     assert_eq!(fleet.count(0, Call::SwapRoster), 0);
 }
 
@@ -169,7 +169,10 @@ fn change_needs_majorities_and_a_new_number() {
     assert!(matches!(fleet.run(addition), Err(NodeSetError::AlreadyIn { .. })));
 
     let repeated = fleet.builder(0..3).node(fleet.locks.nodes()[1].clone());
-    assert!(fleet.run(repeated.change_nodes(NodeChange::Remove("node0".to_owned()))).is_err());
+    assert_fails(
+        &fleet.run(repeated.change_nodes(NodeChange::Remove("node0".to_owned()))),
+        "node1 is given twice",
+    );
 }
 
 /// An open marker would serve the clients of the old set again.
@@ -195,9 +198,9 @@ fn change_that_is_open_on_too_few_nodes_cannot_be_finished() {
     let fleet = Fleet::new(4);
     let change = removal_of_first(&fleet);
     fleet.fail(1..3, Call::Mark);
-    assert!(fleet.run(change.open()).is_err());
+    assert_fails(&fleet.run(change.open()), "(1 ready, 2 needed): the others have lost");
 
-    assert!(fleet.run(change.finish()).is_err());
+    assert_fails(&fleet.run(change.finish()), "the new node set is not open");
     assert_eq!(fleet.run(change.progress()).unwrap(), Progress::Opening);
 }
 

@@ -84,7 +84,7 @@ fn lost_lock_resets_no_period() {
     let result =
         fleet.interrupt(daily(&fleet).reset_period(), || fleet.driver().lose_leases(LostReason::OtherFleet));
 
-    assert!(result.is_err());
+    assert_fails(&result, "lost before its period was recorded");
     assert!(fleet.run(fleet.locks.period(NAME)).unwrap().is_some());
 }
 
@@ -102,7 +102,7 @@ fn list_of_periods_needs_enough_lists() {
     let fleet = Fleet::new(3);
     fleet.fail(0..2, Call::List);
 
-    assert!(fleet.run(fleet.locks.periods()).is_err());
+    assert_fails(&fleet.run(fleet.locks.periods()), "(node0: failed by the test; node1: failed");
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn list_of_periods_needs_a_quorum_of_confirmed_markers() {
     fleet.server(0).hides_counter_bound = true;
     fleet.fail(1..2, Call::Probe);
 
-    assert!(fleet.run(fleet.locks.periods()).is_err());
+    assert_fails(&fleet.run(fleet.locks.periods()), "node0: its marker has changed");
 }
 
 /// Copies the records of three nodes for a change that adds a fourth.
@@ -147,7 +147,7 @@ fn copy_fails_if_a_node_of_the_new_set_may_lack_a_record() {
         store_period(&fleet, 0);
         fleet.fail(3..4, call);
 
-        assert!(copy_to_added(&fleet).is_err(), "{call:?}");
+        assert_fails(&copy_to_added(&fleet), "(node3: failed by the test)");
     }
 }
 
@@ -157,7 +157,7 @@ fn copy_is_not_repeated_without_a_dead_added_node() {
     store_period(&fleet, 0);
     fleet.server(3).is_down = true;
 
-    assert!(copy_to_added(&fleet).is_err());
+    assert_fails(&copy_to_added(&fleet), "(node3: failed by the test)");
 }
 
 #[test]
@@ -165,7 +165,7 @@ fn list_of_an_added_node_proves_nothing() {
     let fleet = Fleet::new(3);
     fleet.fail(0..2, Call::List);
 
-    assert!(copy_to_added(&fleet).is_err());
+    assert_fails(&copy_to_added(&fleet), "(node0: failed by the test; node1: failed");
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn copy_leaves_out_a_removed_node_only_if_it_is_dead() {
     let fleet = Fleet::new(2);
     store_period(&fleet, 1);
     fleet.fail(0..1, Call::ReadPeriod);
-    assert!(copy_for_removal_of_first(&fleet, 2).is_err());
+    assert_fails(&copy_for_removal_of_first(&fleet, 2), "(node0: failed by the test)");
 
     fleet.server(0).is_down = true;
     assert_eq!(copy_for_removal_of_first(&fleet, 2).unwrap(), 1);
@@ -186,5 +186,5 @@ fn copy_without_a_dead_node_still_needs_all_others() {
     fleet.server(0).is_down = true;
     fleet.fail(1..2, Call::ReadPeriod);
 
-    assert!(copy_for_removal_of_first(&fleet, 4).is_err());
+    assert_fails(&copy_for_removal_of_first(&fleet, 4), "(node1: failed by the test)");
 }

@@ -25,9 +25,9 @@ fn server_with_two_addresses_counts_once() {
     fleet.server(2).is_down = true;
 
     assert!(!look(&fleet).is_free());
-    assert!(fleet.run(fleet.locks.list()).is_err());
-    assert!(fleet.run(fleet.locks.period(NAME)).is_err());
-    assert!(fleet.run(fleet.locks.periods()).is_err());
+    assert_fails(&fleet.run(fleet.locks.list()), "it is the same server as node0");
+    assert_fails(&fleet.run(fleet.locks.period(NAME)), "it is the same server as node0");
+    assert_fails(&fleet.run(fleet.locks.periods()), "it is the same server as node0");
 
     fleet.grant(0);
     assert_eq!(look(&fleet).occupancy(), Occupancy::Unknown);
@@ -54,7 +54,7 @@ fn node_in_quarantine_completes_no_list() {
     fleet.inspect();
     fleet.fail(1..2, Call::List);
 
-    assert!(fleet.run(fleet.locks.list()).is_err());
+    assert_fails(&fleet.run(fleet.locks.list()), "node0: new, restarted or flushed");
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn list_needs_a_later_reading_of_the_clock() {
     let fleet = Fleet::new(3);
     fleet.fail(0..2, Call::Probe);
 
-    assert!(fleet.run(fleet.locks.list()).is_err());
+    assert_fails(&fleet.run(fleet.locks.list()), "has those of 1 (node0: failed");
 }
 
 #[test]
