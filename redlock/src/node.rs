@@ -22,6 +22,7 @@ mod period;
 mod queue;
 mod reply;
 mod request;
+mod sessions;
 mod sharing;
 // Not re-exported: with `use node::*`, both traits would offer each method of a wrapper.
 pub mod wrapper;
@@ -62,6 +63,7 @@ pub use period::{PeriodRequest, PeriodWrite};
 pub use queue::{Blocker, QueuePlace, Ticket};
 pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, Reply};
 pub use request::{AcquireRequest, ExtendRequest, NodeRequest, RaiseRequest, ReleaseRequest, RevokeRequest};
+pub(crate) use sessions::SessionOwner;
 pub use sharing::{LockMode, ReaderEntry};
 
 /// The callback for the reply to a request: see [`Node::submit`].

@@ -40,6 +40,7 @@ pub(crate) mod marker_text;
 #[cfg(test)]
 pub(crate) mod misorder;
 pub(crate) mod period;
+pub(crate) mod quarantine;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod reconnect;
 #[cfg(any(feature = "memory", feature = "file"))]

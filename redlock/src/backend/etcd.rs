@@ -46,6 +46,7 @@ use wake::Wakeups;
 
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::dispatch::Dispatch;
+use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
@@ -70,13 +71,18 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// while there are others. All reads are linearizable.
 ///
 /// A connection that stays silent for about a second is replaced, as after the restart of a gateway. The node tests
-/// it with `Status` while a request waits, and otherwise every 5 s. That request has no login, and may be denied.
+/// it with gRPC's health check while a request waits, and otherwise every 5 s. That needs no login.
 ///
 /// # One cluster
 /// All addresses must lead to one cluster, and the node compares them. It leaves out a stray address if a majority
 /// agrees. After any other contradiction, requests fail as [`Foreign`](crate::node::NodeErrorKind::Foreign).
 /// Independent servers can have equal ids. So addresses that do not show different members of one list are compared
 /// by a lease without keys, which expires after about 80 s.
+///
+/// # Lost data
+/// A node that finds another cluster, or a lower revision than before, refuses new locks for `maxExpiration`. One that
+/// was started without a builder does so for 30 s. It misses a cluster with the old id that has passed the last
+/// revision which the node has seen.
 ///
 /// # What it promises
 /// * Each lock has a lease of its own. Its TTL is rounded up to whole seconds, and etcd may raise it to one
@@ -161,7 +167,8 @@ impl EtcdNode {
 
         let dispatch = Dispatch::new(&address, &env);
         let timeout = config.access.reply_timeout(MIN_TIMEOUT);
-        let shared = EtcdState::new(ensemble, config.prefix, timeout, protections, env);
+        let quarantine = Quarantine::new(&address, &env, config.quarantine);
+        let shared = EtcdState::new(ensemble, quarantine, config.prefix, timeout, protections, env);
         let wakeups = Arc::new(Wakeups::new(&shared));
         let node = Arc::new(Self { address, shared, dispatch, wakeups });
 

@@ -17,7 +17,7 @@
 //!   its clock, whatever boot id they show.
 //! * Removing, replacing or moving the directory frees its locks. A holder notices at its next renewal.
 //!   Fencing tokens then begin anew by the clock, above the earlier ones unless the clock was set back
-//!   meanwhile.
+//!   meanwhile. With the restart guard, a client that had the old directory open takes no new lock for `maxExpiration`.
 //!
 //! So choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when no
 //! holder is left. systemd removes a person's files in `/dev/shm` and `/run/user` when they log out;
@@ -51,6 +51,8 @@ mod record;
 mod root;
 mod sweep;
 mod table;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +62,7 @@ use rustix::io::Errno;
 pub use config::{FileConfig, FileConfigError};
 
 use crate::backend::common::failure::Failure;
+use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::rules::{Decision, Record, Rules};
 use crate::backend::common::watchers::Watchers;
 use crate::env::Env;
@@ -132,9 +135,11 @@ impl FileNode {
     ) -> Result<Arc<Self>, FileConfigError> {
         config.validate()?;
         let root = Root { path: config.directory()?, may_be_created: config.may_be_created() };
-        let opening = LazyDirectory::new(root, config.given_machine().cloned(), Arc::clone(&env));
+        let address = config.address().into();
+        let quarantine = config.quarantine.map(|timer| Quarantine::new(&address, &env, timer));
+        let opening = LazyDirectory::new(root, config.given_machine().cloned(), quarantine, Arc::clone(&env));
         Ok(Arc::new(Self {
-            address: config.address().into(),
+            address,
             prefix: config.key_prefix().to_owned(),
             timeout: config.node_timeout.max(MIN_TIMEOUT),
             env,
@@ -393,7 +398,13 @@ impl Node for FileNode {
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             let key = self.key(&request.name);
-            self.decide(key, request.deadline, move |rules, record| rules.acquire(record, &request)).await
+            self.perform(key, Some(request.deadline), move |node, directory, key| {
+                if let Some(refusal) = node.opening.quarantine.as_ref().and_then(Quarantine::refusal) {
+                    return Ok(Step::Done(refusal));
+                }
+                node.change(directory, key, |rules, record| rules.acquire(record, &request))
+            })
+            .await
         })
     }
 
@@ -473,6 +484,11 @@ impl Node for FileNode {
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
         Box::pin(async move {
             let (record, now) = self.read(&name).await?;
+            if record.holder(now).is_none()
+                && let Some(quarantine) = &self.opening.quarantine
+            {
+                quarantine.validate_vacancy().map_err(|failure| failure.to_error(&self.address))?;
+            }
             Ok(record.inspection(now))
         })
     }
@@ -493,7 +509,10 @@ impl Node for FileNode {
         Box::pin(async move {
             let failed = |failure: Failure| failure.to_error(&self.address);
             self.opening.for_query().await.map_err(failed)?;
-            Ok(Examination::new(vec![self.opening.root().lifetime().map_err(failed)?]))
+
+            let lifetime = self.opening.root().lifetime().map_err(failed)?;
+            let quarantine = self.opening.quarantine.as_ref().and_then(Quarantine::left);
+            Ok(Examination { quarantine, ..Examination::new(vec![lifetime]) })
         })
     }
 

@@ -1,11 +1,13 @@
 //! ZooKeeper as a node. One ensemble is a node, which keeps a session open and has an ephemeral znode for
 //! every lock.
 
+mod attempts;
 mod candidate;
 mod change;
 mod clash;
 mod config;
 mod connect;
+mod diagnosis;
 mod eviction;
 mod examine;
 mod failure;
@@ -23,6 +25,7 @@ mod queue;
 mod record;
 mod release;
 mod session;
+mod silence;
 mod state;
 mod survey;
 mod sweep;
@@ -33,6 +36,8 @@ mod url;
 
 use std::fmt;
 use std::sync::Arc;
+
+use futures::future::BoxFuture;
 
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
@@ -46,7 +51,7 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
-    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
+    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, SessionOwner, Watch,
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
@@ -103,6 +108,18 @@ use state::ZooKeeperState;
 /// once a majority of the addresses agrees, or all that reply. An address of another ensemble is left out. If no
 /// ensemble has a majority then, requests fail.
 ///
+/// # A slow or full ensemble
+/// A session is a write to the servers' disks, so the node requests at most one at a time from each address. It tests
+/// a silent connection with the command `srvr`, and stays while its member is working on a backlog. It leaves after
+/// an eighth of the session timeout, and after 10 s at the latest, unless its timeouts are longer.
+///
+/// A member at its limit `maxClientCnxns` closes new connections. If no member grants the first session, the node
+/// keeps trying for [`connect_timeout`](ZooKeeperConfig::connect_timeout). Closed ports fail at once.
+///
+/// # Lost data
+/// A node that finds another `#redlock:id` than before refuses new locks for the longest TTL. Holders can restore
+/// theirs meanwhile. A snapshot has the same id, so its restore is not noticed.
+///
 /// # Requests
 /// Each request takes two round trips: one read (a `sync` and reads, sent together), and one transaction that
 /// checks the versions that were seen. A late request ends in time ([`LateRequests::EndsInTime`]): the node
@@ -125,7 +142,8 @@ use state::ZooKeeperState;
 /// begin above it whatever the clocks say. An acquire that overlaps a removal reads its counter again.
 ///
 /// # Drop
-/// Dropping the last handle closes the session, which frees its locks at once.
+/// Dropping the last handle closes the session, which frees its locks at once. A process that exits may be faster, so
+/// [`Locks::shutdown`](crate::Locks::shutdown) closes a session without locks, and waits up to 250 ms for that.
 pub struct ZooKeeperNode {
     shared: Arc<ZooKeeperState>,
     /// These keep the session open, and remove what is not needed any more.
@@ -223,7 +241,7 @@ impl Node for ZooKeeperNode {
             let mut identity = shared.identity();
             if identity.version.is_none() {
                 identity.version = four_letter_words::version(&shared, session.member).await.ok();
-                shared.saw_identity(identity.clone());
+                shared.saw_version(identity.version.clone());
             }
             Ok(Identity { ceiling: counter_bound, ..identity })
         })
@@ -308,6 +326,12 @@ impl Node for ZooKeeperNode {
 
     fn clock(&self) -> Option<ClockReading> {
         self.shared.clock()
+    }
+}
+
+impl SessionOwner for ZooKeeperNode {
+    fn close_idle_sessions(&self) -> BoxFuture<'_, ()> {
+        Box::pin(keeper::close_if_idle(&self.shared))
     }
 }
 

@@ -90,6 +90,7 @@ impl ClientState {
             let drained = async {
                 self.renewal.emptied().await;
                 self.driver.all_settled().await;
+                self.driver.close_idle_sessions().await;
             };
             before(env, Some(env.now().saturating_add(timeout)), drained).await;
             log::flush();

@@ -31,6 +31,8 @@ pub struct Examination {
     pub(crate) aof: Option<AofSetup>,
     /// For each configured member that does not serve, a sentence with its address and the reason.
     pub(crate) absent_members: Vec<String>,
+    /// The rest of a quarantine that only this client knows, because the store has no marker.
+    pub(crate) quarantine: Option<Duration>,
     /// Warnings of certificates that expire soon. Only operators get them, so they stop no strict client.
     pub(crate) expiring: Vec<FindingKind>,
     /// The examined processes, as their grants name them. Empty if the store names none.

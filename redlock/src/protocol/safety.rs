@@ -51,6 +51,8 @@
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
 //! | A known stray does not win when the other addresses fail | `LastSeen::complete`, `History::complete`, `Overruled::contains` | | `division_lasts_until_all_addresses_agree`, `failed_members_outvote_a_reinstalled_one` |
+//! | **replacement** | | | |
+//! | A client that sees a store without a marker lose its data takes no new lock there until the old ones have ended | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |
 //! | **balancer** | | | |
 //! | A memcached whose connections reach several processes in turn has no vote | `Sightings::record` | `one_store` | `conflict_ends_only_after_many_equal_connections` |
 //! | **aof** | | | |
@@ -92,7 +94,7 @@
 //!
 //! # Files outside
 //! The engine collects the evidence for these rules, and keeps the order of their steps. A fault in these files can
-//! cause two holders too. The tables cover the library on Redis. They leave out the command, the reading of the
+//! cause two holders too. The tables cover the library on Redis. They leave out the reading of the
 //! configuration, and the dependencies.
 //!
 //! | file | check | switch | test |
@@ -142,6 +144,17 @@
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
+//!
+//! # The command
+//! `redlock run` and `elect` must end their command before its lock ends. Read these files of `redlock-cli/src/supervise` in order.
+//!
+//! | source | check | tests |
+//! |---|---|---|
+//! | `options/margins.rs` | SIGTERM, SIGKILL and the front's deadline lie within the validity | `margins::` |
+//! | `keeper/lifecycle.rs`, `keeper/stop.rs` | Pure. The kill is ordered before the validity ends. A valid lock is kept while a process runs, except after `--close` | `lifecycle::` |
+//! | `keeper.rs`, `keeper/lease.rs`, `keeper/supervisor.rs` | The events of the lock come first, and each action is carried out | `run::loss` |
+//! | `keeper/tree.rs`, `system` | The kill reaches every process | `run::outliving`, `run::hidden` |
+//! | `front.rs`, `exec.rs` | The command is killed if the keeper dies or hangs | `run::signals` |
 
 #[allow(dead_code, reason = "no backend needs all of it")]
 pub(crate) mod addresses;
@@ -158,6 +171,8 @@ pub(crate) mod period;
 pub(crate) mod process;
 pub(crate) mod query;
 pub(crate) mod quorum;
+#[allow(dead_code, reason = "no backend needs all of it")]
+pub(crate) mod replacement;
 pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;

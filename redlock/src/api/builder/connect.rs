@@ -20,7 +20,7 @@ use crate::engine::fleet::{Driver, Probed, start, status_log};
 use crate::engine::settings::Settings;
 use crate::env::{Env, Supervisor};
 use crate::id::Ttl;
-use crate::node::{Identity, Node, NodeError};
+use crate::node::{Identity, Node, NodeError, SessionOwner};
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::{describe_metrics, log};
@@ -132,7 +132,8 @@ impl LocksBuilder {
 
             let supervisor = Supervisor::new(self.environment()?);
             let env: Arc<dyn Env> = supervisor.clone();
-            let nodes = self.start_nodes(&env, &settings)?;
+            let mut session_owners = Vec::new();
+            let nodes = self.start_nodes_into(&env, &settings, &mut session_owners)?;
             refuse_duplicates(&nodes)?;
 
             let sent = env.now();
@@ -174,6 +175,7 @@ impl LocksBuilder {
             };
 
             driver.supervisor.get_or_init(|| supervisor);
+            driver.session_owners.get_or_init(|| session_owners);
 
             // A server votes only after its checks. Those that have not replied are checked in the background.
             for (node, server) in servers.into_iter().enumerate() {
@@ -260,6 +262,16 @@ impl LocksBuilder {
         env: &Arc<dyn Env>,
         settings: &Settings,
     ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
+        self.start_nodes_into(env, settings, &mut Vec::new())
+    }
+
+    /// Also collects the nodes whose sessions a shutdown closes.
+    fn start_nodes_into(
+        &self,
+        env: &Arc<dyn Env>,
+        settings: &Settings,
+        session_owners: &mut Vec<Arc<dyn SessionOwner>>,
+    ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
         let scheme = self.likely_scheme();
         #[cfg(feature = "redis")]
         self.refuse_omitted_database()?;
@@ -275,7 +287,13 @@ impl LocksBuilder {
                 Source::Config(config) => self.with_access(config.clone()),
             };
 
-            let node = config.with_likely_scheme(scheme).start(index, env, settings, self.protections);
+            let node = config.with_likely_scheme(scheme).start(
+                index,
+                env,
+                settings,
+                self.protections,
+                session_owners,
+            );
             nodes.push(node.map_err(reclassify_shortage)?);
         }
 

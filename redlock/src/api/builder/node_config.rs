@@ -10,8 +10,9 @@ use crate::backend::common::typos;
 use crate::backend::common::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
-use crate::node::Node;
+use crate::node::{Node, SessionOwner};
 use crate::protections::Protections;
+use crate::protocol::safety::replacement::QuarantineTimer;
 
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::{EtcdConfig, EtcdNode};
@@ -269,6 +270,11 @@ impl NodeConfig {
         env: &Arc<dyn Env>,
         settings: &Settings,
         protections: Protections,
+        #[cfg_attr(
+            not(feature = "zookeeper"),
+            allow(unused_variables, clippy::ptr_arg, reason = "no sessions")
+        )]
+        session_owners: &mut Vec<Arc<dyn SessionOwner>>,
     ) -> Result<Arc<dyn Node>, BuildError> {
         let env = Arc::clone(env);
         let mut node = self.clone();
@@ -292,16 +298,24 @@ impl NodeConfig {
                 MemcachedNode::start(config.for_reader(settings.is_read_only), env, protections)?
             }
             #[cfg(feature = "etcd")]
-            Self::Etcd(config) => EtcdNode::start((**config).clone(), env, protections)?,
+            Self::Etcd(config) => {
+                let mut config = (**config).clone();
+                config.quarantine = quarantine_timer(settings);
+                EtcdNode::start(config, env, protections)?
+            }
             #[cfg(feature = "zookeeper")]
             Self::ZooKeeper(config) => {
-                let config = (**config).clone().longest_ttl(settings.max_ttl.get());
-                ZooKeeperNode::start(config.for_reader(settings.is_read_only), env, protections)?
+                let mut config = (**config).clone().longest_ttl(settings.max_ttl.get());
+                config.quarantine = Some(quarantine_timer(settings));
+                let node = ZooKeeperNode::start(config.for_reader(settings.is_read_only), env, protections)?;
+                session_owners.push(node.clone());
+                node
             }
             #[cfg(all(feature = "file", unix))]
             Self::File(config) => {
                 let mut config = (**config).clone().must_exist(settings.is_read_only);
                 config.node_timeout = node_timeout;
+                config.quarantine = settings.restart_guard.then(|| quarantine_timer(settings));
                 crate::backend::file::FileNode::start(config, env, protections)?
             }
             #[cfg(all(feature = "file", windows))]
@@ -316,6 +330,11 @@ impl NodeConfig {
             Self::NotBuilt(feature) => return Err(BuildError::NotBuilt { feature }),
         })
     }
+}
+
+#[allow(dead_code, reason = "only stores without a marker need it")]
+fn quarantine_timer(settings: &Settings) -> QuarantineTimer {
+    QuarantineTimer::new(settings.max_ttl, settings.drift_factor)
 }
 
 /// Applies the topology and restart guard settings of this `Locks`. A Cluster has no restart guard.

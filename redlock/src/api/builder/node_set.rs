@@ -48,7 +48,7 @@ impl LocksBuilder {
         // The text may be the URL of a listed node. Only the started node has the address to compare.
         if listed_at.is_none() {
             let config = self.complete(self.config_of_url(text)?);
-            let node = config.start(nodes.len(), &env, &settings, self.protections)?;
+            let node = config.start(nodes.len(), &env, &settings, self.protections, &mut Vec::new())?;
             listed_at = nodes.iter().position(|known| known.address() == node.address());
             if listed_at.is_none() {
                 // The reply does not matter. Afterwards the node was tried once, and knows its state.

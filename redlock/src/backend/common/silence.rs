@@ -4,12 +4,12 @@
 //! connection gets a reply or is refused. That test is repeated. Meanwhile, an acquire with a shorter TTL fails as if
 //! the connection were closed, so its caller waits for the node as after a disconnect.
 
+use std::pin::Pin;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::StreamExt as _;
-use futures::stream::FuturesUnordered;
+use futures::future::OptionFuture;
 use tokio::sync::Notify;
 
 use super::access::Access;
@@ -27,7 +27,7 @@ const MAX_SILENCE: Duration = Duration::from_secs(10);
 const TTL_DIVISOR: u32 = 8;
 /// The time between two checks of a connection, and the unit in which a silence is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// While a new connection hangs, the next one is tried after this time.
+/// A new connection that hangs is replaced after this time.
 const NEW_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle connection is tested after this many checks.
 const IDLE_CHECKS: u32 = 20;
@@ -165,7 +165,8 @@ struct Silence<'a, N> {
     /// The number of replies before it.
     replies: u64,
     length: Duration,
-    attempts: FuturesUnordered<N>,
+    /// One at a time, because a slow server may also be short of connections.
+    attempt: Option<Pin<Box<N>>>,
     /// The length at the start of the latest attempt.
     attempted_after: Duration,
     /// A new connection has got a reply or was refused, so the server is not merely slow.
@@ -178,7 +179,7 @@ impl<'a, N: Future<Output = bool>> Silence<'a, N> {
             ttls,
             replies,
             length: Duration::ZERO,
-            attempts: FuturesUnordered::new(),
+            attempt: None,
             attempted_after: Duration::ZERO,
             is_overtaken: false,
         }
@@ -191,21 +192,22 @@ impl<'a, N: Future<Output = bool>> Silence<'a, N> {
         self.ttls.excused.notify_one();
     }
 
-    /// An attempt during an outage may hang for ever. It still goes on, because its server may only be distant.
+    /// An attempt during an outage may hang for ever, so the next one replaces it.
     fn connect_if_due(&mut self, ping_anew: impl Fn() -> N) {
-        if self.attempts.is_empty() || self.length >= self.attempted_after + NEW_CONNECTION_INTERVAL {
-            self.attempts.push(ping_anew());
+        if self.attempt.is_none() || self.length >= self.attempted_after + NEW_CONNECTION_INTERVAL {
+            self.attempt = Some(Box::pin(ping_anew()));
             self.attempted_after = self.length;
         }
     }
 
-    /// Runs the attempts until `ping` completes.
+    /// Runs the attempt until `ping` completes.
     async fn poll_beside<T>(&mut self, mut ping: impl Future<Output = T> + Unpin) -> T {
         loop {
             tokio::select! {
                 biased;
                 result = &mut ping => return result,
-                Some(has_reacted) = self.attempts.next() => {
+                Some(has_reacted) = OptionFuture::from(self.attempt.as_mut()) => {
+                    self.attempt = None;
                     if has_reacted {
                         self.is_overtaken = true;
                     }
@@ -316,5 +318,24 @@ mod tests {
         assert!(closed_after(&ttls, &sim, &[4], None) > 3.5);
         sim.advance(Duration::from_secs(30));
         assert!(closed_after(&ttls, &sim, &[4], None) < 1.5);
+    }
+
+    #[test]
+    fn slow_server_gets_one_new_connection_at_a_time() {
+        let sim = VirtualEnv::new(1);
+        let ttls = Ttls::default();
+        ttls.note(Ttl::new(Duration::from_secs(120)).unwrap());
+
+        let only_slot = tokio::sync::Mutex::new(());
+        let attempts = AtomicU64::new(0);
+        let ping_anew = || async {
+            let _connection = only_slot.try_lock().expect("an earlier connection is open");
+            attempts.fetch_add(1, Ordering::Relaxed);
+            std::future::pending().await
+        };
+
+        let pings = (std::future::pending, ping_anew);
+        sim.block_on(until_silent(&*sim.env(), &Access::default(), &ttls, || true, || 0, pings));
+        assert_eq!(attempts.into_inner(), 9);
     }
 }

@@ -91,6 +91,11 @@ impl Admission {
         self.until(Survey::is_decided).await;
     }
 
+    /// The number that tells the agreed cluster from others with its id.
+    pub(super) fn agreed_twin(&self) -> i64 {
+        self.survey.borrow().agreed_twin
+    }
+
     /// The reason why an address is left out. `None` if it is no stray.
     pub(super) fn stray_reason(&self, index: usize) -> Option<String> {
         let survey = self.survey.borrow();

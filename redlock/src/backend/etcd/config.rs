@@ -11,6 +11,7 @@ use crate::backend::common::login::Password;
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::typos;
 use crate::id::debug_as_message;
+use crate::protocol::safety::replacement::QuarantineTimer;
 
 /// How to reach one etcd ensemble.
 ///
@@ -26,6 +27,7 @@ pub struct EtcdConfig {
     pub(super) endpoints: Vec<Endpoint>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
+    pub(crate) quarantine: QuarantineTimer,
 }
 
 impl EtcdConfig {
@@ -50,7 +52,12 @@ impl EtcdConfig {
             ListError::Invalid { number, .. } => EtcdConfigError::Endpoint { number },
             ListError::Duplicate { number, .. } => EtcdConfigError::Duplicate { number },
         })?;
-        Ok(Self { endpoints, prefix: Self::DEFAULT_PREFIX.to_owned(), access: Access::default() })
+        Ok(Self {
+            endpoints,
+            prefix: Self::DEFAULT_PREFIX.to_owned(),
+            access: Access::default(),
+            quarantine: QuarantineTimer::with_defaults(None),
+        })
     }
 
     /// Reads `etcd://[user:password@]host[:port],host2[:port]...`; `etcds://` for TLS, with the platform's roots unless

@@ -15,6 +15,8 @@ use crate::protocol::safety::addresses::{Agreement, Evidence};
 pub(super) struct Survey {
     pub(super) addresses: Vec<Address>,
     pub(super) agreement: Agreement,
+    /// [`Cluster::twin`] of the latest agreement.
+    pub(super) agreed_twin: i64,
     last_seen: LastSeen<Cluster>,
 }
 
@@ -84,6 +86,7 @@ impl Survey {
         Self {
             addresses: members.iter().cloned().map(unknown).collect(),
             agreement: Agreement::Unknown,
+            agreed_twin: 0,
             last_seen: LastSeen::new(members.len(), Retention::Always),
         }
     }
@@ -92,6 +95,12 @@ impl Survey {
     pub(super) fn decide(&mut self, protections: Protections) {
         let evidence: Vec<_> = self.addresses.iter().map(|address| self.evidence(address)).collect();
         self.agreement = Agreement::of(&self.last_seen.complete(evidence), protections);
+
+        if let Some(&member) = self.members().first()
+            && let Some(reply) = &self.addresses[member].reply
+        {
+            self.agreed_twin = reply.cluster.twin;
+        }
     }
 
     fn evidence(&self, address: &Address) -> Evidence<Cluster> {

@@ -6,7 +6,7 @@ use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse
 use futures::future::{join, join3};
 
 use super::failure::{Failure, NO_SPACE, Result, reply_within};
-use super::identity::unless_denied;
+use super::identity::{Origin as _, unless_denied};
 use super::keys::TOP;
 use super::state::EtcdState;
 use super::txn;
@@ -29,10 +29,13 @@ const ROUND_TRIPS: usize = 3;
 impl EtcdState {
     /// Identifies the ensemble. Success shows that a majority replies, and that the user may read.
     pub(super) async fn probe(self: Arc<Self>, until: Instant) -> Result<Identity> {
+        let at_request = self.timeline();
         let (status, top) = join(self.status(until), self.ensemble.call(until, read_top)).await;
         let version = status?.map(|status| supported(status.version())).transpose()?;
 
         let top = top.map_err(Failure::harmless)?;
+        self.record_position(at_request, top.origin(), false);
+
         let counter_bound = match top.kvs().first() {
             Some(key) => txn::number(key.value())?,
             None => 0,
@@ -73,6 +76,7 @@ impl EtcdState {
 
         let mut examination = Examination {
             absent_members,
+            quarantine: self.quarantine.left(),
             expiring: dialer.expiring_certificates(),
             address_check: Some(diagnosis::on_io_thread(&self.env, &self, |state, _| {
                 Box::pin(state.check_addresses())
@@ -108,6 +112,12 @@ impl EtcdState {
     async fn check_members(&self, until: Instant, findings: &mut Vec<FindingKind>) -> Vec<String> {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {
+            // `etcd grpc-proxy` lists itself, and names no cluster.
+            Ok(list) if list.origin().is_none() => findings.push(other(
+                Severity::Note,
+                "it is a gRPC proxy, which hides the members of its cluster".to_owned(),
+                Some("to check the members, run `redlock doctor` with their own addresses".to_owned()),
+            )),
             Ok(list) => {
                 findings.push(member_count_finding(list.members().len(), self.ensemble.members().len()))
             }

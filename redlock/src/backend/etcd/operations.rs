@@ -48,6 +48,9 @@ impl EtcdState {
             return Ok(request.held(&lock).await);
         }
 
+        if let Some(refusal) = request.shared.quarantine.refusal() {
+            return Ok(refusal);
+        }
         request.create(fence, description).await
     }
 
@@ -175,6 +178,7 @@ impl EtcdState {
         let NameState { lock, counter, description, .. } = self.read(&keys, until).await?;
         let counter = counter.map(|counter| counter.value);
         let Some(lock) = lock else {
+            self.quarantine.validate_vacancy()?;
             return Ok(Inspection::new(false, None).with_counter(counter));
         };
 
@@ -208,7 +212,15 @@ impl LockRequest {
             let id = new_lease.lease.id;
             let reply = self.txn(txn::create(&self.keys, owner, id, count, description.as_ref())).await?;
 
-            let stored = match txn::created(&reply)? {
+            // This reply may be the first of an emptied cluster. Dropping the lease removes the key again.
+            let created = txn::created(&reply)?;
+            if !created.shows_rival(owner)
+                && let Some(refusal) = self.shared.quarantine.refusal()
+            {
+                return Ok(refusal);
+            }
+
+            let stored = match created {
                 Created::Done => return self.confirm(new_lease, count.map(|count| count.next)),
                 Created::TooHigh(counter) => {
                     known_counter = counter;

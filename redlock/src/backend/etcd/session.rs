@@ -1,10 +1,16 @@
 //! A login on one member. It outlasts its sockets, and fails each one that becomes silent.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use etcd_client::{Channel, Client, Error};
 use futures::FutureExt as _;
+use tonic::body::Body;
+use tonic::codegen::Body as _;
+use tonic::codegen::http::Request;
+use tower::ServiceExt as _;
 
 use super::channel::{self, Login, Sockets};
 use super::failure::{Failure, Result, dial_failure};
@@ -157,12 +163,22 @@ impl Monitor {
     }
 }
 
-/// Completes at any reaction of the member, also a refusal. `Status` needs neither a leader nor the disk. It is sent
-/// without a token, so that it never waits for a login.
+/// Completes at any reaction of the server, also a refusal. gRPC's health check needs no login, leader or database.
+/// A gRPC proxy replies itself, so one frozen member behind it does not end the requests to the others.
 async fn ping(channel: Channel) {
-    if let Ok(anonymous) = Client::from_channel(channel, None).await {
-        let _ = anonymous.maintenance_client().status().await;
-    }
+    /// The frame of an empty message: no compression, and a length of 0.
+    const EMPTY_MESSAGE: &str = "\0\0\0\0\0";
+
+    let request = Request::post("/grpc.health.v1.Health/Check")
+        .header("content-type", "application/grpc")
+        .header("te", "trailers")
+        .body(Body::new(EMPTY_MESSAGE.to_owned()));
+    let Ok(request) = request else { return };
+    let Ok(response) = channel.oneshot(request).await else { return };
+
+    // An unread reply would cancel the call, which the server counts as a failure.
+    let mut body = response.into_body();
+    while let Some(Ok(_)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {}
 }
 
 /// Counts a request while it waits.

@@ -4,18 +4,21 @@ use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use etcd_client::{Client, Error, LeaseGrantOptions, Txn, TxnResponse};
+use etcd_client::{Client, Error, LeaseGrantOptions, ResponseHeader, Txn, TxnResponse};
 
 use super::ensemble::Ensemble;
 use super::failure::{Failure, Result};
+use super::identity::{Cluster, Origin as _};
 use super::keys::Keys;
 use super::leases::{Holder, Lease, Leases, NO_LOCK_BIT, random_id};
 use super::txn::{self, Lock, NO_LEASE, NameState};
+use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::task::{sleep, until};
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant, LockName, OwnerToken};
 use crate::node::{Effect, OwnerId, Refusal, RefusalReason, Reply};
 use crate::protections::Protections;
+use crate::protocol::safety::replacement::{Position, Timeline};
 
 /// The pauses before the attempts to revoke a lease, in milliseconds.
 const REVOKE_PAUSES: [u64; 7] = [0, 250, 1_000, 3_000, 5_000, 10_000, 10_000];
@@ -38,6 +41,8 @@ const MAX_HELD_NAMES: usize = 1_024;
 pub(super) struct EtcdState {
     pub(super) env: Arc<dyn Env>,
     pub(super) ensemble: Ensemble,
+    pub(super) quarantine: Quarantine,
+    timeline: Mutex<Timeline<Cluster>>,
     pub(super) prefix: String,
     /// The timeout of one request.
     pub(super) timeout: Duration,
@@ -167,6 +172,7 @@ impl Drop for RequestedIds {
 impl EtcdState {
     pub(super) fn new(
         ensemble: Ensemble,
+        quarantine: Quarantine,
         prefix: String,
         timeout: Duration,
         protections: Protections,
@@ -175,6 +181,8 @@ impl EtcdState {
         Arc::new(Self {
             env,
             ensemble,
+            quarantine,
+            timeline: Mutex::new(Timeline::UNKNOWN),
             prefix,
             timeout,
             protections,
@@ -190,6 +198,29 @@ impl EtcdState {
         *lock(&self.cluster)
     }
 
+    pub(super) fn timeline(&self) -> Timeline<Cluster> {
+        *lock(&self.timeline)
+    }
+
+    /// Begins the quarantine if a linearizable reply shows a loss of data.
+    pub(super) fn record_position(
+        &self,
+        at_request: Timeline<Cluster>,
+        header: Option<&ResponseHeader>,
+        has_written: bool,
+    ) {
+        let Some(header) = header else { return };
+        let store = Cluster { id: header.cluster_id(), twin: self.ensemble.admission.agreed_twin() };
+        let position = Position { store, revision: header.revision() };
+
+        // The quarantine comes first, because the new position hides the loss from other requests.
+        if self.timeline().record(at_request, position, has_written) {
+            self.quarantine.begin();
+            self.forget_counter_lease();
+        }
+        lock(&self.timeline).record(at_request, position, has_written);
+    }
+
     /// Runs a transaction, perhaps twice.
     pub(super) async fn txn(&self, txn: Txn, until: Instant) -> Result<TxnResponse> {
         self.txn_counted(txn, until).await.map(|(reply, _)| reply)
@@ -201,7 +232,10 @@ impl EtcdState {
             let txn = txn.clone();
             async move { client.kv_client().txn(txn).await }
         };
+        let at_request = self.timeline();
         let (reply, copies_sent) = self.ensemble.call_counted(until, request).await?;
+
+        self.record_position(at_request, reply.origin(), txn::has_put(&reply));
         if let Some(header) = reply.header() {
             *lock(&self.cluster) = Some(Incarnation::new(header.cluster_id()));
         }

@@ -90,6 +90,12 @@ pub(super) enum Created {
     Taken(NameState),
 }
 
+impl Created {
+    pub(super) fn shows_rival(&self, owner: &OwnerToken) -> bool {
+        matches!(self, Self::Taken(NameState { lock: Some(lock), .. }) if !lock.is_of(owner))
+    }
+}
+
 /// The result of a change to an owner's lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Changed {
@@ -267,6 +273,15 @@ pub(super) fn delete(keys: &Keys, owner: &OwnerToken, check_owner: bool) -> Txn 
     let deletions =
         [TxnOp::delete(&keys.main[..], Some(options)), TxnOp::delete(&keys.description[..], None)];
     Txn::new().when([may_delete]).and_then(deletions)
+}
+
+/// Whether a transaction has stored a key, and so raised the revision.
+pub(super) fn has_put(reply: &TxnResponse) -> bool {
+    reply.op_responses().iter().any(|result| match result {
+        TxnOpResponse::Put(_) => true,
+        TxnOpResponse::Txn(inner) => has_put(inner),
+        TxnOpResponse::Get(_) | TxnOpResponse::Delete(_) => false,
+    })
 }
 
 /// Parses the reply to [`read`].

@@ -8,6 +8,7 @@ use std::time::Duration;
 use super::machine::Machine;
 use crate::backend::common::url::decode_strictly;
 use crate::id::debug_as_message;
+use crate::protocol::safety::replacement::QuarantineTimer;
 
 /// Which directory, and how its locks are named.
 #[derive(Debug, Clone, PartialEq)]
@@ -20,6 +21,8 @@ pub struct FileConfig {
     must_exist: bool,
     /// The longest node timeout of the client.
     pub(crate) node_timeout: Duration,
+    /// `None` without the restart guard.
+    pub(crate) quarantine: Option<QuarantineTimer>,
 }
 
 /// An error in a [`FileConfig`].
@@ -72,6 +75,7 @@ impl FileConfig {
             machine: None,
             must_exist: false,
             node_timeout: Duration::ZERO,
+            quarantine: None,
         }
     }
 

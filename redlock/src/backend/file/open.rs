@@ -1,5 +1,6 @@
 //! Opens the directory and reserves fencing counters. Both may wait for a disk, and so run on another thread.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use rustix::io::Errno;
@@ -13,6 +14,7 @@ use super::machine::Machine;
 use super::root::Root;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::incarnation_of;
+use crate::backend::common::quarantine::Quarantine;
 use crate::env::{Env, lock};
 use crate::node::{Incarnation, NodeErrorKind};
 
@@ -22,14 +24,31 @@ pub(super) struct LazyDirectory {
     root: Root,
     machine: Option<Machine>,
     env: Arc<dyn Env>,
+    /// `None` without the restart guard.
+    pub(super) quarantine: Option<Quarantine>,
+    /// Whether any directory was open before. Only a lost one is opened again.
+    was_open: AtomicBool,
     place: Mutex<Option<Arc<OpenDirectory>>>,
     /// Only one task at a time opens the directory or reserves counters.
     work: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl LazyDirectory {
-    pub(super) fn new(root: Root, machine: Option<Machine>, env: Arc<dyn Env>) -> Self {
-        Self { root, machine, env, place: Mutex::default(), work: Arc::default() }
+    pub(super) fn new(
+        root: Root,
+        machine: Option<Machine>,
+        quarantine: Option<Quarantine>,
+        env: Arc<dyn Env>,
+    ) -> Self {
+        Self {
+            root,
+            machine,
+            env,
+            quarantine,
+            was_open: AtomicBool::new(false),
+            place: Mutex::default(),
+            work: Arc::default(),
+        }
     }
 
     /// The open directory, unless it was removed, replaced or moved away: others would not find our locks
@@ -93,6 +112,13 @@ impl LazyDirectory {
         let machine = self.machine.clone();
         let clocks = Clocks::read(&*self.env);
         let opened = self.run(move || OpenDirectory::open(&root, machine.as_ref(), clocks, access)).await?;
+
+        if opened.is_some() {
+            let is_replacement = self.was_open.swap(true, Ordering::Relaxed);
+            if is_replacement && let Some(quarantine) = &self.quarantine {
+                quarantine.begin();
+            }
+        }
 
         let directory = opened.map(Arc::new);
         lock(&self.place).clone_from(&directory);

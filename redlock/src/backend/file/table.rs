@@ -60,9 +60,13 @@ impl Locked {
 impl OpenDirectory {
     /// Locks and reads the record of `key`. `now` reads the time after the lock was taken.
     pub(super) fn take(&self, key: &Key, now: impl Fn() -> Instant) -> Result<Found> {
-        let path = self.path(key);
         let Some(file) = self.locks.open(&key.file, OFlags::RDWR)? else { return Ok(Found::Nothing) };
+        self.take_opened(file, key, now)
+    }
 
+    /// As [`take`](Self::take), for the file that had the key's name a moment ago.
+    pub(super) fn take_opened(&self, file: File, key: &Key, now: impl Fn() -> Instant) -> Result<Found> {
+        let path = self.path(key);
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
             Err(Errno::WOULDBLOCK | Errno::INTR) => return Ok(Found::Busy),

@@ -47,11 +47,18 @@ impl Opener {
 
         // The diagnosis reports a name that does not resolve.
         let resolved = shared.dialer.resolve(server).await.unwrap_or_default();
-        let (client, opened) = connect(shared, server, &resolved, credentials).await?;
+        let connection = connect(shared, server, &resolved, credentials).await?;
 
-        let heartbeats = Heartbeats::new(opened, client.session_timeout(), shared.config.touch_delay);
-        let session =
-            Session::new(client, member, Arc::clone(&shared.env), &shared.tree, shared.acls(), heartbeats);
+        let timeout = connection.client.session_timeout();
+        let heartbeats = Heartbeats::new(connection.opened, timeout, shared.config.touch_delay);
+        let session = Session::new(
+            connection,
+            member,
+            Arc::clone(&shared.env),
+            &shared.tree,
+            shared.acls(),
+            heartbeats,
+        );
 
         let (marker, identity) = set_up_step(shared, credentials, self.identify(shared, &session)).await?;
         Ok(Candidate { session, resolved, marker, identity })

@@ -83,6 +83,11 @@ impl LockRequest {
     pub(super) async fn run(self, shared: &ZooKeeperState) -> Result<Reply, NodeError> {
         let session = &*shared.session().await?;
         shared.check_ttl(session, self.ttl.get())?;
+        if matches!(self.kind, RequestKind::Acquire(_))
+            && let Some(refusal) = shared.quarantine.refusal()
+        {
+            return Ok(refusal);
+        }
         let paths = &shared.tree.name(&self.name);
 
         // A pin is needed only after a sweep has made an attempt fail.

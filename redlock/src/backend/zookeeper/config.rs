@@ -11,6 +11,7 @@ use crate::backend::common::login::Login;
 use crate::backend::common::tls_files::TlsProblem;
 use crate::backend::common::typos;
 use crate::id::debug_as_message;
+use crate::protocol::safety::replacement::QuarantineTimer;
 
 /// The lower limit of the connect timeout, the touch delay and the session timeout.
 const MIN_DURATION: Duration = Duration::from_millis(10);
@@ -28,6 +29,8 @@ pub struct ZooKeeperConfig {
     pub(super) session_timeout: Option<Duration>,
     pub(super) touch_delay: Duration,
     pub(super) longest_ttl: Duration,
+    /// `None`: it follows from `longest_ttl`.
+    pub(crate) quarantine: Option<QuarantineTimer>,
     /// Whether connecting must write nothing.
     pub(super) for_reader: bool,
 }
@@ -159,6 +162,7 @@ impl ZooKeeperConfig {
             session_timeout: None,
             touch_delay: Self::DEFAULT_TOUCH_DELAY,
             longest_ttl: Duration::from_secs(30),
+            quarantine: None,
             for_reader: false,
         })
     }
@@ -227,7 +231,7 @@ impl ZooKeeperConfig {
         Self { touch_delay: delay, ..self }
     }
 
-    /// How long a member may take to reply until another one is tried: 3 s by default.
+    /// How long a member may take to reply until another one is tried: 3 s by default. One that reports a backlog gets longer.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = timeout;

@@ -1,37 +1,62 @@
 //! Connects the client library to one member. It never gets a list, because it would choose any address of it, and its
 //! pauses between attempts grow without a limit.
 
+use std::fmt;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
-use futures::future::{FutureExt as _, join_all};
+use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::FuturesUnordered;
-use zookeeper_client::{Client, Error};
+use zookeeper_client::{Client, Connector, Error};
 
 use super::state::ZooKeeperState;
 use crate::backend::common::credentials::Credentials;
-use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::failure::{Failure, permanent_kind};
-use crate::backend::common::task::{sleep, within};
-use crate::env::lock;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::within;
+use crate::env::{Env, lock};
 use crate::id::Instant;
-use crate::node::{Cause, NodeErrorKind};
+use crate::node::NodeErrorKind;
 
-/// The time between two attempts at one address, while some attempt hangs.
-pub(super) const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// An attempt that hangs gets this many others beside it.
-const MAX_RETRIES: u32 = 2;
+/// A busy server gets this many connect timeouts to grant a session.
+const BUSY_TIMEOUTS: u32 = 3;
 /// The head start of one address of a name before the next one is tried as well.
 const TARGET_DELAY: Duration = Duration::from_millis(250);
+
+/// One address at which sessions are requested.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Target {
+    pub(super) member: Endpoint,
+    /// One of several addresses of the member's name. `None`: the client library resolves the name.
+    pub(super) address: Option<SocketAddr>,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.address {
+            Some(address) => address.fmt(f),
+            None => self.member.fmt(f),
+        }
+    }
+}
+
+/// A granted session.
+pub(super) struct Connection {
+    pub(super) client: Client,
+    pub(super) target: Target,
+    /// A time before its request.
+    pub(super) opened: Instant,
+}
 
 /// The reason why a member has given no session.
 #[derive(Debug, Clone)]
 pub(super) enum ConnectError {
-    /// The client library does not report the reason. [`diagnose`] finds it.
+    /// The client library does not report the reason, so a diagnosis must find it.
     Unexplained,
+    TimedOut,
     Failed(Failure),
 }
 
@@ -55,52 +80,50 @@ pub(super) async fn credentials(shared: &ZooKeeperState) -> Result<Option<Creden
     Ok(last.clone())
 }
 
-/// The silence after which the client leaves a member. Without another one to turn to, the member gets the node timeout.
-fn silence_limit(shared: &ZooKeeperState, targets: usize) -> Duration {
+/// The silence after which the client library closes a connection. It cannot tell slow from dead, so the node decides earlier.
+fn silence_limit(shared: &ZooKeeperState) -> Duration {
     let access = &shared.config.access;
-    let Some(node_timeout) = access.node_timeout else { return access.connect_timeout };
-    if targets != 1 || shared.config.members.len() != 1 {
-        return access.connect_timeout;
-    }
 
     // Up to half of the limit passes between two pings.
-    let wanted = node_timeout.saturating_mul(2);
+    let for_requests = access.node_timeout.unwrap_or_default().saturating_mul(2);
+    let wanted = for_requests.max(access.connect_timeout.saturating_mul(BUSY_TIMEOUTS));
 
     // The client ignores a limit above 3/5 of the session timeout.
-    let max_limit = shared.config.requested() / 5 * 3;
-    wanted.min(max_limit).max(access.connect_timeout)
+    wanted.min(shared.config.requested() / 5 * 3)
 }
 
-/// Opens a session at one of the `resolved` addresses of a member. Also returns a time before its request.
+/// Opens a session at one of the `resolved` addresses of a member.
 pub(super) async fn connect(
     shared: &ZooKeeperState,
     member: &Endpoint,
     resolved: &[SocketAddr],
     credentials: Option<&Credentials>,
-) -> Result<(Client, Instant), ConnectError> {
-    let targets = targets(shared, member, resolved);
-    let limit = silence_limit(shared, targets.len());
+) -> Result<Connection, ConnectError> {
     greet(shared, member).await?;
 
-    let mut untried = targets.iter();
+    let mut untried = targets(shared, member, resolved).into_iter();
     let mut attempts = FuturesUnordered::new();
     let mut error = ConnectError::Unexplained;
     loop {
         if let Some(target) = untried.next() {
-            attempts.push(connect_repeatedly(shared, target, limit, credentials));
+            attempts.push(async move {
+                let attempt = prepare(shared, target.clone(), silence_limit(shared), credentials).await?;
+                shared.attempts.run(&shared.dialer, &target, attempt).await
+            });
         }
 
         let Some(finished) = within(&*shared.env, TARGET_DELAY, attempts.next()).await else { continue };
         match finished {
             Some(Ok(connected)) => return Ok(connected),
             Some(Err(ConnectError::Unexplained)) => {}
+            Some(Err(ConnectError::TimedOut)) if matches!(error, ConnectError::Failed(_)) => {}
             Some(Err(failed)) => error = failed,
             None => return Err(error),
         }
     }
 }
 
-/// Makes a single attempt at one address of a member. With TLS, the client library chooses the address.
+/// Opens a session for an operator's check, which needs several at once. With TLS, the client library chooses the address.
 pub(super) async fn connect_at(
     shared: &ZooKeeperState,
     member: &Endpoint,
@@ -110,10 +133,9 @@ pub(super) async fn connect_at(
     greet(shared, member).await?;
 
     let access = &shared.config.access;
-    let target =
-        if access.tls.is_some() { format!("tcp+tls://{member}") } else { format!("tcp://{address}") };
-    let (client, _) = connect_once(shared, &target, access.connect_timeout, credentials).await?;
-    Ok(client)
+    let target = Target { member: member.clone(), address: access.tls.is_none().then_some(address) };
+    let attempt = prepare(shared, target, access.connect_timeout, credentials).await?;
+    Ok(attempt.await?.client)
 }
 
 /// Fails unless the member may get the password. The client library sends it before any reply.
@@ -127,57 +149,25 @@ async fn greet(shared: &ZooKeeperState, member: &Endpoint) -> Result<(), Failure
 
 /// The client library resolves a name itself, but never gets past an address that drops packets. So several addresses
 /// of a name are tried one by one, unless TLS needs the name.
-fn targets(shared: &ZooKeeperState, member: &Endpoint, resolved: &[SocketAddr]) -> Vec<String> {
-    if shared.config.access.tls.is_some() {
-        return vec![format!("tcp+tls://{member}")];
-    }
-    if resolved.len() <= 1 {
-        return vec![format!("tcp://{member}")];
+pub(super) fn targets(shared: &ZooKeeperState, member: &Endpoint, resolved: &[SocketAddr]) -> Vec<Target> {
+    let target = |address| Target { member: member.clone(), address };
+    if shared.config.access.tls.is_some() || resolved.len() <= 1 {
+        return vec![target(None)];
     }
 
     // A random start spreads the clients.
-    let mut targets: Vec<_> = resolved.iter().map(|address| format!("tcp://{address}")).collect();
+    let mut targets: Vec<_> = resolved.iter().copied().map(Some).map(target).collect();
     targets.rotate_left((shared.env.jitter() % resolved.len() as u64) as usize);
     targets
 }
 
-/// An attempt that began during an outage may hang beyond its end. It still goes on, because its server may only be
-/// distant.
-async fn connect_repeatedly(
+/// Returns an attempt that begins when it is polled.
+async fn prepare(
     shared: &ZooKeeperState,
-    target: &str,
-    limit: Duration,
-    credentials: Option<&Credentials>,
-) -> Result<(Client, Instant), ConnectError> {
-    let retry = |number| async move {
-        sleep(&*shared.env, RETRY_INTERVAL * number).await;
-        connect_once(shared, target, limit, credentials).await
-    };
-    let mut retries: FuturesUnordered<_> = (1..=MAX_RETRIES).map(retry).collect();
-    let mut first = Box::pin(connect_once(shared, target, limit, credentials));
-
-    loop {
-        tokio::select! {
-            biased;
-            result = &mut first => return result,
-            Some(result) = retries.next() => {
-                if result.is_ok() {
-                    return result;
-                }
-            }
-        }
-    }
-}
-
-async fn connect_once(
-    shared: &ZooKeeperState,
-    target: &str,
+    target: Target,
     silence_limit: Duration,
     credentials: Option<&Credentials>,
-) -> Result<(Client, Instant), ConnectError> {
-    /// The connection, the session and the login each get one timeout.
-    const STEPS: u32 = 3;
-
+) -> Result<BoxFuture<'static, Result<Connection, ConnectError>>, Failure> {
     let mut connector = Client::connector()
         .with_session_timeout(shared.config.requested())
         .with_connection_timeout(silence_limit)
@@ -191,13 +181,26 @@ async fn connect_once(
         connector = connector.with_tls(options);
     }
 
+    let access = &shared.config.access;
+    let scheme = if access.tls.is_some() { "tcp+tls" } else { "tcp" };
+    let timeout = access.connect_timeout.saturating_mul(BUSY_TIMEOUTS);
+    Ok(request_session(Arc::clone(&shared.env), connector, scheme, target, timeout).boxed())
+}
+
+async fn request_session(
+    env: Arc<dyn Env>,
+    connector: Connector,
+    scheme: &str,
+    target: Target,
+    timeout: Duration,
+) -> Result<Connection, ConnectError> {
     // The session's life counts from here, before anything is sent.
-    let opened = shared.env.now();
-    let timeout = shared.config.access.connect_timeout.saturating_mul(STEPS);
+    let opened = env.now();
+    let url = format!("{scheme}://{target}");
 
     // The first client of a process starts a reactor, and panics if that lacks a thread or a descriptor.
-    let connecting = AssertUnwindSafe(connector.connect(target)).catch_unwind();
-    let connected = match within(&*shared.env, timeout, connecting).await {
+    let connecting = AssertUnwindSafe(connector.connect(&url)).catch_unwind();
+    let connected = match within(&*env, timeout, connecting).await {
         Some(Ok(connected)) => connected,
         Some(Err(_panic)) => {
             let detail = "the client cannot start; does the process lack threads or file descriptors?";
@@ -207,87 +210,9 @@ async fn connect_once(
     };
 
     match connected {
-        Ok(client) => Ok((client, opened)),
-        Err(Error::NoHosts | Error::Timeout | Error::ConnectionLoss | Error::Custom(_)) => {
-            Err(ConnectError::Unexplained)
-        }
+        Ok(client) => Ok(Connection { client, target, opened }),
+        Err(Error::Timeout) => Err(ConnectError::TimedOut),
+        Err(Error::NoHosts | Error::ConnectionLoss | Error::Custom(_)) => Err(ConnectError::Unexplained),
         Err(error) => Err(Failure::from(error).into()),
     }
-}
-
-/// The failure of a node whose members have all failed with these errors.
-pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>) -> Failure {
-    let mut failures = Vec::new();
-    for error in errors {
-        if let ConnectError::Failed(failure) = error {
-            failures.push(failure);
-        }
-    }
-
-    // A refused login says more than a dead member.
-    match failures.into_iter().min_by_key(|failure| failure.kind.is_transient()) {
-        Some(failure) => failure,
-        None => find_reasons(shared).await,
-    }
-}
-
-/// Finds out why no member could be reached, since the client library does not report it.
-async fn find_reasons(shared: &ZooKeeperState) -> Failure {
-    let no_session = match shared.config.access.tls {
-        Some(_) => "TLS works, but no session was granted; does the ensemble have a leader?",
-        None if shared.dialer.was_accepted() => {
-            "it accepts connections but grants no session; does the ensemble have a leader?"
-        }
-        None => {
-            "it accepts connections but grants no session; does the ensemble have a leader, and is it \
-             ZooKeeper without TLS? With TLS, write zookeepers://"
-        }
-    };
-
-    let may_need_tls = shared.config.access.tls.is_none() && !shared.dialer.was_accepted();
-    let cause = if may_need_tls { Cause::SchemeInDoubt } else { Cause::CannotServe };
-
-    let attempts = shared.config.members.iter().map(|member| async move {
-        let failure = match reach(&shared.dialer, member).await {
-            Ok(()) => Failure::new(NodeErrorKind::NotReady, no_session).with_cause(cause),
-            Err(failure) => failure,
-        };
-        failure.about(&member.to_string())
-    });
-    let failures = join_all(attempts).await;
-
-    // The members' own failures are more precise than the error of the client library.
-    let reported = Failure::from(Error::NoHosts);
-    let is_any_not_ready = failures.iter().any(|failure| failure.kind == NodeErrorKind::NotReady);
-    let kind = match permanent_kind(failures.iter().map(|failure| failure.kind)) {
-        Some(permanent) => permanent,
-        None if is_any_not_ready => NodeErrorKind::NotReady,
-        None => reported.kind,
-    };
-
-    let cause = Cause::of_members(failures.iter().map(|failure| failure.cause));
-    let reasons: Vec<_> = failures.into_iter().map(|failure| failure.detail).collect();
-    Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; "))).with_cause(cause)
-}
-
-/// Opens a connection and closes it. A ZooKeeper without TLS ends a handshake by closing the connection. So does
-/// one at its connection limit, so that counts as an error of TLS only until a session has worked.
-async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<(), Failure> {
-    let addresses = dialer.resolve(member).await?;
-    let (_stream, _) = dialer.open_tcp(addresses).await?;
-
-    #[cfg(feature = "_tls")]
-    if let Some(tls) = dialer.current_tls().await {
-        let handshake = crate::backend::common::tls::handshake(tls.config.clone(), &member.host, _stream);
-        let classified = async {
-            match handshake.await {
-                Err(failure) if !dialer.was_accepted() => {
-                    Err(Failure { kind: NodeErrorKind::Tls, ..failure })
-                }
-                result => result,
-            }
-        };
-        dialer.step("the TLS handshake", classified).await?;
-    }
-    Ok(())
 }

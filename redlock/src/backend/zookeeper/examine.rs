@@ -37,6 +37,7 @@ pub(super) async fn examine(
     if let [only] = &shared.config.members[..] {
         examination.host = Some(only.host.to_string());
     }
+    examination.quarantine = shared.quarantine.left();
     examination.clock = shared.clock();
     examination.round_trips = round_trips;
     examination.address_check =

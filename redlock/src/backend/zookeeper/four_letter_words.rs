@@ -6,16 +6,81 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
+use super::connect::Target;
 use super::state::ZooKeeperState;
+use crate::backend::common::dial::{Dialer, Stream};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
+use crate::node::Cause;
 
 /// Longer replies are cut off.
 const MAX_REPLY_BYTES: u64 = 64 * 1_024;
 /// The wait for a member that may be absent. It leaves time for the rest of an examination.
-const TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
 /// A part of the reply of a member that has no leader.
 const NOT_SERVING: &str = "not currently serving";
+
+/// The state of a server, as a new connection shows it without a session.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Load {
+    /// It has replied to all of its requests.
+    Idle,
+    Busy(Backlog),
+    NoLeader,
+    /// Nothing listens at its port.
+    Refused,
+    /// The connection has ended without a report, as at the limit `maxClientCnxns`.
+    Unknown,
+    /// No connection was made.
+    Silent,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Backlog {
+    pub(super) requests: u64,
+    /// The number of the latest applied write.
+    pub(super) zxid: u64,
+}
+
+impl Load {
+    pub(super) fn is_serving(self) -> bool {
+        matches!(self, Self::Idle | Self::Busy(_))
+    }
+
+    fn parse(text: &str) -> Self {
+        if text.contains(NOT_SERVING) {
+            return Self::NoLeader;
+        }
+
+        let field = |name| text.lines().find_map(|line| line.strip_prefix(name));
+        let requests = field("Outstanding: ").and_then(|number| number.parse().ok());
+        let zxid = field("Zxid: 0x").and_then(|number| u64::from_str_radix(number, 16).ok());
+        match requests.zip(zxid) {
+            Some((0, _)) => Self::Idle,
+            Some((requests, zxid)) => Self::Busy(Backlog { requests, zxid }),
+            None => Self::Unknown,
+        }
+    }
+}
+
+/// Asks a server for its load, which needs neither its disk nor its leader. Hangs while the server is frozen.
+pub(super) async fn load(dialer: &Dialer, target: &Target) -> Load {
+    let opened = match target.address {
+        Some(address) => dialer.open_at(&target.member, vec![address]).await,
+        None => dialer.open(&target.member).await,
+    };
+
+    match opened {
+        Ok((stream, _)) => load_on(stream).await,
+        Err(failure) if failure.cause == Cause::Refused => Load::Refused,
+        Err(failure) if failure.cause.is_reaction() => Load::Unknown,
+        Err(_) => Load::Silent,
+    }
+}
+
+pub(super) async fn load_on(stream: Stream) -> Load {
+    exchange(stream, b"srvr").await.map_or(Load::Unknown, |text| Load::parse(&text))
+}
 
 /// The version of the member with this index.
 pub(super) async fn version(shared: &ZooKeeperState, member: usize) -> Result<String, String> {
@@ -80,8 +145,13 @@ async fn reports(shared: &ZooKeeperState, server: &Endpoint, words: &str) -> boo
 
 async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
     let (stream, _) = shared.dialer.open(member).await.map_err(std::io::Error::other)?;
+    exchange(stream, word).await
+}
+
+async fn exchange(stream: Stream, word: &[u8]) -> std::io::Result<String> {
     let mut stream = stream.boxed();
     stream.write_all(word).await?;
+    stream.flush().await?;
 
     let mut reply = Vec::new();
     stream.take(MAX_REPLY_BYTES).read_to_end(&mut reply).await?;
@@ -108,5 +178,19 @@ mod tests {
         assert_eq!(parse(text).unwrap(), "3.8.0");
         assert!(parse("srvr is not executed because it is not in the whitelist.\n").is_err());
         assert!(parse("This ZooKeeper instance is not currently serving requests\n").is_err());
+    }
+
+    #[test]
+    fn load_needs_a_complete_report() {
+        assert_eq!(Load::parse("Outstanding: 0\nZxid: 0x1f\n"), Load::Idle);
+        assert_eq!(
+            Load::parse("Outstanding: 12\nZxid: 0x1f\n"),
+            Load::Busy(Backlog { requests: 12, zxid: 31 })
+        );
+        assert_eq!(
+            Load::parse("This ZooKeeper instance is not currently serving requests\n"),
+            Load::NoLeader
+        );
+        assert_eq!(Load::parse("Outstanding: 0"), Load::Unknown);
     }
 }

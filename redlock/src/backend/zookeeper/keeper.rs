@@ -7,26 +7,26 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::stream::FuturesUnordered;
-use futures::{FutureExt as _, StreamExt as _};
+use futures::FutureExt as _;
 use zookeeper_client::SessionState;
 
-use super::connect::{connect, credentials};
+use super::attempts::until_closed;
 use super::moves::until_moved;
 use super::session::Session;
+use super::silence::until_silent;
 use super::state::ZooKeeperState;
 use super::survey::Survey;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, keep_connected};
-use crate::backend::common::silence::{self, Ttls};
 use crate::backend::common::task::within;
 use crate::env::lock;
-use crate::id::Ttl;
 use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry::Link;
 
 /// How long the closing of a session is waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
+/// The same for a shutdown. A frozen member delays each one by this time.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The session that a survey has chosen.
 struct Chosen<'a> {
@@ -42,6 +42,8 @@ enum End {
     Broken(Failure),
     /// It must not be used again.
     Unusable(Failure),
+    /// The client was shut down.
+    Idle,
 }
 
 /// Runs until the node is dropped.
@@ -66,16 +68,11 @@ impl Drop for CloseOnDrop {
 
         let Some(session) = session else { return };
         session.close_on_drop();
-        let mut states = session.client.state_watcher();
+        let closed = until_closed(session.client.state_watcher());
 
         // Keep the environment alive until the servers have learnt of the close.
         let env = Arc::clone(&self.0.env);
         self.0.env.spawn(Box::pin(async move {
-            let closed = async {
-                while !states.state().is_terminated() {
-                    states.changed().await;
-                }
-            };
             within(&*env, CLOSE_TIMEOUT, closed).await;
         }));
     }
@@ -87,23 +84,55 @@ async fn run_session<'a>(
     link: &Link,
     broken: &Mutex<Option<Chosen<'a>>>,
 ) -> Failure {
-    let mut chosen = match open(shared, broken).boxed().await {
-        Ok(chosen) => chosen,
-        Err(failure) => return shared.dialer.on_failure(failure.with_effect(Effect::None)),
-    };
+    loop {
+        let mut chosen = match open(shared, broken).boxed().await {
+            Ok(chosen) => chosen,
+            Err(failure) => return shared.dialer.on_failure(failure.with_effect(Effect::None)),
+        };
 
-    shared.dialer.on_accepted();
-    let _up = link.up();
-    shared.state.set(ConnectionState::Connected(Arc::clone(&chosen.session)));
+        shared.dialer.on_accepted();
+        let _up = link.up();
+        shared.state.set(ConnectionState::Connected(Arc::clone(&chosen.session)));
 
-    let end = serve(shared, &mut chosen).boxed().await;
-    chosen.session.interrupt();
-    match end {
-        End::Broken(failure) => {
-            *lock(broken) = Some(chosen);
-            failure
+        let end = serve(shared, &mut chosen).boxed().await;
+        chosen.session.interrupt();
+        match end {
+            End::Broken(failure) => {
+                *lock(broken) = Some(chosen);
+                return failure;
+            }
+            End::Unusable(failure) => return failure,
+            End::Idle => chosen.session.forget_locks(),
         }
-        End::Unusable(failure) => failure,
+
+        // The next request waits for a new session, as the first one did.
+        shared.state.set(ConnectionState::Connecting);
+        drop(chosen);
+        let _ = shared.needs_session.subscribe().wait_for(|&is_needed| is_needed).await;
+    }
+}
+
+/// Closes the session unless it has a lock. Also waits for those that a survey has not chosen.
+pub(super) async fn close_if_idle(shared: &ZooKeeperState) {
+    if !shared.leases.is_empty() || shared.state.now().session().is_none() {
+        return;
+    }
+
+    shared.needs_session.send_replace(false);
+    within(&*shared.env, SHUTDOWN_TIMEOUT, shared.attempts.until_all_closed()).await;
+}
+
+/// Completes when a shutdown has left the session without a lock or a request.
+async fn until_idle(shared: &ZooKeeperState, session: &Session) -> End {
+    let mut needs_session = shared.needs_session.subscribe();
+
+    // The sender lives in `shared`, so waiting cannot fail.
+    loop {
+        let _ = needs_session.changed().await;
+        session.until_requests_end().await;
+        if !*needs_session.borrow() && shared.leases.is_empty() {
+            return End::Idle;
+        }
     }
 }
 
@@ -143,6 +172,7 @@ async fn serve(shared: &ZooKeeperState, chosen: &mut Chosen<'_>) -> End {
     tokio::select! {
         biased;
         end = until_disconnected(session) => end,
+        end = until_idle(shared, session) => end,
         contradicted = survey.until_contradicted(session.member) => End::Unusable(contradicted),
         failure = send_heartbeats(shared, session) => End::Unusable(failure),
         silent = until_silent(shared, session) => End::Broken(silent),
@@ -168,52 +198,6 @@ async fn until_disconnected(session: &Session) -> End {
         }
     };
     End::Unusable(Failure::new(NodeErrorKind::Disconnected, reason))
-}
-
-async fn until_silent(shared: &ZooKeeperState, session: &Session) -> Failure {
-    let ttls = Ttls::default();
-    let ping = || {
-        // Znodes last as long as their session. So that is the TTL which excuses a slow member.
-        if let Ok(ttl) = Ttl::new(session.timeout) {
-            ttls.note(ttl);
-        }
-
-        // An error is a reply too, or `until_disconnected` reports it.
-        session.client.check_stat(&session.marker).map(|_| Ok(()))
-    };
-
-    let has_waiting = || session.has_running_requests();
-    let pings = (ping, || is_overtaken(shared, session.member).boxed());
-    silence::until_silent(
-        &*shared.env,
-        &shared.config.access,
-        &ttls,
-        has_waiting,
-        || session.replies(),
-        pings,
-    )
-    .await
-}
-
-/// Whether any member grants a new session, or the silent one fails to. Neither happens while the ensemble is only slow.
-async fn is_overtaken(shared: &ZooKeeperState, silent: usize) -> bool {
-    let Ok(credentials) = credentials(shared).await else { return false };
-    let credentials = credentials.as_ref();
-
-    let mut attempts = FuturesUnordered::new();
-    for (index, member) in shared.config.members.iter().enumerate() {
-        attempts.push(async move {
-            let Ok(resolved) = shared.dialer.resolve(member).await else { return false };
-            connect(shared, member, &resolved, credentials).await.is_ok() || index == silent
-        });
-    }
-
-    while let Some(has_reacted) = attempts.next().await {
-        if has_reacted {
-            return true;
-        }
-    }
-    false
 }
 
 /// Sends heartbeats, so that there is always a recent one. Completes if only a new session can grant locks.

@@ -60,6 +60,10 @@ impl Leases {
         lock(&self.ends).of.get(&(name.clone(), owner)).copied()
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        lock(&self.ends).of.is_empty()
+    }
+
     /// The lock certainly does not exist.
     pub(super) fn forget(&self, name: &LockName, owner: OwnerToken) {
         lock(&self.ends).of.remove(&(name.clone(), owner));
@@ -101,6 +105,8 @@ mod tests {
         assert_eq!(leases.due(at(15)), (vec![], Some(at(20))));
         assert_eq!(leases.due(at(20)), (vec![(name.clone(), one)], Some(at(30))));
         leases.postpone(&name, one, at(40));
+        // An extension may have come between the failed removal and this call.
+        leases.postpone(&name, one, at(25));
         leases.forget(&name, two);
         assert_eq!(leases.due(at(30)), (vec![], Some(at(40))));
         assert_eq!(leases.end(&name, two), None);

@@ -61,7 +61,7 @@ async fn shows_marker(
     addresses: Vec<SocketAddr>,
 ) -> Result<bool, ConnectError> {
     let credentials = credentials(shared).await?;
-    let (client, _) = connect(shared, member, &addresses, credentials.as_ref()).await?;
+    let client = connect(shared, member, &addresses, credentials.as_ref()).await?.client;
 
     client.sync(&session.marker).await.map_err(Failure::from)?;
     let marker = client.check_stat(&session.marker).await.map_err(Failure::from)?;

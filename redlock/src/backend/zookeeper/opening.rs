@@ -1,6 +1,6 @@
 //! Sets a session up: leaves its marker, and fences off what earlier sessions of this node still have under way.
 
-use futures::future::{join3, join4};
+use futures::future::{join, join3, join4};
 use zookeeper_client::{Client, CreateMode, Error};
 
 use super::candidate::Candidate;
@@ -12,7 +12,7 @@ use crate::backend::common::credentials::Credentials;
 use crate::backend::common::failure::Failure;
 use crate::env::fresh_owner;
 use crate::id::Instant;
-use crate::node::{Identity, NodeError, NodeErrorKind};
+use crate::node::{NodeError, NodeErrorKind};
 
 /// The ephemeral znode of a session.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ pub(super) async fn activate(
 ) -> Result<(), Failure> {
     let session = &chosen.session;
     let Some(marker) = &chosen.marker else {
-        shared.saw_identity(Identity { instance: chosen.identity.id.clone(), ..Identity::default() });
+        shared.saw_id(chosen.identity.id.clone());
         return set_up_step(shared, credentials, check_access(shared, session)).await;
     };
 
@@ -158,6 +158,13 @@ async fn read_top(shared: &ZooKeeperState, client: &Client) -> Result<(), Failur
     let top = shared.tree.top();
     let swept = shared.tree.swept();
 
+    // A creation is a write to the servers' disks, even if it fails.
+    let (stored, swept_stat) = join(client.get_data(&top), client.check_stat(&swept)).await;
+    if let Some(((data, _), _)) = found(stored)?.zip(swept_stat?) {
+        shared.saw_top(number(&data));
+        return Ok(());
+    }
+
     // The requests are sent in this order. Outside of an `async` block, the read would be sent first.
     let (has_top, has_swept, read) = join3(
         create_if_missing(shared, client, &top, b"0"),
@@ -191,8 +198,6 @@ async fn identify(shared: &ZooKeeperState, client: &Client) -> Result<(), Failur
         create_if_missing(shared, client, &path, random.to_hex().as_bytes()).await?;
     };
 
-    // The version is read only when somebody wants to know it.
-    let id = String::from_utf8_lossy(&data).into_owned();
-    shared.saw_identity(Identity { instance: Some(id), ..Identity::default() });
+    shared.saw_id(Some(String::from_utf8_lossy(&data).into_owned()));
     Ok(())
 }

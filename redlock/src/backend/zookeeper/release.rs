@@ -98,6 +98,7 @@ impl ZooKeeperState {
 
         let counter = seen.counter_value();
         let Some(lock) = seen.lock else {
+            self.quarantine.validate_vacancy().map_err(|failure| failure.to_error(&self.address))?;
             return Ok(Inspection::new(false, None).with_counter(counter));
         };
 

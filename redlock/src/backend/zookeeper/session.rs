@@ -9,6 +9,7 @@ use tokio::sync::{Notify, OnceCell, watch};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter, SessionState, Stat};
 
 use super::clash::Above;
+use super::connect::{Connection, Target};
 use super::heartbeats::Heartbeats;
 use super::paths::{NamePaths, Tree};
 use super::record::{Counter, Holder};
@@ -23,6 +24,7 @@ pub(super) struct Session {
     pub(super) client: Client,
     /// The index of the configured address that it uses.
     pub(super) member: usize,
+    pub(super) target: Target,
     env: Arc<dyn Env>,
     /// The path of the session's marker, an ephemeral znode. Every write checks its version. Once that has
     /// changed, earlier requests of the session can no longer take effect.
@@ -90,18 +92,20 @@ pub(super) struct StoredLock {
 
 impl Session {
     pub(super) fn new(
-        client: Client,
+        connection: Connection,
         member: usize,
         env: Arc<dyn Env>,
         tree: &Tree,
         acls: Acls<'static>,
         heartbeats: Heartbeats,
     ) -> Self {
+        let Connection { client, target, .. } = connection;
         let timeout = client.session_timeout();
         let id = format!("{:016x}", client.session_id().0);
         Self {
             client,
             member,
+            target,
             closing: Mutex::new(Closing::NotBefore(env.now())),
             env,
             marker: tree.session(&id),
@@ -123,6 +127,11 @@ impl Session {
         }
     }
 
+    /// Records that all of its locks so far have ended.
+    pub(super) fn forget_locks(&self) {
+        *lock(&self.closing) = Closing::NotBefore(self.env.now());
+    }
+
     pub(super) fn close_on_drop(&self) {
         *lock(&self.closing) = Closing::AtOnce;
     }
@@ -139,6 +148,10 @@ impl Session {
 
     pub(super) fn has_running_requests(&self) -> bool {
         self.interruption.receiver_count() > 0
+    }
+
+    pub(super) async fn until_requests_end(&self) {
+        self.interruption.closed().await;
     }
 
     pub(super) fn count_reply(&self) {

@@ -5,8 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use futures::future::join;
+use tokio::sync::watch;
 use zookeeper_client::{Acls, MultiWriteResult};
 
+use super::attempts::Attempts;
 use super::config::ZooKeeperConfig;
 use super::leases::Leases;
 use super::opening::number;
@@ -19,12 +21,14 @@ use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::failure::Failure;
+use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::reconnect::Connectivity;
 use crate::env::{Env, lock};
-use crate::id::Instant;
+use crate::id::{Instant, Ttl};
 use crate::node::{ClockReading, Effect, Identity, NodeError, NodeErrorKind};
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::history::History;
+use crate::protocol::safety::replacement::{QuarantineTimer, has_lost_id};
 
 pub(super) struct ZooKeeperState {
     pub(super) address: Arc<str>,
@@ -38,6 +42,10 @@ pub(super) struct ZooKeeperState {
     pub(super) woken: WokenWaiters,
     pub(super) used: UsedNames,
     pub(super) state: Connectivity<Session>,
+    /// False from a shutdown until the next request.
+    pub(super) needs_session: watch::Sender<bool>,
+    pub(super) attempts: Attempts,
+    pub(super) quarantine: Quarantine,
     pub(super) strays: StrayLog,
     pub(super) last_credentials: Mutex<Option<Credentials>>,
     history: Mutex<History>,
@@ -53,6 +61,9 @@ impl ZooKeeperState {
     pub(super) fn new(config: ZooKeeperConfig, dialer: Arc<Dialer>, protections: Protections) -> Self {
         let env = Arc::clone(&dialer.env);
         let address: Arc<str> = config.address().into();
+        let timer = config
+            .quarantine
+            .unwrap_or_else(|| QuarantineTimer::with_defaults(Ttl::new(config.longest_ttl).ok()));
         Self {
             dispatch: Dispatch::new(&address, &env),
             tree: Tree::new(&config.folder, &config.prefix),
@@ -60,6 +71,9 @@ impl ZooKeeperState {
             woken: WokenWaiters::default(),
             used: UsedNames::default(),
             state: Connectivity::new(),
+            needs_session: watch::Sender::new(true),
+            attempts: Attempts::default(),
+            quarantine: Quarantine::new(&address, &env, timer),
             strays: StrayLog::default(),
             last_credentials: Mutex::default(),
             history: Mutex::default(),
@@ -77,6 +91,10 @@ impl ZooKeeperState {
 
     /// Returns the connected session. Waits only for the first attempt to connect.
     pub(super) async fn session(&self) -> Result<Arc<Session>, NodeError> {
+        if !*self.needs_session.borrow() {
+            self.needs_session.send_replace(true);
+        }
+
         let session = self.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
         if !session.is_connected() {
             let detail = "not connected to any member of the ensemble at the moment";
@@ -194,8 +212,18 @@ impl ZooKeeperState {
         lock(&self.identity).clone()
     }
 
-    pub(super) fn saw_identity(&self, identity: Identity) {
-        *lock(&self.identity) = identity;
+    /// Notes the id that a new session has read, before that session serves.
+    pub(super) fn saw_id(&self, id: Option<String>) {
+        if has_lost_id(self.identity().instance.as_deref(), id.as_deref()) {
+            self.quarantine.begin();
+        }
+
+        // The version is read only when somebody wants to know it.
+        *lock(&self.identity) = Identity { instance: id, ..Identity::default() };
+    }
+
+    pub(super) fn saw_version(&self, version: Option<String>) {
+        lock(&self.identity).version = version;
     }
 
     /// Notes the bound of all counters, which never falls.

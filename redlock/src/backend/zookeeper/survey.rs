@@ -11,7 +11,8 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
 use super::candidate::{Candidate, Opener};
-use super::connect::{self, ConnectError, RETRY_INTERVAL};
+use super::connect::{self, ConnectError};
+use super::diagnosis::diagnose;
 use super::four_letter_words;
 use super::identity::{EnsembleIdentity, WORDING};
 use super::opening::activate;
@@ -27,6 +28,10 @@ use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
 
 /// The wait for an address that looks like a member, from the first reply. A second ensemble can be on the same hosts.
 const LISTED_WAIT: Duration = Duration::from_millis(500);
+/// The pause between attempts at a failed address, while the others have not decided.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The average pause before a starting node tries full members again.
+const FULL_PAUSE: Duration = Duration::from_millis(250);
 /// The pause between attempts at a failed address, while a session is in use without a majority of replies.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -45,6 +50,8 @@ pub(super) struct Survey<'a> {
     candidates: Vec<Candidate>,
     /// The end of [`LISTED_WAIT`]. `None` before the first reply.
     listed_from: Option<Instant>,
+    /// The end of the attempts at full members. `None` until all addresses have failed.
+    retry_until: Option<Instant>,
 }
 
 impl<'a> Survey<'a> {
@@ -59,6 +66,7 @@ impl<'a> Survey<'a> {
             errors: vec![None; count],
             candidates: Vec::new(),
             listed_from: None,
+            retry_until: None,
         };
 
         // A random order spreads the clients over members that are equally fast.
@@ -121,25 +129,33 @@ impl<'a> Survey<'a> {
             match self.compare() {
                 Agreement::Agreed { members, .. } => return Ok(members),
                 Agreement::Conflict { first, second } => return Err(self.conflict(first, second)),
-                Agreement::Unknown => self.diagnose().await?,
+                Agreement::Unknown => self.retry_or_fail().await?,
                 Agreement::Undecided => self.await_outcome(listed_from).await,
             }
         }
     }
 
-    /// Fails with the reasons of all addresses. Finding them can take long, so the attempts go on meanwhile.
-    async fn diagnose(&mut self) -> Result<(), Failure> {
-        let diagnosis = connect::diagnose(self.shared, self.errors.iter().flatten().cloned().collect());
-        let granted = async {
-            while self.candidates.is_empty() {
-                self.await_outcome(None).await;
+    /// Fails with the reasons of all addresses, unless the node is starting and a member may only be full.
+    async fn retry_or_fail(&mut self) -> Result<(), Failure> {
+        self.attempts.clear();
+
+        // A diagnosis takes connections too, so only the first and the last round get one.
+        let shared = self.shared;
+        if self.retry_until.is_none_or(|end| shared.env.now() >= end) {
+            let diagnosis = diagnose(shared, self.errors.iter().flatten().cloned().collect()).await;
+
+            // Later surveys are repeated as a whole.
+            let is_starting = !shared.state.now().is_down();
+            if !diagnosis.may_be_full || !is_starting || self.retry_until.is_some() {
+                return Err(diagnosis.failure);
             }
-        };
-        tokio::select! {
-            biased;
-            failure = diagnosis => Err(failure),
-            () = granted => Ok(()),
+            self.retry_until = Some(shared.env.now().saturating_add(shared.config.access.connect_timeout));
         }
+
+        self.errors.fill(None);
+        let percent = 50 + (shared.env.jitter() % 100) as u32;
+        self.ask_again(FULL_PAUSE * percent / 100);
+        Ok(())
     }
 
     async fn await_outcome(&mut self, deadline: Option<Instant>) {
@@ -152,17 +168,17 @@ impl<'a> Survey<'a> {
         let has_returned = result.is_ok() && self.errors[*member].is_some() && self.candidates.is_empty();
         self.record(outcome, RETRY_INTERVAL);
         if has_returned {
-            self.ask_again();
+            self.ask_again(Duration::ZERO);
         }
     }
 
     /// Begins anew at each address that has not replied.
-    fn ask_again(&mut self) {
+    fn ask_again(&mut self, pause: Duration) {
         self.attempts.clear();
         for member in 0..self.replies.len() {
             if !matches!(self.replies[member], Evidence::Store(_)) {
                 self.replies[member] = Evidence::Pending;
-                self.attempt(member, Duration::ZERO);
+                self.attempt(member, pause);
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::hold::renewal::Renewal;
 use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::id::MemoryStatus;
-use crate::node::{Node, NodeError, RefusalReason, Reply};
+use crate::node::{Node, NodeError, RefusalReason, Reply, SessionOwner};
 use crate::protections::Protections;
 use crate::protocol::safety::coarse_clock::token_time;
 use crate::protocol::{DriftFactor, Quorum, Vote};
@@ -30,6 +30,7 @@ pub(crate) struct Driver {
     pub(crate) env: Arc<dyn Env>,
     /// The same object as `env`, if this is the driver of a `Locks`.
     pub(crate) supervisor: OnceLock<Arc<Supervisor>>,
+    pub(crate) session_owners: OnceLock<Vec<Arc<dyn SessionOwner>>>,
     pub(crate) quorum: Quorum,
     pub(crate) drift: DriftFactor,
     /// Whether a node holds renewals back until its replicas have them.
@@ -77,6 +78,7 @@ impl Driver {
             dispatcher: Dispatcher::new(&env, quorum, &addresses, &meters),
             env,
             supervisor: OnceLock::new(),
+            session_owners: OnceLock::new(),
             quorum,
             drift,
             awaits_replicas: nodes.iter().any(|node| node.abilities().awaits_replicas),
@@ -149,6 +151,12 @@ impl Driver {
     /// How many leases are being released.
     pub(crate) fn unsettled(&self) -> usize {
         self.unsettled.load(Ordering::SeqCst)
+    }
+
+    pub(crate) async fn close_idle_sessions(&self) {
+        for owner in self.session_owners.get().map_or(&[][..], Vec::as_slice) {
+            owner.close_idle_sessions().await;
+        }
     }
 
     /// Waits until no lease is being released.

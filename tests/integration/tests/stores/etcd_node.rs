@@ -10,6 +10,7 @@ mod counters;
 mod faults;
 mod grpc_proxy;
 mod mixed;
+mod races;
 mod relay;
 mod replies;
 mod silence;

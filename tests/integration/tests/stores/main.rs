@@ -3,6 +3,7 @@
 mod busy;
 mod conformance;
 mod connecting;
+mod emptied;
 #[cfg(feature = "etcd")]
 mod etcd_node;
 mod file_node;

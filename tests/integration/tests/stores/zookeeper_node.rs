@@ -6,9 +6,12 @@
 
 mod access;
 mod addresses;
+mod delayed;
 mod ends;
+mod overload;
 mod prefixes;
 mod queue;
+mod races;
 mod recovery;
 mod sweeps;
 mod votes;

@@ -1,9 +1,12 @@
 //! The addresses of one node must lead to one cluster.
 
-use redlock::node::NodeErrorKind;
+use redlock::env::Env as _;
+use redlock::node::{NodeErrorKind, Reply};
 use redlock::preflight::{Report, Severity};
 use redlock::testing::servers::free_port;
 use redlock::{BuildError, Locks, LocksBuilder};
+use redlock_testkit::asking::acquisition;
+use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::network::{Direction, Proxy};
 use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{LONG, fake_server};
@@ -46,8 +49,13 @@ fn hold(ensemble: &EtcdEnsemble) {
 fn assert_finds_holder(node: &Arc<EtcdNode>) {
     eventually("the holder is found", || {
         let vote = acquire(node, "held", 2, 60_000);
-        assert!(!is_granted(&vote), "a second holder");
-        vote.is_ok()
+        if vote.is_err() {
+            return false;
+        }
+
+        // A quarantine would show that the client has turned to another cluster.
+        refusal(vote, RefusalReason::Held);
+        true
     });
 }
 
@@ -109,7 +117,9 @@ fn stray_that_is_first_and_fastest_is_left_out() {
         }
         for _ in 0..5 {
             let vote = acquire(&node, "held", 2, 60_000);
-            assert!(!is_granted(&vote), "a second holder");
+            if vote.is_ok() {
+                refusal(vote, RefusalReason::Held);
+            }
         }
         assert_eq!(stray.lock_keys().unwrap(), [""; 0]);
     }
@@ -226,9 +236,13 @@ fn client_follows_the_majority_to_another_cluster() {
 
     // The client starts while only one address replies, and that one stays behind.
     network.proxies().skip(1).for_each(Proxy::crash);
-    let node = node_at(&network.reached_at(0));
+    let env = MovedEnv::new();
+    let config = EtcdConfig::new(network.reached_at(0)).unwrap().connect_timeout(CONNECT_TIMEOUT);
+    let node = EtcdNode::start(config, env.clone(), Protections::default()).unwrap();
     lock_once(&node, "a", 1);
 
+    // The twin has the same id and a higher revision.
+    lock_once(&node_at(&[address(&twin)]), "a", 1);
     hold(&twin);
     for gateway in network.proxies().skip(1) {
         replace(gateway, &twin);
@@ -236,10 +250,19 @@ fn client_follows_the_majority_to_another_cluster() {
     }
     let is_held = || block_on(Arc::clone(&node).inspect(name("held"))).is_ok_and(|found| found.held);
     eventually("the client uses the majority", is_held);
+    refusal(acquire(&node, "free", 2, 60_000), RefusalReason::Quarantined);
 
     // The cluster is restored as a whole, which gives it a new id.
     network.proxies().for_each(|gateway| replace(gateway, &other));
-    eventually("the new cluster grants", || is_granted(&acquire(&node, "held", 2, 60_000)));
+    eventually("the new cluster grants after its quarantine", || {
+        let mut request = acquisition("held", 2, 60_000);
+        request.deadline = env.now() + LONG;
+        let vote = block_on(Arc::clone(&node).acquire(request));
+        if let Ok(Reply::Refused(refusal)) = &vote {
+            env.pass(refusal.remaining.unwrap());
+        }
+        is_granted(&vote)
+    });
     assert_eq!(other.lock_keys().unwrap(), ["redlock:held"]);
 }
 
@@ -262,6 +285,9 @@ fn gateways_and_proxies_to_one_member_are_one_cluster() {
         let report = diagnose(&patient().nodes([url(&addresses)]));
         assert!(report.absent_members().is_empty() && report.worst() < Severity::Error, "{report}");
     }
+
+    let report = diagnose(&patient().nodes([format!("etcd://{}", proxies[0].address)])).to_string();
+    assert!(report.contains("gRPC proxy") && !report.contains("1 member"), "{report}");
 }
 
 #[test]
@@ -299,4 +325,39 @@ fn doctor_finds_one_name_for_several_clusters() {
             report.of(Severity::Error).any(|error| error.to_string().contains("different etcd clusters"));
         assert_eq!(is_reported, !is_one, "{report}");
     }
+}
+
+#[test]
+fn emptied_etcd_gets_a_quarantine_although_it_keeps_its_id() {
+    let [old, new] = start_with_equal_ids();
+    crate::emptied::assert_waits_after_replacement("etcd", address(&old), &address(&new));
+}
+
+#[test]
+fn reinstalled_member_is_refused_while_the_other_is_down() {
+    let [founder, second, reinstalled] = start_grown_cluster();
+    let network = gateways(&[address(&founder), address(&second)]);
+    let node = node_at(&network.reached_at(0));
+    block_on(Arc::clone(&node).examine()).unwrap();
+
+    network.proxy(0, 1).lead_to(&fake_server(drop).to_string());
+    network.proxy(0, 1).reset();
+    replace(network.proxy(0, 0), &reinstalled);
+    eventually("the conflict is found", || {
+        acquire(&node, "held", 2, 60_000).is_err_and(|error| error.kind == NodeErrorKind::Foreign)
+    });
+}
+
+#[test]
+fn first_reply_after_an_outage_is_compared_with_the_others() {
+    let [cluster, stray] = [1, 1].map(start_unsynced);
+    hold(&cluster);
+    let network = gateways(&[address(&cluster), address(&cluster), address(&stray)]);
+    network.proxies().for_each(Proxy::crash);
+    let node = node_at(&network.reached_at(0));
+    block_on(Arc::clone(&node).probe()).unwrap_err();
+
+    network.proxies().take(2).for_each(|gateway| gateway.delay(Some(millis(200)..millis(201)), 0));
+    network.proxies().for_each(Proxy::recover);
+    assert_finds_holder(&node);
 }

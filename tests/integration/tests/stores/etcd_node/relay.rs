@@ -28,7 +28,11 @@ pub(crate) struct Relay {
     shared: Arc<Shared>,
 }
 
+/// The suffix of a method, and the action before its next call.
+type Hook = (&'static str, Box<dyn FnOnce() + Send>);
+
 struct Shared {
+    hook: Mutex<Option<Hook>>,
     member: String,
     answer: Mutex<Option<Answer>>,
     /// The suffix of the methods that go to another server, and its address.
@@ -43,6 +47,7 @@ impl Relay {
         let address = listener.local_addr().unwrap().to_string();
         listener.set_nonblocking(true).unwrap();
         let shared = Arc::new(Shared {
+            hook: Mutex::default(),
             member,
             answer: Mutex::default(),
             diversion: Mutex::default(),
@@ -69,6 +74,11 @@ impl Relay {
     /// Sends the methods with this suffix to another server, also on open connections.
     pub(crate) fn divert(&self, method: &'static str, server: String) {
         *self.shared.diversion.lock().unwrap() = Some((method, server));
+    }
+
+    /// Holds back the next call of a method with this suffix, until `action` has run.
+    pub(crate) fn before_next(&self, method: &'static str, action: impl FnOnce() + Send + 'static) {
+        *self.shared.hook.lock().unwrap() = Some((method, Box::new(action)));
     }
 
     pub(crate) fn given(&self) -> usize {
@@ -109,6 +119,11 @@ async fn exchange(
     member: SendRequest<Bytes>,
     shared: Arc<Shared>,
 ) -> Result<(), h2::Error> {
+    let hook = shared.hook.lock().unwrap().take_if(|(method, _)| request.uri().path().ends_with(*method));
+    if let Some((_, action)) = hook {
+        tokio::task::spawn_blocking(action).await.unwrap();
+    }
+
     let answer = *shared.answer.lock().unwrap();
     let answer = answer.filter(|answer| request.uri().path().ends_with(answer.to));
     let (head, body) = request.into_parts();

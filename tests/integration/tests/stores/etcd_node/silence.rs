@@ -101,10 +101,14 @@ fn running_client_returns_soon_after_a_long_outage() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn slow_request_keeps_its_connection_although_status_is_denied() {
+fn slow_request_keeps_its_connection_although_pings_are_denied() {
     let ensemble = start_unsynced(1);
     let relay = Relay::to(ensemble.member(0).address());
-    relay.answers(Some(Answer { to: "Status", error: "etcdserver: permission denied", carried_out: false }));
+    relay.answers(Some(Answer {
+        to: "Health/Check",
+        error: "etcdserver: permission denied",
+        carried_out: false,
+    }));
     let locks = default_client(std::slice::from_ref(&relay.address));
     let node = &locks.nodes()[0];
     assert!(is_granted(&acquire(node, "a", 1, 15_000)));

@@ -1,11 +1,13 @@
 //! The addresses of one node must lead to one ensemble.
 
+use std::io::{Read as _, Write as _};
+
 use redlock::node::{NodeErrorKind, RefusalReason};
 use redlock::testing::servers::ZooKeeperMember;
 use redlock_testkit::asking::refusal;
 use redlock_testkit::network::{Direction, Proxy};
 use redlock_testkit::resolver::Resolver;
-use redlock_testkit::support::{LIMIT, balancer, patient, poll};
+use redlock_testkit::support::{LIMIT, balancer, fake_server, patient, poll};
 
 use super::*;
 
@@ -63,7 +65,7 @@ fn stray_is_never_used_but_a_whole_move_is_followed() {
     for gateway in [1, 2] {
         network.proxy(0, gateway).delay(Some(millis(50)..millis(51)), 0);
     }
-    let node = connected(config_at(&network.reached_at(0), "stray"));
+    let node = connected(config_at(&network.reached_at(0), "stray").longest_ttl(millis(1_000)));
     refusal(acquire(&node, "a", 2, 1_000), RefusalReason::Held);
 
     shut(&network, [1, 2]);
@@ -88,6 +90,29 @@ fn late_contradiction_ends_the_vote() {
 
     assert!(extend(&node, "a", 1, 50_000).is_err());
     assert!(one.data("/late/a/lock").unwrap().is_some(), "its holder still relies on the lock");
+}
+
+#[test]
+fn standalone_server_is_not_used_beside_a_slow_or_leaderless_address() {
+    let [one, other] = two_servers();
+    for server in [&one, &other] {
+        drop(connected(config(server, "beside")));
+    }
+
+    let network = gateways(&[&one, &other]);
+    network.proxy(0, 1).delay(Some(millis(200)..millis(201)), 0);
+    let node = start(config_at(&network.reached_at(0), "beside").connect_timeout(LIMIT));
+    assert_eq!(block_on(node.probe()).unwrap_err().kind, NodeErrorKind::Foreign);
+
+    let leaderless = fake_server(|mut client| {
+        let mut word = [0; 4];
+        if client.read_exact(&mut word).is_ok() && &word == b"srvr" {
+            let _ = client.write_all(b"This ZooKeeper instance is not currently serving requests\n");
+        }
+    });
+    let node = start(config_at(&[one.member(0).address(), leaderless.to_string()], "beside"));
+    let error = block_on(node.probe()).unwrap_err();
+    assert!(error.kind.is_transient() && error.detail.contains("lead to different"), "{error}");
 }
 
 #[test]

@@ -105,3 +105,22 @@ fn new_names_are_granted_during_a_sweep() {
         }
     });
 }
+
+#[test]
+fn shutdown_closes_only_a_session_without_locks() {
+    use redlock_testkit::support::{LIMIT, patient};
+
+    let server = ZooKeeperEnsemble::start(1).unwrap();
+    drop(connected(config(&server, "warm")));
+    let [holder, idle] =
+        [(); 2].map(|()| block_on(patient().nodes([server.url()]).ttl(LIMIT).build()).unwrap());
+    block_on(holder.lock("left").acquire()).unwrap().let_expire();
+    drop(block_on(idle.lock("released").acquire()).unwrap());
+
+    let _ = block_on(holder.shutdown(millis(500)));
+    let _ = block_on(idle.shutdown(LIMIT));
+    eventually("one session is left", || server.children("/redlock/#redlock:sessions").unwrap().len() == 1);
+
+    // A query opens a new session.
+    assert!(look(&idle.nodes()[0], "left").held);
+}

@@ -1,100 +1,15 @@
 //! The removal of unused counters lowers no token and ends no lock.
 
-use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpStream};
-use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
 use redlock_testkit::moved_env::MovedEnv;
-use redlock_testkit::support::{LIMIT, fake_server, patient};
-use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
+use redlock_testkit::support::{LIMIT, patient};
+use zookeeper_client::{Acl, Acls, AuthId, CreateMode, Permission};
 
+use super::delayed::{CHECK, COUNTER, DELETE, Delayed, SET_DATA, client, plain_client};
 use super::*;
 
-const COUNTER: &str = "/app/job";
 const SWEPT: &str = "/app/#redlock:swept";
-const CHECK: u8 = 13;
-const DELETE: u8 = 2;
-const SET_DATA: u8 = 5;
-
-fn client(url: &str, prefix: &str) -> Arc<ZooKeeperNode> {
-    let config = ZooKeeperConfig::from_url(url).unwrap().prefix(prefix).touch_delay(TOUCH_DELAY);
-    connected(config.session_timeout(Duration::from_secs(60)).connect_timeout(LIMIT))
-}
-
-fn plain_client(ensemble: &ZooKeeperEnsemble) -> (tokio::runtime::Runtime, Client) {
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let client =
-        runtime.block_on(Client::connector().with_session_timeout(LIMIT).connect(&ensemble.addresses()[0]));
-    (runtime, client.unwrap())
-}
-
-/// A client behind a proxy that holds back each transaction with one operation on [`COUNTER`].
-struct Delayed {
-    node: Arc<ZooKeeperNode>,
-    held: Receiver<Sender<()>>,
-}
-
-impl Delayed {
-    fn connect(ensemble: &ZooKeeperEnsemble, operation: u8) -> Self {
-        Self::at(ensemble, operation, COUNTER)
-    }
-
-    /// The same for another path.
-    fn at(ensemble: &ZooKeeperEnsemble, operation: u8, path: &'static str) -> Self {
-        let (server, (report, held)) = (ensemble.addresses().remove(0), mpsc::channel());
-        let address = fake_server(move |client| {
-            let _ =
-                TcpStream::connect(server).map(|server| forward(client, server, operation, path, &report));
-        });
-        Self { node: client(&format!("zookeeper://{address}"), "app"), held }
-    }
-
-    /// Runs `work`, and calls `disturb` before each such transaction. Returns the result of `work`.
-    fn disturbed<T: Send>(&self, work: impl FnOnce() -> T + Send, mut disturb: impl FnMut()) -> T {
-        thread::scope(|scope| {
-            let (work, mut count) = (scope.spawn(work), 0);
-            eventually("the work has ended", || {
-                count += self.held.try_iter().map(|_barrier| disturb()).count();
-                work.is_finished()
-            });
-            assert!(count > 0);
-            work.join().unwrap()
-        })
-    }
-
-    /// Waits for the first such transaction. It goes on when the result is dropped, and later ones pass.
-    fn barrier(self) -> Sender<()> {
-        self.held.recv_timeout(LIMIT).unwrap()
-    }
-}
-
-fn forward(
-    mut client: TcpStream,
-    mut server: TcpStream,
-    operation: u8,
-    path: &str,
-    report: &Sender<Sender<()>>,
-) -> io::Result<()> {
-    let (mut replies, mut to_client) = (server.try_clone()?, client.try_clone()?);
-    thread::spawn(move || io::copy(&mut replies, &mut to_client).and(to_client.shutdown(Shutdown::Both)));
-    // An operation has a type, a flag, the error -1 and a path.
-    let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(path.len()).unwrap()];
-    let wanted = [&header, path.as_bytes()].concat();
-    loop {
-        let mut length = [0; 4];
-        client.read_exact(&mut length)?;
-        let is_four_letter_word = length[0] != 0;
-        let mut body = vec![0; if is_four_letter_word { 0 } else { u32::from_be_bytes(length) as usize }];
-        client.read_exact(&mut body)?;
-        if body.windows(wanted.len()).any(|window| window == wanted) {
-            let (barrier, dropped) = mpsc::channel();
-            drop(report.send(barrier));
-            let _ = dropped.recv();
-        }
-        server.write_all(&[&length[..], &body].concat())?;
-    }
-}
 
 /// Acquires and releases a name. Returns the first and the last of its tokens.
 fn tokens(node: &Arc<ZooKeeperNode>, lock: &str, retention: Duration) -> (u64, u64) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{ExaminedNode, Finding, FindingKind, RestartCost, RestartEffect, Severity};
-use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, Readiness};
+use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
 use crate::id::Incarnation;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
@@ -38,11 +38,16 @@ pub struct Report {
 impl Report {
     pub(super) fn new(quorum: Quorum, examined: &[ExaminedNode], findings: Vec<Finding>) -> Self {
         let mut absent_members = Vec::new();
+        let mut obstacles = Vec::new();
         let mut processes = vec![Vec::new(); examined.len()];
         for (index, ExaminedNode { address, reply }) in examined.iter().enumerate() {
             let Ok((_, examination)) = reply else { continue };
 
             processes[index].clone_from(&examination.processes);
+            if let Some(left) = examination.quarantine {
+                let kind = ObstacleKind::Quarantined { left, alone: Some(left) };
+                obstacles.push(Obstacle { node: Arc::clone(address), kind });
+            }
             for reason in &examination.absent_members {
                 let error = NodeError::without_effect(address, NodeErrorKind::NotReady, reason.clone());
                 absent_members.push(error);
@@ -53,7 +58,7 @@ impl Report {
             quorum,
             nodes: examined.iter().map(|node| Arc::clone(&node.address)).collect(),
             findings,
-            obstacles: Vec::new(),
+            obstacles,
             snapshot: None,
             start_error: None,
             restart_costs: Vec::new(),
@@ -98,9 +103,9 @@ impl Report {
         self.findings.push(finding);
     }
 
-    /// Sets the obstacles that the nodes' markers and clocks show.
+    /// Adds the obstacles that the nodes' markers and clocks show.
     pub(crate) fn hindered_by(self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
-        Self { obstacles, snapshot: Some(snapshot), ..self }
+        Self { obstacles: [obstacles, self.obstacles].concat(), snapshot: Some(snapshot), ..self }
     }
 
     /// Adds a node whose process a running client refuses.

@@ -1,0 +1,127 @@
+//! Finds out why no member has granted a session, since the client library does not report it.
+
+use futures::future::join_all;
+use zookeeper_client::Error;
+
+use super::connect::ConnectError;
+use super::four_letter_words::{Load, TIMEOUT, load_on};
+use super::state::ZooKeeperState;
+use crate::backend::common::dial::{Dialer, Stream};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::{Failure, permanent_kind};
+use crate::backend::common::task::within;
+use crate::node::{Cause, NodeErrorKind};
+
+const LIMIT_QUESTION: &str = "does this machine have more connections to it than maxClientCnxns allows?";
+
+pub(super) struct Diagnosis {
+    pub(super) failure: Failure,
+    /// Whether a limit of connections can explain the failure.
+    pub(super) may_be_full: bool,
+}
+
+impl From<Failure> for Diagnosis {
+    fn from(failure: Failure) -> Self {
+        Self { failure, may_be_full: false }
+    }
+}
+
+/// Explains the errors of all members, which are in the order of the configuration.
+pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>) -> Diagnosis {
+    // A refused login says more than a dead member.
+    for error in &errors {
+        if let ConnectError::Failed(failure) = error
+            && !failure.kind.is_transient()
+        {
+            return failure.clone().into();
+        }
+    }
+
+    let members = shared.config.members.iter().zip(errors);
+    let diagnoses = join_all(members.map(|(member, error)| explain(&shared.dialer, member, error))).await;
+    let failures = || diagnoses.iter().map(|diagnosis| &diagnosis.failure);
+
+    // The members' own failures are more precise than the error of the client library.
+    let reported = Failure::from(Error::NoHosts);
+    let is_any_not_ready = failures().any(|failure| failure.kind == NodeErrorKind::NotReady);
+    let kind = match permanent_kind(failures().map(|failure| failure.kind)) {
+        Some(permanent) => permanent,
+        None if is_any_not_ready => NodeErrorKind::NotReady,
+        None => reported.kind,
+    };
+
+    let members = shared.config.members.iter().zip(failures());
+    let reasons: Vec<_> = members.map(|(member, failure)| format!("{member}: {failure}")).collect();
+    let failure = Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; ")));
+    Diagnosis {
+        failure: failure.with_cause(Cause::of_members(failures().map(|failure| failure.cause))),
+        may_be_full: diagnoses.iter().any(|diagnosis| diagnosis.may_be_full),
+    }
+}
+
+async fn explain(dialer: &Dialer, member: &Endpoint, error: ConnectError) -> Diagnosis {
+    match error {
+        ConnectError::Failed(failure) => return failure.into(),
+        ConnectError::TimedOut => return timed_out(dialer).into(),
+        ConnectError::Unexplained => {}
+    }
+
+    let stream = match reach(dialer, member).await {
+        Ok(stream) => stream,
+        Err(diagnosis) => return diagnosis,
+    };
+
+    // A port with TLS takes the four letters for the start of a handshake, and waits for more.
+    let load = within(&*dialer.env, TIMEOUT, load_on(stream)).await.unwrap_or(Load::Unknown);
+
+    let no_session = |reason: &str, cause| {
+        let detail = format!("it accepts connections but grants no session; {reason}");
+        Failure::new(NodeErrorKind::NotReady, detail).with_cause(cause)
+    };
+    let failure = match load {
+        Load::NoLeader => {
+            return no_session("it is starting, or has no leader", Cause::CannotServe).into();
+        }
+        Load::Unknown if !dialer.was_accepted() => {
+            let question = match dialer.access.tls {
+                Some(_) => "Does it require a client certificate (certFile, keyFile)?",
+                None => "Is it ZooKeeper without TLS? With TLS, write zookeepers://",
+            };
+            no_session(&format!("{LIMIT_QUESTION} {question}"), Cause::SchemeInDoubt)
+        }
+        _ => no_session(LIMIT_QUESTION, Cause::ConnectionLimit),
+    };
+    Diagnosis { failure, may_be_full: true }
+}
+
+fn timed_out(dialer: &Dialer) -> Failure {
+    let timeout = dialer.access.connect_timeout;
+    let detail = format!("no reply within {timeout:?} (connectTimeout) during the request for a session");
+    Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
+}
+
+/// Opens a connection. A ZooKeeper without TLS ends a handshake by closing the connection. So does
+/// one at its connection limit, so that counts as an error of TLS only until a session has worked.
+async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<Stream, Diagnosis> {
+    let addresses = dialer.resolve(member).await?;
+    let (stream, _) = dialer.open_tcp(addresses).await?;
+
+    #[cfg(feature = "_tls")]
+    if let Some(tls) = dialer.current_tls().await {
+        let handshake = crate::backend::common::tls::handshake(tls.config.clone(), &member.host, stream);
+        let mut failure = match dialer.step("the TLS handshake", handshake).await {
+            Ok(stream) => return Ok(Stream::Tls(Box::new(stream))),
+            Err(failure) => failure,
+        };
+
+        let was_closed = failure.kind != NodeErrorKind::Tls && failure.cause.is_reaction();
+        if was_closed {
+            failure.detail += &format!(" Or {LIMIT_QUESTION}");
+        }
+        if was_closed && !dialer.was_accepted() {
+            failure.kind = NodeErrorKind::Tls;
+        }
+        return Err(Diagnosis { failure, may_be_full: was_closed });
+    }
+    Ok(Stream::Tcp(stream))
+}

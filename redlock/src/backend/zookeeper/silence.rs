@@ -1,0 +1,178 @@
+//! Tells a slow member from a dead connection. The test is `srvr`, because a session would be a write to the slow disk.
+
+use std::sync::Mutex;
+use std::time::Duration;
+
+use futures::future::{FutureExt as _, pending};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+
+use super::four_letter_words::{Backlog, Load, load};
+use super::session::Session;
+use super::state::ZooKeeperState;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::silence::{self, Ttls};
+use crate::backend::common::task::{sleep, within};
+use crate::env::lock;
+use crate::id::Ttl;
+
+/// The wait for the session's own server, before the others are asked.
+const HEAD_START: Duration = Duration::from_millis(400);
+/// A request waits for the flush that is under way, and for its own.
+const MAX_FLUSHES: u32 = 2;
+
+/// Completes when the node should leave the session.
+pub(super) async fn until_silent(shared: &ZooKeeperState, session: &Session) -> Failure {
+    // A long node timeout must not keep the node from its other members.
+    let mut access = shared.config.access.clone();
+    if shared.config.members.len() > 1 || session.target.address.is_some() {
+        access.node_timeout = access.node_timeout.map(|timeout| timeout.min(access.connect_timeout));
+    }
+
+    let ttls = Ttls::default();
+    let progress = Mutex::new(Progress::default());
+    let ping = || {
+        // Znodes last as long as their session. So that is the TTL which excuses a slow member.
+        if let Ok(ttl) = Ttl::new(session.timeout) {
+            ttls.note(ttl);
+        }
+
+        // An error is a reply too, or the end of the connection.
+        session.client.check_stat(&session.marker).map(|_| {
+            session.count_reply();
+            Ok(())
+        })
+    };
+
+    let has_waiting = || session.has_running_requests();
+    let pings = (ping, || is_overtaken(shared, session, &progress).boxed());
+    silence::until_silent(&*shared.env, &access, &ttls, has_waiting, || session.replies(), pings).await
+}
+
+/// Whether a new session would be served sooner. The caller repeats a test that hangs less often than one that fails.
+async fn is_overtaken(shared: &ZooKeeperState, session: &Session, progress: &Mutex<Progress>) -> bool {
+    let pause = sleep(&*shared.env, HEAD_START);
+    let mut own = load(&shared.dialer, &session.target).boxed();
+
+    let own = match within(&*shared.env, HEAD_START, &mut own).await {
+        Some(own) => own,
+        None => tokio::select! {
+            biased;
+            own = own => own,
+            true = is_any_other(shared, session, Load::is_serving) => {
+                shared.attempts.note_silent(&session.target);
+                return true;
+            }
+        },
+    };
+
+    match own {
+        // The server does not have our request, or will never serve it.
+        Load::Idle | Load::NoLeader | Load::Refused => true,
+        Load::Busy(backlog) => {
+            let pace = lock(progress).record(backlog, session.replies(), shared.config.members.len());
+            match pace {
+                Pace::Stalled => pending().await,
+                Pace::Advancing => false,
+                Pace::PastOurRequest => true,
+            }
+        }
+        // A slow server at its connection limit looks like this too. So only an idle member is a reason to leave.
+        Load::Unknown | Load::Silent => {
+            if is_any_other(shared, session, |load| load == Load::Idle).await {
+                return true;
+            }
+            pause.await;
+            false
+        }
+    }
+}
+
+/// Whether any address but that of the session reports such a load.
+async fn is_any_other(shared: &ZooKeeperState, session: &Session, is_wanted: fn(Load) -> bool) -> bool {
+    let mut lookups = FuturesUnordered::new();
+    for member in &shared.config.members {
+        lookups.push(async move {
+            let resolved = shared.dialer.resolve(member).await.unwrap_or_default();
+            super::connect::targets(shared, member, &resolved)
+        });
+    }
+
+    let mut loads = FuturesUnordered::new();
+    loop {
+        tokio::select! {
+            biased;
+            Some(load) = loads.next() => if is_wanted(load) { return true },
+            Some(targets) = lookups.next() => {
+                for target in targets.into_iter().filter(|target| *target != session.target) {
+                    loads.push(async move { load(&shared.dialer, &target).await });
+                }
+            }
+            else => return false,
+        }
+    }
+}
+
+/// The work of a busy server during one silence. A server with many clients is never idle, also if our connection is dead.
+#[derive(Default)]
+struct Progress {
+    /// The session's number of replies before the silence, and the first report in it.
+    start: Option<(u64, Backlog)>,
+    latest_zxid: u64,
+    flushes: u32,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Pace {
+    Stalled,
+    Advancing,
+    PastOurRequest,
+}
+
+impl Progress {
+    fn record(&mut self, backlog: Backlog, replies: u64, members: usize) -> Pace {
+        let Some((_, first)) = self.start.filter(|&(replies_before, _)| replies_before == replies) else {
+            *self = Self { start: Some((replies, backlog)), latest_zxid: backlog.zxid, flushes: 0 };
+            return Pace::Stalled;
+        };
+        if backlog.zxid == self.latest_zxid {
+            return Pace::Stalled;
+        }
+
+        self.latest_zxid = backlog.zxid;
+        self.flushes += 1;
+
+        // Each member may have had as many writes ahead of our request.
+        let ahead = first.requests.saturating_mul(members as u64);
+        if self.flushes > MAX_FLUSHES && backlog.zxid.saturating_sub(first.zxid) > ahead {
+            return Pace::PastOurRequest;
+        }
+        Pace::Advancing
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Pace::{Advancing, PastOurRequest, Stalled};
+    use super::*;
+
+    /// Each report has a zxid, and the session's number of replies. Ten requests wait at each of three members.
+    fn paces(reports: [(u64, u64); 4]) -> [Pace; 4] {
+        let mut progress = Progress::default();
+        reports.map(|(zxid, replies)| progress.record(Backlog { requests: 10, zxid }, replies, 3))
+    }
+
+    #[test]
+    fn server_that_works_past_its_backlog_has_lost_our_request() {
+        assert_eq!(
+            paces([(0, 0), (40, 0), (80, 0), (120, 0)]),
+            [Stalled, Advancing, Advancing, PastOurRequest]
+        );
+    }
+
+    #[test]
+    fn slow_disk_or_long_queue_or_reply_excuses_the_silence() {
+        assert_eq!(paces([(0, 0), (40, 0), (40, 0), (80, 0)]), [Stalled, Advancing, Stalled, Advancing]);
+        assert_eq!(paces([(0, 0), (10, 0), (20, 0), (30, 0)])[3], Advancing);
+        assert_eq!(paces([(0, 0), (40, 0), (80, 1), (120, 1)])[3], Advancing);
+    }
+}
