@@ -1,10 +1,11 @@
 """A correct Redlock client with bugs that can be switched on, one at a time. It needs only Python.
 
-redlock-chaos -- python3 buggy_client.py NAME [--no-valid]
+redlock-chaos -- python3 buggy_client.py NAME [--no-valid] [--leader]
 """
 
 import argparse
 import itertools
+import math
 import os
 import random
 import signal
@@ -12,18 +13,20 @@ import socket
 import time
 
 # The workload and the description of each variant. A job holds the lock briefly, a fenced job also has a
-# token, and a leader sometimes keeps the lock for several TTLs.
+# token, and a mixed one sometimes keeps the lock for several TTLs. With --leader, all keep it until SIGTERM.
 CORRECT = {
     "correct-job": ("job", "no bug: short holds"),
     "correct-fenced": ("fenced", "no bug: short holds with tokens"),
     "correct-late": ("job", "no bug: sometimes enters late in its TTL"),
-    "correct-leader": ("leader", "no bug: long holds with renewal"),
+    "correct-leader": ("mixed", "no bug: long holds with renewal"),
     "correct-graceful": ("job", "no bug: finishes its work after SIGTERM, and then releases"),
+    "correct-watch": ("mixed", "no bug: renews and releases with `WATCH`, `GET` and `MULTI`"),
 }
 BUGS = {
     "set-without-nx": ("job", "acquires with a plain `SET`"),
     "get-then-set": ("job", "acquires with `GET`, then `SET`"),
     "setnx-then-expire": ("job", "sets the TTL with a second command"),
+    "deletes-stale-key": ("job", "reads that a key is stale, and then sends `DEL`"),
     "ttl-in-seconds": ("job", "passes milliseconds to `EX`"),
     "constant-owner": ("job", "uses one owner value for all clients"),
     "timeout-is-grant": ("job", "counts a node that times out as a grant"),
@@ -33,11 +36,13 @@ BUGS = {
     "grants-add-up": ("job", "adds up the grants of several attempts"),
     "fails-open": ("job", "works without the lock if no node replies"),
     "validity-from-reply": ("job", "starts the validity after the acquire"),
-    "validity-in-ticks": ("leader", "counts its sleeps instead of reading a clock"),
-    "renewal-from-reply": ("leader", "starts the new validity after the renewal"),
-    "renew-any-owner": ("leader", "trusts a plain `PEXPIRE`"),
-    "renew-with-set": ("leader", "renews with a plain `SET`"),
-    "renew-on-one-node": ("leader", "accepts a renewal by one node"),
+    "validity-in-ticks": ("mixed", "counts its sleeps instead of reading a clock"),
+    "renewal-from-reply": ("mixed", "starts the new validity after the renewal"),
+    "renew-any-owner": ("mixed", "trusts a plain `PEXPIRE`"),
+    "get-then-expire": ("mixed", "renews with `GET`, then `PEXPIRE`"),
+    "renewal-adds-ttl": ("mixed", "adds a TTL to the remaining one"),
+    "renew-with-set": ("mixed", "renews with a plain `SET`"),
+    "renew-on-one-node": ("mixed", "accepts a renewal by one node"),
     "release-any-owner": ("job", "releases with a plain `DEL`"),
     "get-then-del": ("job", "releases with `GET`, then `DEL`"),
     "cleanup-any-owner": ("job", "sends `DEL` after a failed attempt"),
@@ -47,16 +52,19 @@ BUGS = {
     "token-not-stored": ("fenced", "takes the highest counter of its grants, and does not write it back"),
     "token-expires": ("fenced", "lets the counter expire like the lock"),
     "token-per-process": ("fenced", "counts tokens in its own memory"),
-    "ignores-failed-renewal": ("leader", "treats a failed renewal as a success"),
-    "reacquires-silently": ("leader", "acquires a lost lock again and continues"),
-    "never-steps-down": ("leader", "reports the loss and keeps working"),
-    "work-outlasts-ttl": ("leader", "neither renews nor checks the validity"),
+    "ignores-failed-renewal": ("mixed", "treats a failed renewal as a success"),
+    "ignores-timeouts": ("mixed", "works on while no node replies to its renewals"),
+    "ignores-timeouts-of-one": ("mixed", "the same, and uses only the first node"),
+    "reacquires-silently": ("mixed", "acquires a lost lock again and continues"),
+    "never-steps-down": ("mixed", "reports the loss and keeps working"),
+    "work-outlasts-ttl": ("mixed", "neither renews nor checks the validity"),
 }
 
 KEY, COUNTER = "job", "counter"
 IF_OWNER = "if redis.call('get', KEYS[1]) ~= ARGV[1] then return 0 end "
 RELEASE = IF_OWNER + "return redis.call('del', KEYS[1])"
 RENEW = IF_OWNER + "return redis.call('pexpire', KEYS[1], ARGV[2])"
+ADD_TTL = IF_OWNER + "return redis.call('pexpire', KEYS[1], ARGV[2] + redis.call('pttl', KEYS[1]))"
 SET_AND_COUNT = (
     "return redis.call('set', KEYS[1], ARGV[1], 'px', ARGV[2], 'nx') and redis.call('incr', KEYS[2])"
 )
@@ -101,6 +109,9 @@ class Node:
                     return int(number)
                 case "$", length:
                     return None if length == "-1" else stream.readline().decode().strip()
+                case "*", length:
+                    # A transaction of this client has one command, which returns a number.
+                    return None if length == "-1" else int(stream.readline()[1:])
         raise ConnectionError(line)
 
     def close(self) -> None:
@@ -110,13 +121,20 @@ class Node:
 
 
 class Client:
-    def __init__(self, variant: str, sends_valid: bool) -> None:
+    def __init__(self, variant: str, sends_valid: bool, is_leader: bool) -> None:
         self.bug = variant
         self.sends_valid = sends_valid
+        self.is_leader = is_leader
         self.workload = (CORRECT | BUGS)[variant][0]
         self.nodes = [Node(address) for address in os.environ["CHAOS_NODES"].split(",")]
+        if variant == "ignores-timeouts-of-one":
+            self.bug = "ignores-timeouts"
+            del self.nodes[1:]
         self.ttl_ms = int(os.environ["CHAOS_TTL_MS"])
         self.ttl = self.ttl_ms / 1000
+        if variant == "deletes-stale-key":
+            # The key outlives the lock, and is stale in the second half of its life.
+            self.ttl_ms *= 2
         host, port = os.environ["CHAOS_REPORT"].rsplit(":", 1)
         self.chaos = socket.create_connection((host, int(port))).makefile("rw")
         self.owner = ""
@@ -127,6 +145,7 @@ class Client:
         self.counters: list[int] = []
         self.own_tokens = itertools.count(1)
         self.is_stopping = False
+        self.is_cut_off = False
 
     def on_sigterm(self, *_: object) -> None:
         self.is_stopping = True
@@ -151,7 +170,22 @@ class Client:
                 replies[node] = node.receive(deadline)
             except OSError:
                 node.close()
+        self.is_cut_off = not replies
         return replies
+
+    def ask_if_owner(self, *words: object) -> dict[Node, Reply]:
+        """Runs a command in a transaction that fails if the key has changed since the owner check."""
+        watching = having(self.ask("WATCH", KEY), "OK")
+        values = self.ask("GET", KEY, nodes=watching)
+        self.ask("UNWATCH", nodes=[node for node, value in values.items() if value != self.owner])
+
+        begun = having(self.ask("MULTI", nodes=having(values, self.owner)), "OK")
+        queued = having(self.ask(*words, nodes=begun), "QUEUED")
+        return self.ask("EXEC", nodes=queued)
+
+    def delete_stale_keys(self) -> None:
+        stale = range(self.ttl_ms // 2)
+        self.ask("DEL", KEY, nodes=[node for node, ttl in self.ask("PTTL", KEY).items() if ttl in stale])
 
     def is_quorum(self, count: int) -> bool:
         if self.bug == "quorum-rounds-down":
@@ -190,6 +224,9 @@ class Client:
             case "setnx-then-expire":
                 granted = having(self.ask("SETNX", KEY, self.owner), 1)
                 return self.is_quorum(len(having(self.ask("PEXPIRE", KEY, self.ttl_ms, nodes=granted), 1)))
+            case "deletes-stale-key":
+                self.delete_stale_keys()
+                replies = self.ask(*command, "NX")
             case "ttl-in-seconds":
                 replies = self.ask("SET", KEY, self.owner, "EX", self.ttl_ms, "NX")
             case "token-not-stored":
@@ -234,12 +271,20 @@ class Client:
         match self.bug:
             case "renew-any-owner":
                 count = len(having(self.ask("PEXPIRE", KEY, self.ttl_ms), 1))
+            case "get-then-expire":
+                owned = having(self.ask("GET", KEY), self.owner)
+                started = self.now()
+                count = len(having(self.ask("PEXPIRE", KEY, self.ttl_ms, nodes=owned), 1))
+            case "renewal-adds-ttl":
+                count = len(having(self.ask("EVAL", ADD_TTL, 1, KEY, self.owner, self.ttl_ms), 1))
+            case "correct-watch":
+                count = len(having(self.ask_if_owner("PEXPIRE", KEY, self.ttl_ms), 1))
             case "renew-with-set":
                 count = len(having(self.ask("SET", KEY, self.owner, "PX", self.ttl_ms), "OK"))
             case _:
                 count = len(having(self.ask("EVAL", RENEW, 1, KEY, self.owner, self.ttl_ms), 1))
         match self.bug:
-            case "renew-any-owner" | "renew-with-set":
+            case "renew-any-owner" | "renew-with-set" | "get-then-expire":
                 is_renewed = self.is_quorum(count)
             case "renewal-from-reply":
                 is_renewed, started = self.is_quorum(count), self.now()
@@ -261,25 +306,37 @@ class Client:
         match self.bug:
             case "release-any-owner":
                 self.ask("DEL", KEY)
+            case "correct-watch":
+                self.ask_if_owner("DEL", KEY)
             case "get-then-del":
                 self.ask("DEL", KEY, nodes=having(self.ask("GET", KEY), self.owner))
             case _:
                 self.ask("EVAL", RELEASE, 1, KEY, self.owner)
 
+    def ticks_of_work(self) -> float:
+        if self.is_leader:
+            return math.inf
+
+        is_long = self.workload == "mixed" and random.random() < 1 / 6
+        return round(5 * self.ttl / TICK) if is_long else 1
+
+    def ignores_expiry(self) -> bool:
+        if self.bug == "ignores-timeouts":
+            return self.is_cut_off
+        return self.bug in ("never-steps-down", "work-outlasts-ttl", "reacquires-silently")
+
     def work(self, token: int | None) -> None:
         self.report(f"enter {KEY} {token}" if token else f"enter {KEY}")
         if self.bug == "release-before-work":
             self.release()
-        is_long = self.workload == "leader" and random.random() < 1 / 6
-        ticks = round(5 * self.ttl / TICK) if is_long else 1
-        while ticks > 0:
+        ticks = self.ticks_of_work()
+        while ticks > 0 and not (self.is_leader and self.is_stopping):
             while self.bug != "work-outlasts-ttl" and self.remaining() < self.ttl * 2 / 3 and self.renew():
                 pass
             remaining_ms = int(self.remaining() * 1000)
             self.report(f"valid {remaining_ms}" if self.sends_valid else "alive")
-            works_on = self.bug in ("never-steps-down", "work-outlasts-ttl", "reacquires-silently")
             # The next check comes after one step of work and a renewal that may time out.
-            if remaining_ms < (2 * TICK + self.ttl / 10) * 1000 and not works_on:
+            if remaining_ms < (2 * TICK + self.ttl / 10) * 1000 and not self.ignores_expiry():
                 break
             time.sleep(TICK)
             self.ticks += 1
@@ -309,9 +366,10 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("name", choices=CORRECT | BUGS, metavar="NAME", help="one of %(choices)s")
     parser.add_argument("--no-valid", action="store_true", help="send `alive` in place of `valid`")
+    parser.add_argument("--leader", action="store_true", help="keep the lock until it is lost, or SIGTERM")
     options = parser.parse_args()
-    client = Client(options.name, sends_valid=not options.no_valid)
-    if options.name in ("correct-graceful", "release-on-term"):
+    client = Client(options.name, sends_valid=not options.no_valid, is_leader=options.leader)
+    if options.leader or options.name in ("correct-graceful", "release-on-term"):
         signal.signal(signal.SIGTERM, client.on_sigterm)
     while not client.is_stopping:
         client.turn()
