@@ -2,6 +2,7 @@
 
 mod built_in;
 mod commands;
+mod estimate;
 mod external;
 mod json;
 mod monitor;

@@ -4,6 +4,7 @@ mod aim;
 mod checklist;
 mod classify;
 mod coverage;
+mod cut_off;
 mod draw;
 mod effects;
 mod executor;
@@ -24,6 +25,7 @@ pub use aim::Holder;
 pub(crate) use checklist::{Checklist, Course, Monitor, expected_length};
 pub(crate) use coverage::omissions;
 pub(crate) use grants::Grants;
+pub(crate) use injection::CUT_OFF;
 pub use injection::{
     ClientControl, Figures, HoldChange, HoldWatcher, Injection, Injector, LineWatcher, Prolongation,
     ReportLine,

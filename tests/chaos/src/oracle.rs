@@ -55,19 +55,19 @@ pub fn evaluate(history: &History) -> Verdict {
     starvation::withdraw_passes(&mut rules, &uncertain);
 
     let missing_evidence = match uncertain.first() {
-        Some(violation) => Some(starvation::reason(violation)),
+        Some(violation) => Some(starvation::reason(&history.run, violation)),
         None => inconclusive::reason(&history.run, &indexed, &figures)
             .or_else(|| inconclusive::termination(&history.run)),
     };
 
     Verdict {
+        warnings: warnings(history, &indexed, &violations),
         violations,
         rules,
         missing_evidence,
         untested: caveats::untested(history, &indexed),
         left_out: omissions::left_out(&history.run),
         advice: omissions::advice(&history.run),
-        warnings: warnings(history, &indexed),
         idle_locks: indexed.idle_locks.iter().map(|&(lock, _)| lock.clone()).collect(),
         interrupted_after: history.run.interrupted_after_millis.map(Duration::from_millis),
         figures,
@@ -88,9 +88,10 @@ fn find_violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Viola
     violations
 }
 
-fn warnings(history: &History, indexed: &IndexedHistory<'_>) -> Vec<String> {
+fn warnings(history: &History, indexed: &IndexedHistory<'_>, violations: &[Violation]) -> Vec<String> {
     let mut warnings = Vec::new();
     warnings.extend(liveness::warning(indexed));
+    warnings.extend(starvation::warning(history, indexed, violations));
     warnings.extend(caveats::idle_clients(history, indexed));
     warnings.extend(expiry::resize_warning(&history.run));
     warnings

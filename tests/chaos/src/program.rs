@@ -3,10 +3,10 @@
 mod container;
 mod copies;
 mod excerpt;
+pub(crate) mod excuses;
 mod heartbeats;
 pub mod holds;
 pub(crate) mod keeper;
-mod pauses;
 mod process;
 mod protocol;
 mod reporter;
@@ -18,7 +18,7 @@ mod usage;
 
 pub(crate) use container::DockerRun;
 pub(crate) use copies::Copies;
-pub(crate) use pauses::time_to_stop;
+pub(crate) use excuses::time_to_stop;
 pub(crate) use process::{Invocation, Launcher};
 pub use reporter::Reporter;
 pub(crate) use starvation::Sampler;

@@ -1,5 +1,6 @@
 //! A run with the built-in clients, which test this library.
 
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -8,6 +9,7 @@ use super::{Options, Result};
 use crate::fault::{self, Figures, Injection};
 use crate::fleet::{Action, Fleet};
 use crate::history::{History, RunEvent, Target, Workload};
+use crate::program::Sampler;
 use crate::resource::Resource;
 use crate::worker::{self, Habit, WorkerPool};
 
@@ -20,6 +22,14 @@ struct Workers<'a> {
 }
 
 pub(super) fn run(session: &Session<'_>) -> Result<History> {
+    thread::scope(|scope| {
+        let (_running, finished) = mpsc::channel();
+        scope.spawn(move || Sampler::start().watch_proxies(&session.recorder, &finished));
+        run_workers(session)
+    })
+}
+
+fn run_workers(session: &Session<'_>) -> Result<History> {
     let Session { options, fleet, plan, progress, recorder, .. } = session;
     let resource = Resource::start(session.folder.path())?;
 

@@ -1,5 +1,6 @@
 //! A run with copies of the user's program as the clients.
 
+mod growth;
 mod recovery;
 mod ttl_advice;
 
@@ -100,11 +101,15 @@ impl<'a> Program<'a> {
         Self { session, copies, commands: CommandCounter::default(), refusals: OnceLock::new() }
     }
 
-    /// Runs a phase, while another thread restarts the copies and measures their waits for a CPU.
+    /// Runs a phase, while other threads restart the copies, and measure their waits for a CPU and their TTLs.
     fn supervised(&self, sampler: &mut Sampler, phase: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         thread::scope(|scope| {
             let (_running, finished) = mpsc::channel();
             scope.spawn(move || self.supervise(sampler, &finished));
+
+            let (_watching, finished) = mpsc::channel();
+            scope.spawn(move || self.watch_ttls(&finished));
+
             phase(self)
         })
     }
@@ -244,7 +249,8 @@ impl<'a> Program<'a> {
 
         // The next report of a holder can still withdraw its validity.
         self.wait_for_stale_holders(LAST_REPORT_TIMEOUT)?;
-        Ok(final_violations(&oracle::evaluate(&self.history()?)) > 0)
+        let verdict = oracle::evaluate(&self.history()?);
+        Ok(!final_violations(self.session.options, &verdict).is_empty())
     }
 
     /// Waits until overlapping holds have ended.

@@ -5,13 +5,16 @@ use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use super::estimate::Estimate;
 use super::session::{Clients, Session};
 use super::{Options, Result};
-use crate::fault::{Course, Monitor, Progress};
+use crate::fault::{Monitor, Progress};
 use crate::history::{Event, RunEvent};
-use crate::oracle::{self, MIN_FAULTS, Rule, Verdict};
+use crate::oracle::{self, MIN_FAULTS, Rule, Verdict, Violation};
 
 const EVALUATION_INTERVAL: Duration = Duration::from_millis(500);
+/// The number of violations that are printed as soon as they are found.
+const MAX_PRINTED: usize = 3;
 
 pub(super) struct RunMonitor<'a> {
     session: &'a Session<'a>,
@@ -23,6 +26,9 @@ pub(super) struct RunMonitor<'a> {
     /// The handovers that a result still needs. A program without reports needs faults instead.
     missing_evidence: Cell<usize>,
     last_progress: Cell<Instant>,
+    printed_violations: Cell<usize>,
+    /// Empty if the run has a fixed length.
+    estimate: OnceCell<Estimate>,
 }
 
 impl<'a> RunMonitor<'a> {
@@ -36,7 +42,13 @@ impl<'a> RunMonitor<'a> {
             late_overlaps: Cell::new(0),
             missing_evidence: Cell::new(usize::MAX),
             last_progress: Cell::new(Instant::now()),
+            printed_violations: Cell::new(0),
+            estimate: OnceCell::new(),
         }
+    }
+
+    pub(super) fn start_estimate(&self, length: Duration) {
+        self.estimate.get_or_init(|| Estimate::new(length));
     }
 
     pub(super) fn record(&self, event: RunEvent) {
@@ -50,6 +62,9 @@ impl<'a> RunMonitor<'a> {
 
     pub(super) fn on_tick(&self, progress: Progress) {
         self.session.progress.advance(progress.elapsed);
+        if self.estimate.get().is_some_and(|estimate| estimate.is_exceeded(progress.elapsed)) {
+            self.expect_length(progress.elapsed * 5 / 4);
+        }
 
         let is_done = self.evaluate().unwrap_or_else(|error| {
             self.failure.get_or_init(|| error);
@@ -69,7 +84,7 @@ impl<'a> RunMonitor<'a> {
         self.clients.check_health()?;
 
         let started = Instant::now();
-        if started < self.next_evaluation.get() || !self.needs_verdict() {
+        if started < self.next_evaluation.get() {
             return Ok(false);
         }
 
@@ -86,29 +101,27 @@ impl<'a> RunMonitor<'a> {
             self.clients.inspect_traffic()?;
         }
 
-        let violations = final_violations(&verdict);
+        let violations = final_violations(self.session.options, &verdict);
         let handovers = verdict.figures.handovers;
-        self.session.progress.evidence(handovers, violations);
+        self.session.progress.evidence(handovers, violations.len());
+        self.print_new(&violations);
 
         let has_enough = until_handovers.is_some_and(|enough| handovers >= enough);
-        Ok(fail_fast && violations > 0 || has_enough && verdict.missing_evidence.is_none())
+        Ok(fail_fast && !violations.is_empty() || has_enough && verdict.missing_evidence.is_none())
     }
 
-    fn needs_verdict(&self) -> bool {
-        let Session { options, progress, diagnosis, .. } = self.session;
-        let can_end_early = options.fail_fast || options.until_handovers.is_some();
-        let awaits_evidence = match options.course() {
-            Course::Complete => options.has_program(),
-            Course::Limited => options.has_program() && self.missing_evidence.get() > 0,
-            Course::Replay => false,
-        };
+    fn print_new(&self, violations: &[&Violation]) {
+        for violation in violations.iter().take(MAX_PRINTED).skip(self.printed_violations.get()) {
+            self.session.progress.note(&format!("violation: {}", violation.detail));
+        }
 
-        can_end_early || awaits_evidence || progress.has_bar() || diagnosis.needs_saving()
+        // A later report can withdraw a violation, so the number can also fall.
+        self.printed_violations.set(violations.len());
     }
 
     fn count_evidence(&self, verdict: &Verdict) {
         let options = self.session.options;
-        let missing = if final_violations(verdict) > 0 {
+        let missing = if !final_violations(options, verdict).is_empty() {
             0
         } else if self.clients.control().reports_holds() {
             let wanted = options.min_handovers().max(options.until_handovers.unwrap_or(0));
@@ -135,6 +148,16 @@ impl Monitor for RunMonitor<'_> {
         self.missing_evidence.get() > 0 && self.last_progress.get().elapsed() < 2 * self.idle_timeout()
     }
 
+    fn missing_evidence(&self) -> usize {
+        self.missing_evidence.get()
+    }
+
+    fn expect_length(&self, length: Duration) {
+        if let Some(corrected) = self.estimate.get().and_then(|estimate| estimate.correct(length)) {
+            self.session.progress.correct_length(corrected);
+        }
+    }
+
     fn idle_timeout(&self) -> Duration {
         self.session.recovery_timeout(self.clients.max_validity())
     }
@@ -144,10 +167,16 @@ impl Monitor for RunMonitor<'_> {
     }
 }
 
-/// Counts the violations of safety. Events that are not written yet may still excuse those of other rules.
-pub(super) fn final_violations(verdict: &Verdict) -> usize {
-    let rules = verdict.violations.iter().map(|violation| violation.rule);
-    rules
-        .filter(|rule| matches!(rule, Rule::MutualExclusion | Rule::TokenOrder | Rule::OncePerPeriod))
-        .count()
+/// The violations of an unfinished run, in the order of time. Events that are not written yet may still
+/// excuse the others.
+pub(super) fn final_violations<'v>(options: &Options, verdict: &'v Verdict) -> Vec<&'v Violation> {
+    let mut violations: Vec<_> = verdict.violations.iter().collect();
+    violations.retain(|violation| match violation.rule {
+        Rule::MutualExclusion | Rule::TokenOrder | Rule::OncePerPeriod => true,
+        Rule::Liveness => options.has_program(),
+        _ => false,
+    });
+
+    violations.sort_by_key(|violation| violation.span);
+    violations
 }

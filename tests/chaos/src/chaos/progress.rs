@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::history::RunEvent;
-use crate::text::count;
+use crate::text::{count, option_value};
 
 pub(super) struct Progress {
     bar: ProgressBar,
@@ -21,7 +21,7 @@ impl Progress {
         Self { bar, started: Instant::now() }
     }
 
-    pub(super) fn has_bar(&self) -> bool {
+    fn has_bar(&self) -> bool {
         !self.bar.is_hidden()
     }
 
@@ -36,6 +36,14 @@ impl Progress {
             self.bar.set_style(style.progress_chars("=> "));
         }
         self.show(text);
+    }
+
+    pub(super) fn correct_length(&self, length: Duration) {
+        self.bar.set_length(length.as_secs());
+        self.note(&format!(
+            "at this program's pace, the run should take about {} in all",
+            option_value(length)
+        ));
     }
 
     pub(super) fn advance(&self, elapsed: Duration) {

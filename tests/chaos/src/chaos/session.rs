@@ -203,6 +203,7 @@ impl<'a> Session<'a> {
                 option_value(self.plan.ttl),
                 option_value(length)
             ));
+            monitor.start_estimate(length);
             self.progress.start_faults(length, "injecting faults");
         } else {
             self.announce_fixed_length();

@@ -24,7 +24,7 @@ pub struct Holder {
 }
 
 impl Holder {
-    pub(super) fn age(&self) -> Duration {
+    pub(crate) fn age(&self) -> Duration {
         redlock::Instant::now().saturating_since(redlock::Instant::from_nanos(self.since))
     }
 }
@@ -102,7 +102,13 @@ impl<'a> Aim<'a> {
 
         let mut injection = Injection { target, ..planned.clone() };
         match &mut injection.figures {
-            Figures::While(nodes) | Figures::Reaches(nodes) => {
+            Figures::Reaches(nodes) => {
+                // A holder can mistake a minority for a quorum only if those nodes have its key.
+                for node in nodes {
+                    (*node, _) = self.node(*node, planned, holder.as_ref());
+                }
+            }
+            Figures::While(nodes) => {
                 nodes.iter_mut().for_each(|node| *node = self.nodes.real[*node]);
             }
             Figures::ReachedBy(client) => *client = self.links.real[*client],

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use redlock_testkit::network::Proxy;
 
 use super::coverage::{Coverage, lacks_release};
+use super::cut_off::{cut_off_halves, cut_off_holder};
 use super::limits::Place;
 use super::sizing::{FULL_RUN_TTLS, SHORT_FAULT};
 use super::steps::RESET_INTERVAL;
@@ -19,6 +20,10 @@ const RETRIES: usize = 2;
 const REPEAT_TTLS: u32 = 14;
 /// The most graceful stops in a row.
 const STOPS: usize = 5;
+/// The most kinds of reads that get a stall.
+const CHECKS: usize = 4;
+/// The pace of fewer handovers says too little about the rest of the run.
+const PACE_HANDOVERS: usize = 2;
 
 /// The order of the random schedule and the checklist, and the end of the run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,6 +43,12 @@ pub(crate) trait Monitor {
     /// Whether evidence is missing, and has grown recently. A run without progress must end too.
     fn needs_evidence(&self) -> bool;
 
+    /// The number of handovers that a pass still needs.
+    fn missing_evidence(&self) -> usize;
+
+    /// Corrects the expected length of a complete run.
+    fn expect_length(&self, length: Duration);
+
     /// The longest time that a correct program makes no progress.
     fn idle_timeout(&self) -> Duration;
 
@@ -56,7 +67,7 @@ pub(crate) fn expected_length(plan: &Plan) -> Duration {
     }
 
     let length = if has_room_for_schedule(plan) {
-        plan.length + 5 * plan.ttl
+        plan.length + 7 * plan.ttl
     } else {
         (once + repeats).min(plan.ttl * (REPEAT_TTLS + 2)).max(once).max(plan.length)
     };
@@ -114,8 +125,11 @@ impl<'a> Checklist<'a> {
 
             // A random loss of the quorum can be too brief for a client to notice.
             let mut rest = self.trials.clone();
-            rest.retain(|&trial| trial == Trial::QuorumLoss || self.is_missing(trial));
+            rest.retain(|&trial| {
+                trial == Trial::QuorumLoss || self.is_missing(trial) || self.needs_new_leader(trial)
+            });
             self.run_each(&rest)?;
+            self.stall_at_checks()?;
         } else {
             self.run_all()?;
         }
@@ -124,8 +138,8 @@ impl<'a> Checklist<'a> {
             self.monitor.announce("injecting more faults, until there are enough handovers");
             self.player.wait_for_nodes();
         }
-        while self.monitor.needs_evidence() && self.has(FaultKind::ClientStop) {
-            self.force_handover()?;
+        if self.has(FaultKind::ClientStop) {
+            self.force_handovers()?;
         }
         while self.monitor.needs_evidence() || self.player.executor.elapsed() < self.plan.length {
             self.add_random_faults()?;
@@ -162,6 +176,7 @@ impl<'a> Checklist<'a> {
         self.run_each(&trials)?;
 
         // Variants and repetitions come last, so that they displace no other fault.
+        self.stall_at_checks()?;
         for &trial in &trials {
             if matches!(trial, Trial::Kind(kind) if kind.waits_for_step()) {
                 self.wait_for_hold()?;
@@ -172,12 +187,13 @@ impl<'a> Checklist<'a> {
             }
         }
 
-        // A leader needs the rest of the time for its handovers.
+        // A leader needs the rest of the time for its handovers. Only its splits still depend on chance.
+        let mut races: Vec<_> = trials.into_iter().rev().filter(|trial| trial.is_race()).collect();
         if self.monitor.needs_evidence() && self.player.steps.has_long_holds() {
-            return Ok(());
+            races.retain(|&trial| trial == Trial::Split);
         }
 
-        for &trial in trials.iter().rev().filter(|trial| trial.is_race()) {
+        for trial in races {
             if self.player.executor.elapsed() < self.plan.ttl * REPEAT_TTLS {
                 self.attempt(trial, short_length(self.plan))?;
             }
@@ -227,9 +243,10 @@ impl<'a> Checklist<'a> {
             Trial::Kind(FaultKind::ClientStop) => self.stop_holders()?,
             Trial::Kind(kind) if kind.waits_for_step() => {
                 for planned in self.player.enqueue(&parts) {
-                    self.player.steps.run(&planned, &mut self.player.executor);
+                    self.player.steps.run_trial(&planned, &mut self.player.executor);
                 }
             }
+            Trial::CutOff => self.cut_off(&parts),
             Trial::QuorumLoss => self.lose_quorum(&parts),
             _ => self.player.play(&parts, Duration::MAX, &|| false),
         }
@@ -244,13 +261,6 @@ impl<'a> Checklist<'a> {
             Trial::QuorumLoss => {}
             Trial::Kind(FaultKind::ClientStop | FaultKind::ClientKill) => self.wait_for_second_turn(),
             Trial::Kind(FaultKind::ClientPause) => self.player.wait_for_long_hold(),
-            Trial::Kind(FaultKind::LateRelease) => {
-                // Only a new holder may release its lock soon.
-                let has_leader = self.player.steps.has_long_holds() && self.player.steps.is_long_hold_open();
-                if has_leader && self.has(FaultKind::ClientStop) && self.is_missing(trial) {
-                    stop_holder(&mut self.player.executor, self.plan.ttl);
-                }
-            }
             Trial::Kind(kind) if Place::of(kind) == Place::Client => {}
             _ => self.player.wait_for_nodes(),
         }
@@ -259,7 +269,12 @@ impl<'a> Checklist<'a> {
         if trial.is_short() {
             return self.check_running();
         }
-        self.wait_for_hold()
+        self.wait_for_hold()?;
+
+        if matches!(trial, Trial::CutOff | Trial::Split) && self.clients.reports_holds() {
+            self.wait_for_young_long_hold();
+        }
+        self.check_running()
     }
 
     /// Waits until a client has locked twice. A lock that gets stuck earlier looks like that of a periodic job.
@@ -291,6 +306,52 @@ impl<'a> Checklist<'a> {
                 !self.monitor.needs_evidence() || self.player.steps.is_long_hold_open()
             });
         }
+    }
+
+    fn cut_off(&mut self, parts: &[Injection]) {
+        let Some(planned) = self.player.enqueue(parts).pop_front() else { return };
+        if !self.clients.reports_holds() {
+            cut_off_halves(&mut self.player.executor, self.plan, &planned);
+            return;
+        }
+
+        if let Some(holder) = self.player.executor.catch_holder(self.monitor.idle_timeout()) {
+            cut_off_holder(&mut self.player.executor, self.plan, &planned, &holder);
+        }
+    }
+
+    /// A short or an old hold may end by itself before its lock expires.
+    fn wait_for_young_long_hold(&mut self) {
+        let ttl = self.plan.ttl;
+        let young = ttl / 8..ttl * 2 / 3;
+        let has_old_hold = self.clients.holders().iter().any(|holder| holder.age() >= young.end);
+        if has_old_hold && self.has(FaultKind::ClientStop) {
+            stop_holder(&mut self.player.executor, ttl);
+        }
+
+        let timeout = if has_old_hold || self.player.steps.has_long_holds() { 3 * ttl } else { ttl / 3 };
+        self.player.executor.wait_until(timeout, || {
+            self.clients.working_holders().iter().any(|holder| young.contains(&holder.age()))
+        });
+    }
+
+    /// Stalls a client once between each kind of read and the write that depends on it.
+    fn stall_at_checks(&mut self) -> Flow {
+        if !self.has(FaultKind::Stall) {
+            return Ok(());
+        }
+
+        for check in self.player.steps.checks().into_iter().take(CHECKS) {
+            self.wait_for_hold()?;
+
+            let trial = Trial::Kind(FaultKind::Stall);
+            let parts = self.draw(trial, short_length(self.plan));
+            for planned in self.player.enqueue(&parts) {
+                self.player.steps.stall_at_check(check, &planned, &mut self.player.executor);
+            }
+            self.observe_aftermath(trial);
+        }
+        Ok(())
     }
 
     fn lose_quorum(&mut self, parts: &[Injection]) {
@@ -328,6 +389,25 @@ impl<'a> Checklist<'a> {
 
             if started.elapsed() >= 2 * short_length(self.plan) {
                 break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Collects the missing handovers. Their pace shows how long the run will take.
+    fn force_handovers(&mut self) -> Flow {
+        let started = Instant::now();
+        let wanted = self.monitor.missing_evidence();
+
+        while self.monitor.needs_evidence() {
+            self.force_handover()?;
+
+            let missing = self.monitor.missing_evidence();
+            let collected = wanted.saturating_sub(missing);
+            if collected >= PACE_HANDOVERS && missing > 0 {
+                let pace = started.elapsed().div_f64(collected as f64);
+                let rest = pace.saturating_mul(u32::try_from(missing).unwrap_or(u32::MAX));
+                self.monitor.expect_length((self.player.executor.elapsed() + rest).max(self.plan.length));
             }
         }
         Ok(())
@@ -426,6 +506,11 @@ impl<'a> Checklist<'a> {
 
     fn has(&self, kind: FaultKind) -> bool {
         self.trials.contains(&Trial::Kind(kind))
+    }
+
+    fn needs_new_leader(&self, trial: Trial) -> bool {
+        let steps = &self.player.steps;
+        steps.has_leader() && matches!(trial, Trial::Kind(kind) if steps.needs_handover(kind))
     }
 
     fn is_missing(&self, trial: Trial) -> bool {

@@ -42,6 +42,11 @@ pub(super) fn access(command: &Command) -> Access {
     }
 }
 
+/// The keys of a script follow its text and their number.
+pub(super) fn first_key(command: &Command) -> Option<&String> {
+    command.arguments.get(if command.script.is_some() { 2 } else { 0 })
+}
+
 /// A reply without the details that differ from one acquire to the next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {

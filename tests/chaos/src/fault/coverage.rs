@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::injection::SPLIT;
+use super::injection::{CUT_OFF, SPLIT};
 use super::trial::{QUORUM_LOSS_KINDS, Trial};
 use super::{ClientControl, FaultKind, Plan};
-use crate::history::{Event, FaultId, Omission, OmissionReason, RunEvent, Target};
+use crate::history::{Event, FaultId, Omission, OmissionReason, RunEvent, Target, nanos};
 
 /// The faults without an effect so far. `unattempted` is the reason for one that applies, but has never
 /// begun.
@@ -59,14 +59,16 @@ pub(super) struct Coverage {
     states: BTreeMap<FaultId, State>,
     /// The node that each open fault makes unavailable to all clients.
     unavailable: BTreeMap<FaultId, usize>,
+    /// The start of each open cut-off.
+    cut_offs: BTreeMap<FaultId, u64>,
 }
 
 impl Coverage {
     pub(super) fn of(plan: &Plan, events: &[Event]) -> Self {
         let mut coverage = Self::default();
         for event in events {
-            if let Event::Run { what, .. } = event {
-                coverage.record(plan, what);
+            if let Event::Run { at, what } = event {
+                coverage.record(plan, *at, what);
             }
         }
         coverage
@@ -80,7 +82,7 @@ impl Coverage {
         self.attempts.iter().filter(|(attempted, _)| *attempted == trial).map(|(_, id)| self.states[id]).max()
     }
 
-    fn record(&mut self, plan: &Plan, event: &RunEvent) {
+    fn record(&mut self, plan: &Plan, at: u64, event: &RunEvent) {
         match event {
             RunEvent::Fault { id, kind, target, detail } => {
                 let Ok(kind) = kind.parse() else { return };
@@ -89,6 +91,8 @@ impl Coverage {
 
                 if detail.starts_with(SPLIT) {
                     self.attempts.push((Trial::Split, *id));
+                } else if detail.starts_with(CUT_OFF) {
+                    self.cut_offs.insert(*id, at);
                 } else if let Target::Node(node) = target
                     && QUORUM_LOSS_KINDS.contains(&kind)
                 {
@@ -97,6 +101,11 @@ impl Coverage {
             }
             RunEvent::Healed { id } => {
                 self.unavailable.remove(id);
+
+                let cut_at = self.cut_offs.remove(id);
+                if cut_at.is_some_and(|cut_at| at - cut_at > nanos(plan.ttl)) {
+                    self.attempts.push((Trial::CutOff, *id));
+                }
             }
             RunEvent::TookEffect { id } => {
                 self.states.insert(*id, State::Effective);

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use redlock_testkit::network::Network;
 
 use super::effects::Effects;
+use super::sizing::SHORT_FAULT;
 use super::{FaultKind, Holder, Injection, Injector, Plan, Progress, Prolongation};
 use crate::history::{FaultId, RunEvent};
 
@@ -15,6 +16,8 @@ use crate::history::{FaultId, RunEvent};
 pub(super) const TICK: Duration = Duration::from_millis(50);
 /// The time between two checks of a condition. A hold can be over within a few of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// The time in which a fault begins, even on a busy machine.
+const CATCH_TIME: Duration = Duration::from_millis(250);
 
 /// The attempts at a failed repair at the end of a run.
 const REPAIR_ATTEMPTS: usize = 5;
@@ -126,6 +129,20 @@ impl<'a> Executor<'a> {
         clients.request_prolongation(request);
         self.wait_until(timeout, || clients.is_hold_prolonged());
         clients.finish_prolongation()
+    }
+
+    /// Waits for a holder, and returns the oldest. A new hold is extended, so that a fault can still hit it.
+    pub(super) fn catch_holder(&self, timeout: Duration) -> Option<Holder> {
+        let clients = self.injector.clients;
+        let oldest = || clients.holders().into_iter().min_by_key(|holder| holder.since);
+        if let Some(holder) = oldest()
+            && holder.age() >= CATCH_TIME
+        {
+            return Some(holder);
+        }
+
+        let request = Prolongation { name: None, at_most: CATCH_TIME };
+        self.prolong_next_hold(&request, SHORT_FAULT.min(timeout)).or_else(|| self.wait_for(timeout, oldest))
     }
 
     /// The time of the next repair.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use redlock_testkit::network::{Command, Message, Stage};
 
-use super::classify::{Access, Outcome, access, created_key, is_conditional_write, outcome};
+use super::classify::{Access, Outcome, access, created_key, first_key, is_conditional_write, outcome};
 use crate::history::nanos;
 
 /// The most kinds of writes that are kept for a client and a node.
@@ -37,8 +37,7 @@ struct Write {
 impl Write {
     /// The command with its script and its first key.
     fn kind(&self) -> (&str, Option<u64>, Option<&String>) {
-        let Command { name, arguments, script } = &*self.command;
-        (name, *script, arguments.get(if script.is_some() { 2 } else { 0 }))
+        (&self.command.name, self.command.script, first_key(&self.command))
     }
 
     fn names(&self, lock: &str) -> bool {
@@ -85,6 +84,17 @@ impl Grants {
         for (_, writes) in self.0.range_mut((client, 0)..(client + 1, 0)) {
             *writes = Writes { latest: Vec::new(), expects_release: has_left };
         }
+    }
+
+    /// A node on which a holder has written the key of its lock, and that key.
+    pub(crate) fn key_of(&self, client: usize, name: &str) -> Option<(usize, &String)> {
+        self.0.range((client, 0)..(client + 1, 0)).find_map(|(&(_, node), writes)| {
+            let keys = writes.latest.iter().filter_map(|write| first_key(&write.command));
+
+            // Longer keys with the name are counters and queues.
+            let key = keys.filter(|key| key.contains(name)).min_by_key(|key| key.len())?;
+            Some((node, key))
+        })
     }
 
     pub(crate) fn has_traffic(&self) -> bool {

@@ -13,6 +13,8 @@ use crate::history::{FaultId, Target};
 
 /// The start of the description of each part of a split.
 pub(super) const SPLIT: &str = "split";
+/// The start of the description of a cut-off.
+pub(crate) const CUT_OFF: &str = "cut-off";
 
 /// One scheduled fault, with its time and target.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -49,6 +51,8 @@ pub enum Figures {
     Reaches(Vec<usize>),
     /// Only this client reaches the node in a split.
     ReachedBy(usize),
+    /// The client reaches no node, while its rivals reach all.
+    CutOff,
     /// The description of the step at which a client was caught.
     Step(String),
 }
@@ -93,6 +97,7 @@ impl Injection {
                 format!("{SPLIT}: reaches only {}", names.join(" and "))
             }
             Figures::ReachedBy(client) => format!("{SPLIT}: only client {client} reaches it"),
+            Figures::CutOff => format!("{CUT_OFF}: reaches no node"),
             Figures::Step(description) => description.clone(),
             Figures::While(down) => {
                 let nodes: Vec<_> = down.iter().map(usize::to_string).collect();
@@ -254,7 +259,7 @@ impl Injector<'_> {
             (FaultKind::Partition, Figures::Cut(direction)) => {
                 self.on_proxies(injection, |proxy| proxy.cut(*direction))
             }
-            (FaultKind::Partition, Figures::Reaches(_) | Figures::ReachedBy(_)) => {
+            (FaultKind::Partition, Figures::Reaches(_) | Figures::ReachedBy(_) | Figures::CutOff) => {
                 self.on_proxies(injection, |proxy| proxy.cut(Direction::Both))
             }
             (FaultKind::Delay, Figures::Late(by, seed)) => {

@@ -3,16 +3,20 @@
 //! Each takes the first client that reaches the step. The next hold is extended, so that it is still open
 //! when the late message or the stalled client arrives.
 
+mod checks;
 mod tracker;
 
+use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use redlock_testkit::network::Direction;
 
-use self::tracker::{Caught, Role, Step, Tracker};
+use self::checks::{Check, Phase};
+use self::tracker::{Caught, Role, Step, Tracker, Trap};
 use super::executor::Executor;
 use super::sizing::SHORT_FAULT;
+use super::stop::{GRACE_PERIOD, begin_stop, finish_stop};
 use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation};
 use crate::history::Target;
 
@@ -33,6 +37,8 @@ pub(super) struct Steps<'a> {
     tracker: Tracker,
     renewal_stalls: usize,
     has_cut_each_node: bool,
+    /// The kinds that have hit the start or the end of a hold, or have stopped a leader for that.
+    tried_at_handover: BTreeSet<FaultKind>,
 }
 
 impl<'a> Steps<'a> {
@@ -42,11 +48,18 @@ impl<'a> Steps<'a> {
             tracker.connect(injector);
         }
 
-        Self { injector, plan, tracker, renewal_stalls: 0, has_cut_each_node: false }
+        Self {
+            injector,
+            plan,
+            tracker,
+            renewal_stalls: 0,
+            has_cut_each_node: false,
+            tried_at_handover: BTreeSet::new(),
+        }
     }
 
     /// Injects and repairs a fault. Nothing is recorded unless a client reaches the step in time.
-    pub(super) fn run(&mut self, planned: &Injection, executor: &mut Executor<'_>) -> Option<Role> {
+    fn run(&mut self, planned: &Injection, executor: &mut Executor<'_>) -> Option<Role> {
         let step = match planned.kind {
             FaultKind::LateGrant => Step::Grant,
             FaultKind::LateRelease => Step::Release,
@@ -54,6 +67,79 @@ impl<'a> Steps<'a> {
         };
 
         self.run_at(step, planned, executor)
+    }
+
+    /// Runs a fault of the checklist.
+    pub(super) fn run_trial(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
+        if self.needs_handover(planned.kind) {
+            self.run_at_handover(planned, executor);
+        } else {
+            self.run(planned, executor);
+        }
+    }
+
+    /// Whether the fault has yet to meet an acquire or a release, which a leader sends only if it is stopped.
+    pub(super) fn needs_handover(&self, kind: FaultKind) -> bool {
+        kind.waits_for_step()
+            && !self.tried_at_handover.contains(&kind)
+            && self.plan.kinds.contains(&FaultKind::ClientStop)
+    }
+
+    /// Stops the holder, and catches its release or the grant of its successor.
+    fn run_at_handover(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
+        let ttl = self.plan.ttl;
+        let clients = self.injector.clients;
+        let step = if planned.kind == FaultKind::LateRelease { Step::Release } else { Step::FirstGrant };
+        self.tried_at_handover.insert(planned.kind);
+
+        // A short hold ends by itself.
+        let trap = self.tracker.arm(step);
+        executor.wait_until(ttl * 3 / 2, || trap.caught().is_some() || self.is_long_hold_open());
+
+        let mut timeout = Duration::ZERO;
+        if trap.caught().is_none()
+            && let Some(client) = begin_stop(executor, Duration::ZERO)
+        {
+            executor.wait_until(GRACE_PERIOD, || trap.caught().is_some() || !clients.is_stopping(client));
+
+            // A caught client must not wait for the restart. The end of its fault also ends the stop.
+            if trap.caught().is_none() {
+                finish_stop(executor, client, Duration::ZERO);
+            }
+            timeout = ttl * 3 / 2;
+        }
+
+        self.inject_at_trap(trap, timeout, planned, executor);
+        executor.end(Duration::MAX);
+    }
+
+    pub(super) fn checks(&self) -> Vec<Check> {
+        self.tracker.checks()
+    }
+
+    /// Stalls a client between a read and the write that depends on it.
+    pub(super) fn stall_at_check(&mut self, check: Check, planned: &Injection, executor: &mut Executor<'_>) {
+        // A leader releases only when it exits. `late-release` delays that write.
+        if check.phase == Phase::Releasing && self.has_leader() {
+            return;
+        }
+
+        let ttl = self.plan.ttl;
+        let trap = self.tracker.arm(Step::Check(check.id));
+
+        // A waiter may write only once the lock is free or stale.
+        if check.phase == Phase::Waiting
+            && self.plan.kinds.contains(&FaultKind::ClientKill)
+            && !executor.wait_until(SHORT_FAULT.min(ttl / 2), || trap.caught().is_some())
+            && let Some(holder) = executor.catch_holder(ttl)
+            && trap.caught().is_none()
+        {
+            kill(holder.client, planned, executor);
+        }
+
+        // A renewal needs a long hold, which may have to begin first.
+        let timeout = if check.phase == Phase::Holding { 3 * ttl } else { ttl * 3 / 2 };
+        self.inject_at_trap(trap, timeout, planned, executor);
     }
 
     /// Runs a fault of a random schedule, amid the variants for programs with renewals or tokens.
@@ -97,10 +183,14 @@ impl<'a> Steps<'a> {
         self.injector.clients.holders().iter().any(|holder| holder.age() >= self.plan.ttl / 4)
     }
 
+    pub(super) fn has_leader(&self) -> bool {
+        self.has_long_holds() || self.is_long_hold_open()
+    }
+
     fn needs_renewal_stall(&self) -> bool {
         self.renewal_stalls < RENEWAL_STALLS
             && self.plan.kinds.contains(&FaultKind::Stall)
-            && (self.has_long_holds() || self.is_long_hold_open())
+            && self.has_leader()
     }
 
     fn stall_at_renewal(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
@@ -220,7 +310,6 @@ impl<'a> Steps<'a> {
     /// Returns the role of the message at which a client was caught.
     fn run_at(&mut self, step: Step, planned: &Injection, executor: &mut Executor<'_>) -> Option<Role> {
         let ttl = self.plan.ttl;
-        let is_stall = planned.kind == FaultKind::Stall;
         // A renewal needs a long hold, which may have to begin first.
         let timeout = match step {
             Step::Renewal if self.has_long_holds() => 3 * ttl,
@@ -228,16 +317,32 @@ impl<'a> Steps<'a> {
             _ => ttl * 3 / 2,
         };
 
+        self.inject_at_trap(self.tracker.arm(step), timeout, planned, executor)
+    }
+
+    /// Waits for a client in the trap, and injects and repairs its fault.
+    fn inject_at_trap(
+        &mut self,
+        trap: Trap,
+        timeout: Duration,
+        planned: &Injection,
+        executor: &mut Executor<'_>,
+    ) -> Option<Role> {
+        let ttl = self.plan.ttl;
+        let is_stall = planned.kind == FaultKind::Stall;
+
         // A fault that the end of the run cuts short would count, and test nothing.
         let time_to_begin = executor.remaining().checked_sub(ttl * 5 / 4)?;
-        let trap = self.tracker.arm(step);
         let caught = executor.wait_for(timeout.min(time_to_begin), || trap.caught())?;
         let injection = aimed_at(&caught, planned);
         executor.begin(&injection, None);
         self.renewal_stalls += usize::from(is_stall && caught.role == Role::Renewal);
+        if caught.role == Role::Grant {
+            self.tried_at_handover.insert(planned.kind);
+        }
 
-        // A stalled client finds its replies when it resumes.
-        let trap = (!is_stall).then_some(trap);
+        // A stalled client finds its replies when it resumes. A write that it has already sent must wait.
+        let trap = (!is_stall || caught.role == Role::CheckedWrite).then_some(trap);
         self.wait_for_next_holder(&caught, executor);
 
         // The lock must be expired for certain. A client may use a nearly expired one, and work for too long.
@@ -245,14 +350,7 @@ impl<'a> Steps<'a> {
             executor.sleep(time_left(&caught, ttl * 9 / 8));
         }
         if is_stall && self.is_lock_stuck(&caught) && !executor.is_stopped() {
-            let kill = Injection {
-                id: executor.new_id(),
-                kind: FaultKind::ClientKill,
-                figures: Figures::None,
-                lasts: None,
-                ..injection
-            };
-            executor.begin(&kill, None);
+            kill(caught.client, planned, executor);
         }
 
         drop(trap);
@@ -277,6 +375,18 @@ impl<'a> Steps<'a> {
             && self.injector.clients.reports_holds()
             && self.tracker.entries_since(caught) == 0
     }
+}
+
+fn kill(client: usize, planned: &Injection, executor: &mut Executor<'_>) {
+    let kill = Injection {
+        id: executor.new_id(),
+        after: planned.after,
+        lasts: None,
+        kind: FaultKind::ClientKill,
+        target: Target::Client(client),
+        figures: Figures::None,
+    };
+    executor.begin(&kill, None);
 }
 
 fn aimed_at(caught: &Caught, planned: &Injection) -> Injection {

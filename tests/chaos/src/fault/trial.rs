@@ -5,7 +5,7 @@ use std::time::Duration;
 use redlock_testkit::network::Direction;
 
 use super::draw::Draw;
-use super::injection::SPLIT;
+use super::injection::{CUT_OFF, SPLIT};
 use super::limits::{Limits, Place};
 use super::schedule::can_hit_majority;
 use super::sizing::{FULL_RUN_TTLS, SHORT_FAULT};
@@ -25,13 +25,15 @@ pub(super) enum Trial {
     /// No client reaches a majority.
     QuorumLoss,
     Split,
+    /// A holder reaches no node for longer than its TTL.
+    CutOff,
 }
 
 impl Trial {
     /// The trials that the plan allows. Short ones come first.
     pub(super) fn all(plan: &Plan) -> Vec<Self> {
         let kinds = plan.kinds.iter().copied().map(Self::Kind);
-        let mut trials: Vec<_> = kinds.chain([Self::QuorumLoss, Self::Split]).collect();
+        let mut trials: Vec<_> = kinds.chain([Self::QuorumLoss, Self::Split, Self::CutOff]).collect();
 
         trials.retain(|trial| trial.draw(plan, 0, short_length(plan)).is_some());
         trials.sort_by_key(|trial| trial.rank());
@@ -43,6 +45,7 @@ impl Trial {
             Self::Kind(kind) => kind.name(),
             Self::QuorumLoss => "quorum-loss",
             Self::Split => SPLIT,
+            Self::CutOff => CUT_OFF,
         }
     }
 
@@ -56,11 +59,12 @@ impl Trial {
             Self::Kind(FaultKind::ClientStop) => 3,
             Self::Kind(FaultKind::ClientKill) => 5,
             Self::Kind(kind) if kind.loses_data() => 4,
-            // The kill has just removed a leader, which might not have released its lock for long.
-            Self::Kind(FaultKind::LateRelease) => 6,
-            Self::Kind(kind) if Place::of(kind) == Place::Client => 7,
-            Self::Split => 8,
-            Self::Kind(_) => 9,
+            // A new hold follows the kill, and no pause excuses its work yet.
+            Self::CutOff => 6,
+            Self::Kind(FaultKind::LateRelease) => 7,
+            Self::Kind(kind) if Place::of(kind) == Place::Client => 8,
+            Self::Split => 9,
+            Self::Kind(_) => 10,
         }
     }
 
@@ -79,7 +83,7 @@ impl Trial {
     pub(super) const fn is_race(self) -> bool {
         match self {
             Self::Kind(kind) => kind.waits_for_step() || kind.pauses_client() || kind.loses_data(),
-            Self::QuorumLoss => false,
+            Self::QuorumLoss | Self::CutOff => false,
             Self::Split => true,
         }
     }
@@ -92,7 +96,7 @@ impl Trial {
             Self::Kind(FaultKind::Outage) => 2 * Limits::new(plan).outage(),
             Self::Kind(kind) if kind.moves_clock() => 3 * plan.max_ttl,
             Self::Kind(kind) if kind.may_lose_data() => plan.ttl + plan.max_ttl,
-            Self::Kind(_) => plan.ttl * 5 / 4,
+            Self::Kind(_) | Self::CutOff => plan.ttl * 5 / 4,
             Self::Split => 2 * plan.ttl,
         }
     }
@@ -131,7 +135,7 @@ impl Trial {
             // A client may retry for a while before it gives up.
             Self::QuorumLoss => 2 * short,
             _ if self.is_short() => short,
-            Self::Kind(FaultKind::ClientPause) => plan.ttl * 9 / 8 + rounding,
+            Self::Kind(FaultKind::ClientPause) | Self::CutOff => plan.ttl * 9 / 8 + rounding,
             Self::Split => plan.ttl * 7 / 4 + rounding,
             Self::Kind(_) => drawn,
         }
@@ -158,6 +162,16 @@ impl Trial {
                     nodes.truncate(limits.quorum());
                 }
                 Some(on_nodes(&draw.injection(kind, limits), &nodes))
+            }
+            Self::CutOff => {
+                let can_cut =
+                    plan.kinds.contains(&FaultKind::Partition) && plan.nodes > 0 && plan.clients > 1;
+                if !can_cut {
+                    return None;
+                }
+
+                let cut = draw.injection(FaultKind::Partition, limits);
+                Some(vec![Injection { target: Target::Client(0), figures: Figures::CutOff, ..cut }])
             }
             Self::Split => {
                 let can_split =
@@ -211,7 +225,7 @@ mod tests {
             let plan = plan(seed, 30);
             let trials = Trial::all(&plan);
 
-            assert_eq!(trials.len(), plan.kinds.len() + 2);
+            assert_eq!(trials.len(), plan.kinds.len() + 3);
             assert!(trials.is_sorted_by_key(|trial| !trial.is_short()));
         }
     }
@@ -225,6 +239,12 @@ mod tests {
             assert_eq!(length <= 2 * SHORT_FAULT, trial.is_short(), "{trial:?}");
             assert_eq!(length > plan.ttl, !trial.is_short(), "{trial:?}");
         }
+    }
+
+    #[test]
+    fn cut_off_needs_only_one_node_and_a_rival() {
+        assert!(Trial::all(&Plan { nodes: 1, ..plan(1, 10) }).contains(&Trial::CutOff));
+        assert!(!Trial::all(&Plan { clients: 1, ..plan(1, 10) }).contains(&Trial::CutOff));
     }
 
     #[test]

@@ -123,6 +123,11 @@ pub enum ClientEvent {
     ForeignRenewal {
         hold: HoldId,
     },
+    /// The renewals of a program kept raising the TTL of its key, up to this many nanoseconds.
+    TtlGrew {
+        hold: HoldId,
+        ttl: u64,
+    },
     /// A program reported its hold for so long that waits for a CPU excuse nothing up to the event's time.
     KeptReporting {
         hold: HoldId,
@@ -144,6 +149,7 @@ impl ClientEvent {
             | Self::StillHolds { hold, .. }
             | Self::Delayed { hold, .. }
             | Self::ForeignRenewal { hold }
+            | Self::TtlGrew { hold, .. }
             | Self::KeptReporting { hold }
             | Self::Releases { hold }
             | Self::Released { hold, .. }
@@ -204,6 +210,8 @@ pub enum RunEvent {
     Evaded { id: FaultId, client: usize },
     /// A fault could not be injected or repaired.
     Failed { id: FaultId, why: String },
+    /// The proxies of the built-in clients got no CPU time from then to the event's time.
+    ProxiesStarved { from: u64 },
     /// All faults have ended. Each client must now acquire every lock.
     #[serde(rename = "calm")]
     FaultsRepaired,

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Omission {
-    /// A name of `--faults`, or `split`, `quorum-loss` or `lock-expiry`.
+    /// A name of `--faults`, or `split`, `cut-off`, `quorum-loss` or `lock-expiry`.
     pub fault: String,
     pub reason: OmissionReason,
 }

@@ -137,6 +137,7 @@ impl<'h> Form<'h> {
             | RunEvent::Evaded { .. }
             | RunEvent::Failed { .. }
             | RunEvent::Checked { .. }
+            | RunEvent::ProxiesStarved { .. }
             | RunEvent::LockIdle { .. }
             | RunEvent::LeftKey { .. } => {}
         }
@@ -240,6 +241,7 @@ fn next_state(state: Option<HoldState>, event: &ClientEvent) -> Result<HoldState
             | ClientEvent::StillHolds { .. }
             | ClientEvent::Delayed { .. }
             | ClientEvent::KeptReporting { .. }
+            | ClientEvent::TtlGrew { .. }
             | ClientEvent::ForeignRenewal { .. },
             Some(state @ (Wanted | Held)),
         ) => Ok(state),

@@ -1,7 +1,7 @@
 //! Explains why a run cannot pass even without a violation, and says what to change.
 
 use super::indexed::{Effect, Fault, IndexedHistory};
-use super::{Figures, evidence, late_work, liveness, omissions};
+use super::{Figures, evidence, late_work, liveness, omissions, starvation};
 use crate::history::{ProgramRun, Run, Target, Workload};
 use crate::text::count;
 
@@ -134,10 +134,9 @@ fn with_reports(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>) -
         return Some(reason);
     }
 
-    if liveness::idle_since(indexed).is_some() {
-        let reason =
-            "no client acquired a lock after the faults; a periodic job needs a period below --timeout";
-        return Some(reason.to_owned());
+    if let Some(since) = liveness::idle_since(indexed) {
+        let advice = advice_for_idle(run, program, indexed, since);
+        return Some(format!("no client acquired a lock after the faults; {advice}"));
     }
 
     if program.wipes_majority && !evidence::was_wiped_during_hold(run, indexed) {
@@ -148,6 +147,29 @@ fn with_reports(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>) -
     None
 }
 
+/// The advice for a program that stopped before any client had locked twice.
+fn advice_for_idle(
+    run: &Run,
+    program: &ProgramRun,
+    indexed: &IndexedHistory<'_>,
+    since: u64,
+) -> &'static str {
+    if program.is_lock_stuck {
+        return "the nodes kept refusing the lock: check that its key expires within --max-ttl or --once-per";
+    }
+
+    if starvation::was_recovery_starved(run, program, indexed, since) {
+        return "the machine was overloaded; use a quieter machine, or raise --ttl and the program's timeouts";
+    }
+
+    // A job with a long period starts only once.
+    if indexed.by_name().values().any(|holds| holds.len() > 1) {
+        return "the lock seems stuck: check that its key expires, and that clients retry after an error";
+    }
+
+    "the lock may be stuck, or its clients may hang; a periodic job needs a period below --timeout"
+}
+
 fn few_handovers(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> Option<String> {
     let found = figures.handovers;
     let expected = run.min_handovers;
@@ -155,11 +177,17 @@ fn few_handovers(run: &Run, indexed: &IndexedHistory<'_>, figures: &Figures) -> 
         return None;
     }
 
-    let advice = if found > 0 && omissions::advice(run).is_some() {
+    let advice = if run.interrupted_after_millis.is_some() {
+        "let the run finish".to_owned()
+    } else if found > 0 && omissions::advice(run).is_some() {
         // The advice for the faults that were left out names the length.
         "run for longer".to_owned()
     } else if found > 0 {
-        let seconds = seconds_needed(indexed, expected as f64 / found as f64);
+        let mut seconds = seconds_needed(indexed, expected as f64 / found as f64);
+        if run.workload != Workload::BuiltIn {
+            // A shorter run would leave faults out.
+            seconds = seconds.max(run.complete_length_millis.div_ceil(1_000) as f64);
+        }
         format!("at this rate, use --for {seconds}s")
     } else if run.clients == 1 {
         "a single client has no competitor; use --clients 2 or more".to_owned()

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::fault::FaultKind;
 use crate::history::{FaultId, History, HoldId, IdleLock, Target, Write};
+use crate::program::excuses::{Pause, injected_pauses};
 
 /// The library reports an expiry, and releases its keys, this long before the validity ends.
 pub(super) const LEAD: Duration = Duration::from_millis(1);
@@ -28,7 +29,9 @@ pub(super) struct IndexedHistory<'h> {
     pub(super) starved: BTreeMap<usize, Vec<(u64, u64)>>,
     /// The time up to which those waits do not excuse a hold, by its client and id.
     reporting_until: BTreeMap<(usize, HoldId), u64>,
+    pub(super) starved_proxies: Vec<(u64, u64)>,
     pub(super) faults: Vec<Fault<'h>>,
+    pauses: Vec<Pause>,
     pub(super) faults_failed: usize,
     pub(super) faults_repaired: Option<u64>,
     /// Each idle lock, with the start and the end of the wait for it.
@@ -38,6 +41,8 @@ pub(super) struct IndexedHistory<'h> {
     pub(super) late_work: Vec<LateWork<'h>>,
     /// The client and the id of each hold that extended the key of another client, with the time.
     pub(super) foreign_renewals: BTreeMap<(usize, HoldId), u64>,
+    /// The holds whose renewals kept raising the TTL of their key, with the time and that TTL.
+    pub(super) grown_ttls: BTreeMap<(usize, HoldId), (u64, u64)>,
     pub(super) checks: usize,
 }
 
@@ -158,9 +163,9 @@ impl Fault<'_> {
         self.kind.parse().is_ok_and(FaultKind::signals_client)
     }
 
-    /// A failed pause counts too: it may have stopped some processes, or only its repair may have failed.
-    fn paused_client(&self) -> bool {
-        self.effect != Effect::Evaded && self.kind.parse().is_ok_and(FaultKind::pauses_client)
+    /// Whether the injection failed, and not only the repair.
+    pub(super) fn never_began(&self) -> bool {
+        self.failed && self.effect == Effect::Unseen
     }
 }
 
@@ -186,6 +191,7 @@ impl<'h> IndexedHistory<'h> {
     pub(super) fn of(history: &'h History) -> Self {
         let mut indexed = reader::read(history);
         indexed.holds.sort_by_key(|hold| (hold.acquired_at, hold.token));
+        indexed.pauses = injected_pauses(&history.events);
         indexed.mark_evaded_faults();
         indexed
     }
@@ -213,9 +219,7 @@ impl<'h> IndexedHistory<'h> {
 
     /// The injected pauses of a client.
     pub(super) fn pauses(&self, client: usize) -> impl Iterator<Item = (u64, u64)> {
-        self.faults_of_client(client)
-            .filter(|fault| fault.paused_client())
-            .map(|fault| (fault.at, fault.healed_at.unwrap_or(u64::MAX)))
+        self.pauses.iter().filter(move |pause| pause.client == client).map(|pause| (pause.from, pause.to))
     }
 
     /// The intervals in which a client waited for a CPU. They are sorted by their ends, and can overlap.

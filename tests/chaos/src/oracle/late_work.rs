@@ -1,11 +1,11 @@
 //! Finds the work outside a validity that overlapped the work of another holder.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::indexed::{ALLOWANCE, IndexedHistory, LateWork};
-use crate::history::{Run, from_millis, nanos};
-use crate::program::time_to_stop;
+use crate::history::{Run, from_millis};
+use crate::program::excuses::{Work, excuses};
 use crate::text::{between, count};
 
 /// Fewer overlaps within [`ALLOWANCE`] can come from scheduling delays, or from a holder that is stopping.
@@ -20,15 +20,17 @@ pub(super) fn overlapping<'s, 'h>(indexed: &'s IndexedHistory<'h>) -> Vec<&'s La
 /// The late overlaps that no injected pause or delayed `ok` explains. They prevent a pass.
 pub(super) fn unexplained<'h>(run: &Run, indexed: &IndexedHistory<'h>) -> Vec<LateWork<'h>> {
     let mut parts: Vec<_> =
-        indexed.late_work.iter().filter_map(|work| unexplained_part(run, indexed, work)).collect();
+        indexed.late_work.iter().flat_map(|work| unexplained_parts(run, indexed, work)).collect();
 
     let all = AllWork::new(indexed, &parts);
     parts.retain(|work| all.overlaps(work, work.to));
 
-    if parts.len() < MIN_SHORT_OVERLAPS {
+    let holds: BTreeSet<_> = parts.iter().map(|work| (work.client, work.id)).collect();
+    if holds.len() < MIN_SHORT_OVERLAPS {
         parts.retain(|work| work.is_whole_hold || all.overlaps_beyond_allowance(work));
     }
 
+    parts.dedup_by_key(|work| (work.client, work.id));
     parts
 }
 
@@ -63,36 +65,21 @@ fn was_starved(run: &Run, indexed: &IndexedHistory<'_>, work: &LateWork<'_>) -> 
     indexed.starved_time(work.client, work.from.saturating_sub(ttl), work.to) > ttl / 2
 }
 
-/// The first part of the late work that lies outside all excuses.
-fn unexplained_part<'h>(
-    run: &Run,
-    indexed: &IndexedHistory<'h>,
-    work: &LateWork<'h>,
-) -> Option<LateWork<'h>> {
+/// The parts of the late work that lie outside all excuses.
+fn unexplained_parts<'h>(run: &Run, indexed: &IndexedHistory<'h>, late: &LateWork<'h>) -> Vec<LateWork<'h>> {
     let ttl = Duration::from_millis(run.ttl_millis);
+    let work = Work { from: late.from, to: late.to, delay: late.delay, survived_until: late.from };
 
-    // A pause during the last TTL of the validity may have prevented a renewal, or have followed the acquire.
-    let mut pauses: Vec<_> = indexed.pauses(work.client).chain(work.delay).collect();
-    pauses.retain(|&(_, end)| end.saturating_add(nanos(ttl)) >= work.from);
-    pauses.sort_unstable();
-
-    let mut part = *work;
-    for (start, end) in pauses {
-        // A pause does not excuse the work before it.
-        if start > part.from {
-            part.to = part.to.min(start);
-            break;
-        }
-
-        let excused_until = end.saturating_add(nanos(time_to_stop(ttl)));
-        part.from = part.from.max(excused_until);
+    let mut parts = Vec::new();
+    let mut from = late.from;
+    for (start, end) in excuses(&work, indexed.pauses(late.client), ttl) {
+        parts.push(LateWork { from, to: start.min(late.to), ..*late });
+        from = from.max(end);
     }
+    parts.push(LateWork { from, ..*late });
 
-    if part.from >= part.to {
-        return None;
-    }
-
-    Some(part)
+    parts.retain(|part| part.from < part.to);
+    parts
 }
 
 /// The intervals of all holds and of some late work, by the name of their lock.

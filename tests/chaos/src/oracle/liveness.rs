@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::indexed::{IndexedHistory, Process};
+use super::indexed::{Hold, IndexedHistory, Process};
 use super::majority::{self, Span};
 use super::{Rule, Violation};
 use crate::history::{
@@ -48,7 +48,27 @@ pub(super) fn violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec
         violations.extend(nobody_enters(indexed));
     }
 
+    violations.extend(indexed.holds.iter().filter_map(|hold| grown_ttl(indexed, hold)));
+    violations.sort_by_key(|violation| violation.span);
     violations
+}
+
+fn grown_ttl(indexed: &IndexedHistory<'_>, hold: &Hold<'_>) -> Option<Violation> {
+    let &(at, ttl) = indexed.grown_ttls.get(&hold.key())?;
+
+    Some(Violation {
+        rule: Rule::Liveness,
+        blocked_lock: None,
+        detail: format!(
+            "the renewals of client {} kept raising the TTL of {}, so a crash would block the lock for {}; a \
+             renewal must replace the TTL, and not add to it",
+            hold.client,
+            hold.name,
+            between(0, ttl)
+        ),
+        span: (at, at),
+        holds: vec![hold.key()],
+    })
 }
 
 /// The end of the faults, if a program reported holds before it and none after it.

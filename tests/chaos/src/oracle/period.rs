@@ -58,7 +58,7 @@ fn may_have_delayed(fault: &Fault<'_>, hold: &Hold<'_>, ttl: u64) -> bool {
     };
     let just_before = hold.acquired_at.saturating_sub(ttl / 2)..=hold.acquired_at;
 
-    affects_client && just_before.contains(&healed_at)
+    affects_client && !fault.never_began() && just_before.contains(&healed_at)
 }
 
 fn violation(first: &Hold<'_>, next: &Hold<'_>, period: u64) -> Violation {

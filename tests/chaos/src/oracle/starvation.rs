@@ -2,15 +2,19 @@
 
 use super::indexed::IndexedHistory;
 use super::{Rule, RuleResult, Status, Violation};
-use crate::history::{IdleState, ProgramRun, Run, Workload, from_millis};
-use crate::text::count;
+use crate::history::{History, IdleState, ProgramRun, Run, Workload, from_millis};
+use crate::text::{between, count};
 
 /// Clients have short timeouts. All their attempts can fail if they wait for a CPU for `1 / STARVED_SHARE` of
 /// the time.
 const STARVED_SHARE: u64 = 5;
 
 pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {
-    let Workload::Program(program) = &run.workload else { return false };
+    let Workload::Program(program) = &run.workload else {
+        let (from, to) = violation.span;
+        return violation.rule == Rule::Liveness
+            && starvation_of_proxies(indexed, from, to) > (to - from) / 2;
+    };
 
     match violation.rule {
         Rule::Liveness => prevented_recovery(run, program, indexed, violation),
@@ -18,6 +22,34 @@ pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Viol
         Rule::OncePerPeriod => delayed_first_start(program, indexed, violation),
         _ => false,
     }
+}
+
+/// The time that the proxies of the built-in clients waited for a CPU. Every node seems slow meanwhile.
+fn starvation_of_proxies(indexed: &IndexedHistory<'_>, from: u64, to: u64) -> u64 {
+    indexed.starved_proxies.iter().map(|&(start, end)| end.min(to).saturating_sub(start.max(from))).sum()
+}
+
+/// Names a load that is too low to excuse a failure of liveness, but may have contributed.
+pub(super) fn warning(
+    history: &History,
+    indexed: &IndexedHistory<'_>,
+    violations: &[Violation],
+) -> Option<String> {
+    if !violations.iter().any(|violation| violation.rule == Rule::Liveness) {
+        return None;
+    }
+
+    let (from, to) = history.span();
+    let starved = starvation_of_proxies(indexed, from, to);
+    if starved <= (to - from) / STARVED_SHARE {
+        return None;
+    }
+
+    Some(format!(
+        "the machine was busy, which can break liveness: the proxies waited {} for a CPU; repeat the run on \
+         a quieter machine",
+        between(0, starved)
+    ))
 }
 
 /// Whether a client got too little CPU time to acquire a lock after the faults.
@@ -28,12 +60,23 @@ fn prevented_recovery(
     violation: &Violation,
 ) -> bool {
     // A key that outlasts the longest TTL blocks its lock on any machine.
-    if program.is_lock_stuck || concerns_stuck_lock(indexed, violation) {
+    let has_grown = violation.holds.iter().any(|hold| indexed.grown_ttls.contains_key(hold));
+    if has_grown || program.is_lock_stuck || concerns_stuck_lock(indexed, violation) {
         return false;
     }
 
-    let timeout = from_millis(program.recovery_timeout_millis);
     let (from, _) = violation.span;
+    was_recovery_starved(run, program, indexed, from)
+}
+
+/// Whether a client waited long for a CPU during the wait for liveness, which began at `from`.
+pub(super) fn was_recovery_starved(
+    run: &Run,
+    program: &ProgramRun,
+    indexed: &IndexedHistory<'_>,
+    from: u64,
+) -> bool {
+    let timeout = from_millis(program.recovery_timeout_millis);
     let to = from.saturating_add(timeout);
 
     (0..run.clients).any(|client| indexed.starved_time(client, from, to) > timeout / STARVED_SHARE)
@@ -98,10 +141,11 @@ pub(super) fn withdraw_passes(rules: &mut [RuleResult], uncertain: &[Violation])
 }
 
 /// The reason why a run with such a violation is inconclusive.
-pub(super) fn reason(violation: &Violation) -> String {
+pub(super) fn reason(run: &Run, violation: &Violation) -> String {
+    let timeouts = if run.workload == Workload::BuiltIn { "" } else { " and the program's timeouts" };
+
     format!(
-        "the machine was overloaded, which can explain this: {}; use a quieter machine, or raise --ttl and \
-         the program's timeouts",
+        "the machine was overloaded, which can explain this: {}; use a quieter machine, or raise --ttl{timeouts}",
         violation.detail
     )
 }

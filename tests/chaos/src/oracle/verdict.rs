@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::fault::CUT_OFF;
 use crate::history::{HoldId, IdleLock, Omission};
 use crate::text::{count, locks};
 
@@ -87,14 +88,22 @@ impl Verdict {
 
         // This comes first, because a long reason wraps.
         if self.left_out_text().is_some() {
-            let faults = count(self.left_out.len(), "fault was", "faults were");
-            reason = format!("{faults} left out; {reason}");
+            reason = format!("{}; {reason}", self.left_out_summary());
         }
 
         match self.interrupted_after {
             Some(time) => format!("{reason} (interrupted after {:.0} s)", time.as_secs_f64()),
             None => reason,
         }
+    }
+
+    fn left_out_summary(&self) -> String {
+        let faults = count(self.left_out.len(), "fault was", "faults were");
+        if self.left_out.iter().any(|omission| omission.fault == CUT_OFF) {
+            return format!("{faults} left out, so a cut-off holder went untested");
+        }
+
+        format!("{faults} left out")
     }
 
     fn reason_for_failure(&self) -> String {

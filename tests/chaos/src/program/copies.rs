@@ -13,7 +13,7 @@ use super::reports::Prolong;
 use super::server::Server;
 use super::usage::{Overdue, Recovery};
 use super::{REPORT_VARIABLE, Sampler, holds, locked, now, tree};
-use crate::fault::{ClientControl, HoldWatcher, Holder, LineWatcher, Prolongation};
+use crate::fault::{ClientControl, HoldChange, HoldWatcher, Holder, LineWatcher, Prolongation};
 use crate::history::{ClientEvent, Event, HoldId};
 
 /// The least time between two starts of a copy that fails.
@@ -36,6 +36,14 @@ pub(crate) struct Exits {
     pub(crate) last_failure: Option<u8>,
     /// The code and the output of the last exit.
     pub(crate) last: Option<(u8, String)>,
+}
+
+/// The key of an open hold on one node.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct HeldKey {
+    pub(crate) hold: HoldId,
+    pub(crate) node: usize,
+    pub(crate) name: String,
 }
 
 struct Member {
@@ -101,6 +109,25 @@ impl Copies {
 
     pub(crate) fn record_foreign_renewal(&self, hold: HoldId, at: u64) {
         locked(&self.server.reports).holds[hold as usize].renewed_foreign_key(at);
+    }
+
+    pub(crate) fn record_grown_ttl(&self, hold: HoldId, ttl: Duration) {
+        locked(&self.server.reports).holds[hold as usize].ttl_grew(now(), ttl);
+    }
+
+    /// The keys of the open holds of at least this age, as far as the traffic shows them. Older ones come first.
+    pub(crate) fn held_keys(&self, min_age: Duration) -> Vec<HeldKey> {
+        let reports = locked(&self.server.reports);
+
+        let mut keys = Vec::new();
+        for (&index, holder) in &reports.holders {
+            if holder.age() >= min_age
+                && let Some((node, name)) = reports.grants.key_of(holder.client, &holder.name)
+            {
+                keys.push(HeldKey { hold: index as HoldId, node, name: name.clone() });
+            }
+        }
+        keys
     }
 
     pub(crate) fn restart_exited(&self) {
@@ -265,7 +292,13 @@ impl ClientControl for Copies {
     }
 
     fn watch_holds(&self, watcher: HoldWatcher) {
-        locked(&self.server.reports).watcher = Some(watcher);
+        let mut reports = locked(&self.server.reports);
+
+        // The first leader has entered before the faults begin.
+        for holder in reports.holders.values() {
+            watcher(holder, HoldChange::Entered);
+        }
+        reports.watcher = Some(watcher);
     }
 
     fn watch_lines(&self, watcher: LineWatcher) -> bool {

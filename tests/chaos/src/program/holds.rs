@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::excuses::{Pause, Work, excuses, pauses, time_to_stop};
 use super::heartbeats::Heartbeats;
-use super::pauses::{Pause, pauses, time_to_stop};
 use crate::history::{ClientEvent, Event, HoldId, nanos};
 
 /// A hold from `enter` to its last line. Times are on the clock of the history.
@@ -25,6 +25,8 @@ pub struct ReportedHold {
     /// validity.
     delay: Option<(u64, u64)>,
     foreign_renewal: Option<u64>,
+    /// The time at which renewals had raised the TTL of the key too far, and that TTL.
+    grown_ttl: Option<(u64, Duration)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -55,6 +57,7 @@ impl ReportedHold {
             validity: Validity::Unreported,
             delay: None,
             foreign_renewal: None,
+            grown_ttl: None,
         }
     }
 
@@ -104,6 +107,11 @@ impl ReportedHold {
     /// Records that the holder extended or overwrote the key of another client. Only the first time counts.
     pub fn renewed_foreign_key(&mut self, at: u64) {
         self.foreign_renewal.get_or_insert(at);
+    }
+
+    /// Records that the TTL of the key keeps rising. Only the first time counts.
+    pub fn ttl_grew(&mut self, at: u64, ttl: Duration) {
+        self.grown_ttl.get_or_insert((at, ttl));
     }
 
     pub fn alive(&mut self, at: u64) {
@@ -159,12 +167,11 @@ impl ReportedHold {
 
     /// The intervals in which a hold may have lost its lock and not have noticed yet.
     fn excuses(&self, pauses: &[Pause], ttl: Duration) -> impl Iterator<Item = (u64, u64)> {
-        // A pause shortly before `enter` may have begun after the acquire.
-        let recent = pauses.iter().filter(move |pause| pause.to.saturating_add(nanos(ttl)) >= self.entered);
-        let paused = recent.map(|pause| (pause.from, pause.to));
-        let delayed = self.delay.map(|(_, until)| (until, until));
+        // The tool ends its delay before the lock can expire.
+        let survived_until = self.delay.map_or(self.entered, |(_, until)| until);
+        let work = Work { from: self.entered, to: self.last_line, delay: self.delay, survived_until };
 
-        paused.chain(delayed).map(move |(from, to)| (from, to.saturating_add(nanos(time_to_stop(ttl)))))
+        excuses(&work, pauses.iter().map(|pause| (pause.from, pause.to)), ttl).into_iter()
     }
 
     /// The end of the time to stop after `valid 0`. A later pause only interrupts that time.
@@ -240,6 +247,9 @@ impl ReportedHold {
         }
         if let Some(at) = self.foreign_renewal {
             add(at.min(self.last_line), ClientEvent::ForeignRenewal { hold });
+        }
+        if let Some((at, ttl)) = self.grown_ttl {
+            add(at.min(self.last_line), ClientEvent::TtlGrew { hold, ttl: nanos(ttl) });
         }
         if let Some(at) = self.kept_reporting_until(ttl) {
             add(at, ClientEvent::KeptReporting { hold });

@@ -3,12 +3,13 @@
 use std::collections::HashMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use rustix::process::Pid;
 
 use super::{now, tree};
-use crate::history::nanos;
+use crate::history::{Recorder, RunEvent, nanos};
 
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// A shorter wait in one sample is normal scheduling.
@@ -28,6 +29,15 @@ impl Sampler {
     pub(crate) fn start() -> Self {
         let waits = serving_threads().filter_map(|thread| Some((thread.clone(), total_wait(&thread)?)));
         Self { sampled_at: now(), waits: waits.collect() }
+    }
+
+    /// Records the waits of the tool's own threads until the sender is dropped.
+    pub(crate) fn watch_proxies(mut self, recorder: &Recorder, finished: &Receiver<()>) {
+        while finished.recv_timeout(SAMPLE_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            if let [Some((from, to))] = self.sample(&[None])[..] {
+                recorder.run_at(redlock::Instant::from_nanos(to), RunEvent::ProxiesStarved { from });
+            }
+        }
     }
 
     pub(super) fn is_due(&self) -> bool {

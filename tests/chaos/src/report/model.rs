@@ -182,7 +182,10 @@ impl<'a> Builder<'a> {
             }
 
             RunEvent::TookEffect { .. } | RunEvent::Evaded { .. } => {}
-            RunEvent::Sets { .. } | RunEvent::Checked { .. } | RunEvent::LockIdle { .. } => {}
+            RunEvent::Sets { .. }
+            | RunEvent::Checked { .. }
+            | RunEvent::ProxiesStarved { .. }
+            | RunEvent::LockIdle { .. } => {}
         }
     }
 

@@ -1,11 +1,13 @@
 //! Follows the commands and reports of each client, and catches one at a step.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::mem;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use redlock_testkit::network::{Barrier, Command, Hold, Message, Reply, Stage};
 
+use super::checks::{Check, CheckId, Checks, Phase, Read};
 use crate::fault::classify::{
     Access, Outcome, Signature, access, created_key, is_conditional_write, outcome,
 };
@@ -22,8 +24,12 @@ const HOLDS_PER_RENEWAL: usize = 4;
 pub(super) enum Step {
     /// The reply that completes a majority for an acquire or a renewal.
     Grant,
-    /// The same, or the reply that completes a majority of reads which find the lock free.
+    /// The same, or the reply that completes a majority of checks which find the lock free.
     GrantOrCheck,
+    /// The reply that completes a majority for an acquire.
+    FirstGrant,
+    /// The first message, on a majority, which shows that a write follows this kind of read.
+    Check(CheckId),
     /// The first write after `leave`.
     Release,
     /// The reply that completes a majority for a renewal.
@@ -37,6 +43,8 @@ pub(super) enum Step {
 pub(in crate::fault) enum Role {
     Acquire,
     Check,
+    /// The write that follows a check.
+    CheckedWrite,
     Grant,
     Renewal,
     Release,
@@ -47,6 +55,7 @@ impl Role {
         match self {
             Self::Acquire => "before the acquire",
             Self::Check => "at the check",
+            Self::CheckedWrite => "after a check, at the write",
             Self::Grant => "at the grant",
             Self::Renewal => "at the renewal",
             Self::Release => "at the release",
@@ -84,6 +93,7 @@ impl Tracker {
             before_enter,
             keys_have_names: false,
             renewals: 0,
+            checks: Checks::default(),
             last_holder: None,
             trap,
         })))
@@ -119,6 +129,10 @@ impl Tracker {
         locked(&self.0).entries_of(None)
     }
 
+    pub(super) fn checks(&self) -> Vec<Check> {
+        locked(&self.0).checks.all()
+    }
+
     pub(super) fn last_holder(&self) -> Option<usize> {
         locked(&self.0).last_holder
     }
@@ -131,7 +145,9 @@ impl Tracker {
     /// Whether the program renews regularly, and not only the few holds that a fault has extended.
     pub(super) fn has_long_holds(&self) -> bool {
         let state = locked(&self.0);
-        state.renewals * HOLDS_PER_RENEWAL > state.entries_of(None) * state.before_enter.len()
+        let nodes = state.clients.iter().map(Client::used_nodes).max().unwrap_or(0);
+
+        state.renewals * HOLDS_PER_RENEWAL > state.entries_of(None) * nodes
     }
 }
 
@@ -178,6 +194,7 @@ struct State {
     keys_have_names: bool,
     /// The number of replies that have confirmed a renewal.
     renewals: usize,
+    checks: Checks,
     /// The client of the last `enter`.
     last_holder: Option<usize>,
     trap: TrapState,
@@ -195,8 +212,11 @@ struct Client {
 impl Client {
     fn is_at_step_on_majority(&self) -> bool {
         let at_step = self.nodes.iter().filter(|node| node.is_at_step).count();
-        let used = self.nodes.iter().filter(|node| node.is_used).count();
-        2 * at_step > used
+        2 * at_step > self.used_nodes()
+    }
+
+    fn used_nodes(&self) -> usize {
+        self.nodes.iter().filter(|node| node.is_used).count()
     }
 }
 
@@ -205,6 +225,9 @@ impl Client {
 struct Node {
     is_used: bool,
     last_write: Option<Signature>,
+    last_read: Option<Read>,
+    /// Whether the client has just left, or got a key that it may give back without a hold.
+    is_releasing: bool,
     /// Whether the client held the lock when it sent its last command.
     is_asked_by_holder: bool,
     /// Whether the last reply is one that the trap waits for.
@@ -219,6 +242,9 @@ impl State {
                 client.holds.swap_remove(index);
             }
             client.left = (change == HoldChange::Left).then(|| holder.name.clone());
+            for node in &mut client.nodes {
+                node.is_releasing = change == HoldChange::Left;
+            }
             return;
         }
 
@@ -255,7 +281,10 @@ impl State {
 
         let is_holder =
             self.clients[message.client].holds.iter().any(|name| lock.is_none_or(|lock| lock == name));
-        self.keys_have_names = lock.is_some();
+        if lock.is_some() && !self.keys_have_names {
+            self.keys_have_names = true;
+            self.checks.forget_writes();
+        }
 
         let node = &mut self.clients[message.client].nodes[message.node];
         if message.reply.is_none() {
@@ -269,7 +298,65 @@ impl State {
         }
         self.renewals += usize::from(self.matches(Step::Renewal, message).is_some());
 
-        self.apply_trap(message)
+        self.record_reply(message, is_holder);
+        let hold = self.apply_trap(message);
+        self.record_request(message);
+        hold
+    }
+
+    fn record_reply(&mut self, message: &Message, is_holder: bool) {
+        let Some(reply) = &message.reply else { return };
+        let node = &mut self.clients[message.client].nodes[message.node];
+        let is_releasing = mem::replace(&mut node.is_releasing, created_key(&message.command, reply));
+        if access(&message.command) != Access::Read {
+            return;
+        }
+
+        let phase = match (is_holder, is_releasing) {
+            (true, _) => Phase::Holding,
+            (false, true) => Phase::Releasing,
+            (false, false) => Phase::Waiting,
+        };
+        let lock = self.lock_of(&message.command).cloned().unwrap_or_default();
+        let read = self.checks.record_read(phase, &lock, &message.command, reply);
+        self.clients[message.client].nodes[message.node].last_read = read;
+    }
+
+    fn record_request(&mut self, message: &Message) {
+        if message.reply.is_some() {
+            return;
+        }
+
+        self.checks.record_request(&message.command, self.check_before(message));
+        self.clients[message.client].nodes[message.node].last_read = None;
+    }
+
+    /// The read on which a request depends.
+    fn check_before(&self, request: &Message) -> Option<CheckId> {
+        let command = &*request.command;
+        let read = self.last_read(request)?;
+
+        // A conditional write has its own check.
+        let depends = access(command) == Access::Write
+            && read.has_key_of(command)
+            && !is_conditional_write(command)
+            && self.checks.may_depend(command.script);
+        depends.then_some(read.id)
+    }
+
+    fn last_read(&self, message: &Message) -> Option<&Read> {
+        self.clients[message.client].nodes[message.node].last_read.as_ref()
+    }
+
+    /// A stall at the reply is better, because the client may also read its clock before the write.
+    fn matches_check(&self, id: CheckId, message: &Message) -> Option<Role> {
+        if self.checks.predicts_write(id) {
+            let is_reply = message.reply.is_some() && self.last_read(message)?.id == id;
+            return is_reply.then_some(Role::Check);
+        }
+
+        let is_write = message.reply.is_none() && self.check_before(message)? == id;
+        is_write.then_some(Role::CheckedWrite)
     }
 
     /// Catches the first client at the trap's step, and holds one of its messages for each node.
@@ -301,7 +388,10 @@ impl State {
         } else if step == Step::Acquire {
             self.lock_of(&message.command).cloned()
         } else {
-            message.reply.as_ref()?;
+            if role.is_none() && !ends_step(step, message) {
+                return None;
+            }
+
             client.nodes[message.node].is_at_step = role.is_some();
             if !client.is_at_step_on_majority() {
                 return None;
@@ -322,6 +412,7 @@ impl State {
         let is_holder = !self.clients[message.client].holds.is_empty();
 
         match (step, access(command), message.reply.as_deref()) {
+            (Step::Check(id), ..) => self.matches_check(id, message),
             (Step::Release, Access::Write, None) => Some(Role::Release),
             (Step::Acquire, Access::Write, None) if !is_holder => {
                 let is_learned =
@@ -333,10 +424,10 @@ impl State {
                 (step != Step::Renewal).then_some(Role::Grant)
             }
             (_, Access::Write, Some(reply)) if is_holder && self.is_renewal(message, reply) => {
-                Some(Role::Renewal)
+                (step != Step::FirstGrant).then_some(Role::Renewal)
             }
             (Step::GrantOrCheck, Access::Read, Some(reply)) if outcome(reply) == Outcome::Nothing => {
-                self.lock_of(command).map(|_| Role::Check)
+                self.matches_check(self.last_read(message)?.id, message)
             }
             _ => None,
         }
@@ -375,5 +466,77 @@ impl State {
         let arguments = command.arguments.iter().skip(command.script.is_some().into());
         let names = self.entries.keys().filter(|name| arguments.clone().any(|word| word.contains(*name)));
         names.max_by_key(|name| name.len())
+    }
+}
+
+/// Whether a message outside the step shows that its client is no longer at the step on this node.
+fn ends_step(step: Step, message: &Message) -> bool {
+    // A client may await the reply to each checked write before it asks the next node.
+    let is_checked_write = matches!(step, Step::Check(_)) && access(&message.command) == Access::Write;
+
+    message.reply.is_some() && !is_checked_write
+}
+
+#[cfg(test)]
+mod tests {
+    use redlock_testkit::network::Value;
+
+    use super::*;
+
+    fn tracker() -> Tracker {
+        Tracker::new(1, 1, Duration::from_secs(600))
+    }
+
+    /// Passes each command and its reply, which is 1.
+    fn send(tracker: &Tracker, commands: &[&str]) {
+        for text in commands {
+            let mut arguments: Vec<_> = text.split(' ').map(str::to_owned).collect();
+            let name = arguments.remove(0);
+            let script = arguments[0].parse().ok();
+            let command = Arc::new(Command { name, arguments, script });
+            let reply = Arc::new(Reply { is_aggregate: false, values: vec![Value::Integer(1)] });
+
+            for reply in [None, Some(reply)] {
+                locked(&tracker.0).on_message(&Message {
+                    client: 0,
+                    node: 0,
+                    connection: 0,
+                    at: redlock::Instant::now(),
+                    stage: Stage::Received,
+                    command: Arc::clone(&command),
+                    reply,
+                    source: None,
+                });
+            }
+        }
+    }
+
+    #[test]
+    fn polling_is_no_check() {
+        let tracker = tracker();
+        send(&tracker, &["PTTL job", "PTTL job", "SET job me NX", "DEL job", "GET job", "INCR polls"]);
+        send(&tracker, &["PTTL job", "EVALSHA 7 1 job", "EVALSHA 7 1 job"]);
+
+        assert!(tracker.checks().is_empty());
+    }
+
+    #[test]
+    fn usual_write_is_caught_at_its_check() {
+        let tracker = tracker();
+        send(&tracker, &["GET job", "PEXPIRE job 5"]);
+
+        let trap = tracker.arm(Step::Check(tracker.checks()[0].id));
+        send(&tracker, &["GET job"]);
+        assert_eq!(trap.caught().unwrap().role, Role::Check);
+    }
+
+    #[test]
+    fn rare_write_is_caught_when_it_is_sent() {
+        let tracker = tracker();
+        send(&tracker, &["GET job", "GET job", "DEL job"]);
+
+        let trap = tracker.arm(Step::Check(tracker.checks()[0].id));
+        send(&tracker, &["GET job", "GET job", "DEL job"]);
+        assert_eq!(trap.caught().unwrap().role, Role::CheckedWrite);
     }
 }

@@ -96,6 +96,9 @@ impl<'h> Reader<'h> {
             ClientEvent::ForeignRenewal { hold } => {
                 self.indexed.foreign_renewals.insert((client, *hold), at);
             }
+            ClientEvent::TtlGrew { hold, ttl } => {
+                self.indexed.grown_ttls.insert((client, *hold), (at, *ttl));
+            }
             ClientEvent::KeptReporting { hold } => {
                 self.indexed.reporting_until.insert((client, *hold), at);
             }
@@ -225,6 +228,7 @@ impl<'h> Reader<'h> {
                 self.update_fault(*id, |fault| fault.failed = true);
             }
 
+            RunEvent::ProxiesStarved { from } => self.indexed.starved_proxies.push((*from, at)),
             RunEvent::Checked { .. } => self.indexed.checks += 1,
             RunEvent::FaultsRepaired => self.indexed.faults_repaired = Some(at),
             RunEvent::LockIdle { lock, since } => self.indexed.idle_locks.push((lock, (*since, at))),

@@ -2,7 +2,7 @@
 
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ClientEvent, RunEvent, Target, own_lock};
-use redlock_chaos::oracle::Rule;
+use redlock_chaos::oracle::{Outcome, Rule};
 
 use super::forge::{Forge, MILLI};
 
@@ -145,4 +145,21 @@ fn clients_must_acquire_and_exit_after_the_faults() {
         ends(forge);
     });
     assert!(gives_up.assert_breaks(Rule::Liveness).contains("did not acquire a: no quorum"));
+}
+
+#[test]
+fn slow_wait_names_starved_proxies() {
+    let starved_until = |until| {
+        waits(5_000, |forge| forge.run(until, RunEvent::ProxiesStarved { from: 1_000 * MILLI })).verdict()
+    };
+
+    let overloaded = starved_until(4_000);
+    assert_eq!(overloaded.outcome(), Outcome::Inconclusive);
+    assert!(overloaded.reason().starts_with("the machine was overloaded"));
+
+    let busy = starved_until(2_500);
+    assert_eq!(busy.outcome(), Outcome::Failed);
+    assert!(busy.warnings[0].starts_with("the machine was busy"));
+
+    assert!(starved_until(1_100).warnings.is_empty());
 }

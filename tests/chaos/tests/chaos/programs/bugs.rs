@@ -124,3 +124,43 @@ fn a_late_entry_passes_without_valid() {
     let options = "--nodes 1 --faults late-release,late-grant --until-handovers 6";
     start(options, "correct-late --no-valid").expect(0, "passed");
 }
+
+/// Runs a leader through the checklist, and expects that it violates a rule.
+#[track_caller]
+fn assert_leader_breaks(rule: &str, options: &str, variant: &str) -> String {
+    let mut run = start(&format!("--seed 4294967296 {options}"), &format!("{variant} --leader"));
+    assert_eq!(status(&run.expect(1, "failed"), rule), "failed");
+    run.read("stderr")
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn cut_off_finds_a_leader_that_ignores_timeouts() {
+    for nodes in [1, 5] {
+        let options = format!("--nodes {nodes} --faults partition");
+        let log = assert_leader_breaks("mutual_exclusion", &options, "ignores-timeouts-of-one");
+        assert!(log.contains("cut-off: reaches no node, holds job"));
+    }
+}
+
+#[test]
+#[ignore = "second tier: depends on chance"]
+fn stall_finds_each_check_before_a_write() {
+    for variant in ["get-then-expire", "deletes-stale-key"] {
+        assert_leader_breaks("mutual_exclusion", "--nodes 1 --faults stall,client-kill", variant);
+    }
+}
+
+#[test]
+#[ignore = "second tier: depends on chance"]
+fn stopped_leader_shows_its_acquire_and_release() {
+    for (fault, variant) in [("stall", "validity-from-reply"), ("late-release", "get-then-del")] {
+        assert_leader_breaks("mutual_exclusion", &format!("--nodes 1 --faults client-stop,{fault}"), variant);
+    }
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn renewal_that_adds_to_the_ttl_fails() {
+    assert_leader_breaks("liveness", "--nodes 1 --faults reset", "renewal-adds-ttl");
+}

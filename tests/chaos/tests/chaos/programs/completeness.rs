@@ -37,6 +37,16 @@ fn short_run_keeps_its_outcome_and_advises_one_length() {
 }
 
 #[test]
+fn missing_cut_off_is_named_first() {
+    let mut forge = incomplete(OmissionReason::NotReached);
+    forge.run.omissions[0].fault = "cut-off".to_owned();
+
+    assert!(
+        forge.verdict().reason().starts_with("1 fault was left out, so a cut-off holder went untested; ")
+    );
+}
+
+#[test]
 fn inapplicable_fault_is_not_left_out() {
     assert_eq!(incomplete(OmissionReason::NoRelease).verdict().left_out, []);
 }
@@ -62,6 +72,7 @@ fn loss_of_all_nodes_finds_work_without_a_lock() {
 
     let log = run.read("stderr");
     assert!(log.contains("with a TTL of 10s should take about") && log.contains("testing quorum-loss"));
+    assert!(log.contains("violation: two holders of job"));
     assert!(!log.contains("waiting for the clients to recover"));
 }
 

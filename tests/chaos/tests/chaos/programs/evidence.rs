@@ -1,5 +1,7 @@
 //! Forged runs without a violation that must not pass. Times are milliseconds.
 
+use std::time::Duration;
+
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ProgramRun, RunEvent, Target, Workload};
 use redlock_chaos::oracle::{Outcome, Rule};
@@ -153,6 +155,10 @@ fn a_job_that_ran_once_is_inconclusive() {
     let mut forge = reported(&[hold(0, 10, &[], Some(20))], |forge| pause_node(forge, 100));
     forge.run(100, RunEvent::FaultsRepaired);
     assert_outcome(&forge, Outcome::Inconclusive, "a period below --timeout");
+
+    program(&mut forge).recovery_timeout_millis = 1_000;
+    starve(&mut forge, 40);
+    assert_outcome(&forge, Outcome::Inconclusive, "the machine was overloaded");
 }
 
 #[test]
@@ -233,4 +239,68 @@ fn failed_injection_is_not_counted_as_a_fault() {
     forge.run(1, RunEvent::Failed { id, why: "refused".to_owned() });
 
     assert_eq!(forge.verdict().figures.faults, []);
+}
+
+#[test]
+fn delay_does_not_excuse_long_late_work() {
+    let mut delayed = hold(0, 100, &[(101, 99)], None);
+    delayed.delayed(130 * MILLI, 130 * MILLI);
+    delayed.leave(400 * MILLI);
+
+    let forge = reported(&[delayed, hold(1, 210, &[(211, 99)], Some(290))], |forge| pause_node(forge, 500));
+    assert_outcome(&forge, Outcome::Inconclusive, "the work outlasts the lock's validity");
+}
+
+#[test]
+fn failed_pause_excuses_only_if_it_took_effect() {
+    for (valid, unexcused) in [(&[][..], Outcome::Failed), (&[(101, 99)], Outcome::Inconclusive)] {
+        for (took_effect, outcome) in [(false, unexcused), (true, Outcome::Passed)] {
+            let forge = reported(&[hold(0, 100, valid, Some(700)), hold(1, 400, &[], Some(450))], |forge| {
+                pause_node(forge, 800);
+
+                let id = forge.events.len() as u64;
+                pause(forge, 0, &[(150, 500)]);
+                if took_effect {
+                    forge.run(160, RunEvent::TookEffect { id });
+                }
+                forge.run(490, RunEvent::Failed { id, why: "refused".to_owned() });
+            });
+
+            assert_outcome(&forge, outcome, "");
+        }
+    }
+}
+
+#[test]
+fn lock_that_sticks_early_is_not_called_periodic() {
+    let holds = [hold(0, 10, &[], Some(20)), hold(1, 30, &[], None)];
+
+    for (count, is_refused) in [(1, true), (2, false)] {
+        let mut forge = reported(&holds[..count], |forge| pause_node(forge, 100));
+        forge.run(100, RunEvent::FaultsRepaired);
+        program(&mut forge).is_lock_stuck = is_refused;
+
+        assert_outcome(&forge, Outcome::Inconclusive, "check that its key expires");
+    }
+}
+
+#[test]
+fn advised_length_leaves_no_fault_out() {
+    let mut forge = long_work(0, 0, |_| {});
+    forge.run.min_handovers = 30;
+    forge.run.complete_length_millis = 180_000;
+    assert_outcome(&forge, Outcome::Inconclusive, "use --for 180s");
+
+    forge.run.interrupted_after_millis = Some(20_000);
+    assert_outcome(&forge, Outcome::Inconclusive, "let the run finish");
+}
+
+#[test]
+fn growing_ttl_fails_on_any_machine() {
+    let mut leader = hold(0, 100, &[], Some(900));
+    leader.ttl_grew(500 * MILLI, Duration::from_secs(30));
+
+    let mut forge = reported(&[leader], |forge| starve(forge, 40));
+    program(&mut forge).recovery_timeout_millis = 1_000;
+    assert!(forge.assert_breaks(Rule::Liveness).contains("kept raising the TTL of job"));
 }

@@ -148,15 +148,16 @@ fn no_rule_passes_without_evidence() {
 }
 
 #[test]
-fn work_after_a_delayed_reply_is_late_work() {
-    let delayed_until = |until| {
+fn delayed_reply_excuses_its_own_length() {
+    let delayed_until = |until, leave| {
         let mut hold = hold(0, 440, &[], None);
         hold.delayed(until * MILLI, until * MILLI);
-        hold.leave(600 * MILLI);
+        hold.leave(leave * MILLI);
         with_competitor(hold, &[])
     };
-    assert_late_work(&delayed_until(490));
-    delayed_until(505).assert_breaks(Rule::MutualExclusion);
+    assert_late_work(&delayed_until(490, 545));
+    delayed_until(490, 555).assert_breaks(Rule::MutualExclusion);
+    delayed_until(505, 545).assert_breaks(Rule::MutualExclusion);
 }
 
 #[test]
