@@ -3,9 +3,9 @@
 # A server still gets one if it had no client for about maxExpiration, or has just rewritten its append only file.
 #
 # The cluster needs a default StorageClass, and five machines with the label topology.kubernetes.io/zone. Otherwise pods stay Pending.
-# Locks survive the loss of a zone only if there are three zones.
+# Locks survive the loss of a zone only if there are three zones. Let the cluster's DNS cache its names for 5 s at most.
 #
-# First change the passwords, here and in secret.yaml, and the image in reports.yaml and kubectl-redlock. Then run this once:
+# First change the passwords, here and in secret.yaml, and the image in the other files. Then run this once:
 #   kubectl apply -f secret.yaml -f redis.yaml
 #   kubectl wait --timeout=10m --for=jsonpath='{.status.readyReplicas}'=5 statefulset/redlock-redis
 #   ./kubectl-redlock wait
@@ -24,6 +24,9 @@
 #     kubectl delete pod "redlock-redis-$index" || exit
 #     ./kubectl-redlock wait --timeout 10m || exit
 #   done
+#
+# A new password needs two such restarts, because the servers must first list both passwords. docs/kubernetes.md has these steps,
+# and those for a lost volume and for more or fewer servers.
 #
 # Clients trust the volumes. Never repair, copy or restore one, and never switch the append only file off: a lock could get two
 # holders. Delete a damaged volume instead. docs/operations.md has all duties, under "Persistence".
@@ -85,7 +88,7 @@ metadata:
   name: redlock-redis
   labels: {app.kubernetes.io/name: redlock-redis, app.kubernetes.io/part-of: redlock}
 spec:
-  # Never change this number alone. Use `redlock nodes`, which changes one node at a time.
+  # Never change this number alone. Follow docs/kubernetes.md, under "Adding or removing a node".
   replicas: 5
   serviceName: redlock-redis
   podManagementPolicy: Parallel

@@ -7,7 +7,7 @@ metadata:
   labels: {app.kubernetes.io/part-of: redlock}
 type: Opaque
 stringData:
-  # Clients read this file for each new connection, so a new password needs no restart.
+  # Clients read this file for each new connection. To change it, follow docs/kubernetes.md, under "A new password".
   password: CHANGE-ME
   etc.toml: |
     [lock.redlock]

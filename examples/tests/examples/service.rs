@@ -89,6 +89,14 @@ impl Instance {
         assert_eq!(self.ask("PUT", &format!("/accounts/{account}"), &balance.to_string()).0, 204);
     }
 
+    /// Sends the request of the manual's startup probe, and returns the status.
+    fn startup_probe(&self) -> u16 {
+        let manual = include_str!("../../../docs/kubernetes.md");
+        let (_, rest) = manual.split_once("httpGet: {path: ").unwrap();
+        let (path, _) = rest.split_once(',').unwrap();
+        self.ask("GET", path, "").0
+    }
+
     /// Sends SIGTERM, waits for a successful end, and returns the rest of the output.
     fn stop(self) -> String {
         self.process.signal(Signal::TERM);
@@ -154,6 +162,29 @@ fn responses_distinguish_busy_from_unavailable() {
     assert_eq!((status, &*body), (503, "locks are not available at the moment\n"));
     assert!(head.contains("retry-after: "), "{head}");
     assert_eq!(instance.balance(1), 9);
+}
+
+#[test]
+fn startup_probe_fails_until_a_quorum_is_reached() {
+    let stage = Stage::new();
+    stage.nodes.server(0).kill();
+    stage.nodes.server(1).pause().unwrap();
+
+    let instance = stage.start_instance();
+    assert_eq!(instance.startup_probe(), 503);
+    instance.process.wait_for_stderr("cannot lock: ");
+
+    stage.nodes.server(1).resume().unwrap();
+    eventually("the probe passes with two of three nodes", || instance.startup_probe() == 200);
+}
+
+#[test]
+fn startup_probe_passes_with_a_node_in_quarantine() {
+    let stage = Stage::new();
+    stage.nodes.server(0).command(&["FLUSHALL"]).unwrap();
+
+    let instance = stage.start_instance();
+    eventually("the probe passes", || instance.startup_probe() == 200);
 }
 
 /// Cuts a client's link just before each write of a transfer, and reports that on the channel.

@@ -1,6 +1,7 @@
 //! Runs the manifests on Docker, as a kubelet would: a container for each pod, with its command, user, files and host name.
 //!
 //! It has no scheduler and no timers: a test restarts pods and runs their probes itself. The images are local ones.
+//! Sidecars and scheduled jobs run only in `.ci/kubernetes`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +25,7 @@ use crate::support::{Finished, command, deploy, eventually, files_in, finish, wo
 /// The fields of a pod and its container that are carried out, or that only concern the scheduler.
 const KNOWN_FIELDS: &str = "affinity automountServiceAccountToken containers securityContext volumes \
     terminationGracePeriodSeconds topologySpreadConstraints args command env image livenessProbe name ports \
-    readinessProbe resources volumeMounts";
+    readinessProbe resources startupProbe volumeMounts";
 
 struct Pod {
     /// `metadata` and `spec`.
@@ -43,13 +44,15 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Follows the instructions at the top of `redis.yaml`, which must apply every manifest. `adapt` can change the objects first.
+    /// Follows the instructions at the top of `redis.yaml`, which must apply every manifest but the optional job.
+    /// `adapt` can change the objects first.
     pub(crate) fn set_up(adapt: fn(&mut Value)) -> Self {
         let sandbox = Sandbox::new();
         let reports = sandbox.service_image(&sandbox.redlock_image());
         let images = [("/redis:", sandbox.redis_image()), ("/reports:", reports)];
         let mut cluster = Self { sandbox, images, objects: Vec::new(), pods: BTreeMap::new() };
         let mut unused = files_in(&deploy("kubernetes"));
+        unused.remove("nightly.yaml");
         for line in recipe("kubectl apply").lines() {
             if let Some(files) = line.strip_prefix("kubectl apply -f ") {
                 let files = files.split(" -f ").inspect(|file| assert!(unused.remove(*file)));
@@ -230,7 +233,7 @@ impl Cluster {
         docker(&["inspect", "--format", "{{.State.Running}}", &self.id(pod)]).stdout.trim() == "true"
     }
 
-    /// Runs `livenessProbe` or `readinessProbe` once.
+    /// Runs `startupProbe`, `livenessProbe` or `readinessProbe` once.
     pub(crate) fn probe(&self, name: &str, kind: &str) -> bool {
         let pod = &self.pods[name];
         let container = container(&pod.template);

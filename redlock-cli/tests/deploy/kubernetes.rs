@@ -78,6 +78,7 @@ pub(crate) fn restarts_keep_the_leader_in_containers() {
     cluster.start(node);
     cluster.wait_until_ready(node);
     in_pod(&cluster, &first, "wait --timeout 2s").exits(69).reports("quarantine");
+    assert!(replicas.iter().all(|pod| cluster.probe(pod, "startupProbe")));
     in_pod(&cluster, &first, &format!("run -w {PATIENCE} free -- {JOB}")).exits(0);
 
     assert_eq!(leader(&cluster, &replicas), first);

@@ -1,6 +1,6 @@
 //! Runs the files of `examples/deploy`, the compose file and the commands of `docs/operations.md`.
 //!
-//! `src/documented.rs` also parses their command lines, without any server.
+//! `src/documented.rs` also parses their command lines, without any server. `.ci/kubernetes` runs the manifests on a real cluster.
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
 
 mod alarms;
@@ -13,6 +13,7 @@ mod incidents;
 mod kubernetes;
 mod manifests;
 mod page;
+mod pods;
 mod policy;
 mod sentinel;
 mod servers;
@@ -25,12 +26,13 @@ use std::collections::BTreeSet;
 use support::{deploy, files_in};
 
 /// The test that runs each file.
-const TESTS: [(&str, fn()); 11] = [
+const TESTS: [(&str, fn()); 12] = [
     // `.ci/image` builds the whole Dockerfile, from the context of the ignore file, and then runs this test.
     ("Dockerfile", image::proposed_command_leads_in_containers),
     ("Dockerfile.dockerignore", image::proposed_command_leads_in_containers),
     ("grafana-dashboard.json", alarms::dashboard_queries_find_data_with_promtool),
     ("kubernetes/kubectl-redlock", kubernetes::runbook_works_in_containers),
+    ("kubernetes/nightly.yaml", pods::cron_job_succeeds_once_per_period),
     ("kubernetes/redis.yaml", kubernetes::restarts_keep_the_leader_in_containers),
     ("kubernetes/reports.yaml", kubernetes::restarts_keep_the_leader_in_containers),
     ("kubernetes/secret.yaml", kubernetes::restarts_keep_the_leader_in_containers),

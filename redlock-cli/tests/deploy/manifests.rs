@@ -58,8 +58,25 @@ pub(crate) fn texts(list: &Value) -> Vec<String> {
     items(list).map(|item| text(item).to_owned()).collect()
 }
 
+/// The pod template of each workload.
+pub(crate) fn all_pods() -> Vec<Value> {
+    let template = |object: &Value| {
+        let workload = object["spec"].get("jobTemplate").unwrap_or(object);
+        workload["spec"].get("template").cloned()
+    };
+    all_objects().iter().filter_map(template).collect()
+}
+
+pub(crate) fn service_pod() -> Value {
+    object("Deployment", "reports")["spec"]["template"].take()
+}
+
+pub(crate) fn job_pod() -> Value {
+    object("CronJob", "nightly")["spec"]["jobTemplate"]["spec"]["template"].take()
+}
+
+/// The main container of a pod.
 pub(crate) fn container(pod: &Value) -> &Value {
-    assert_eq!(items(&pod["spec"]["containers"]).count(), 1, "no test runs several containers in a pod");
     &pod["spec"]["containers"][0]
 }
 
@@ -185,22 +202,36 @@ fn readiness_outlasts_a_quarantine() {
 
 #[test]
 fn grace_period_leaves_time_to_resign() {
-    let pod = &object("Deployment", "reports")["spec"]["template"];
-    let period = Duration::from_secs(pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap());
-    assert!(period >= stop_timeout(&command_line(pod)) + Duration::from_secs(5));
+    for pod in [service_pod(), job_pod()] {
+        let period = Duration::from_secs(pod["spec"]["terminationGracePeriodSeconds"].as_u64().unwrap());
+        assert!(period >= stop_timeout(&command_line(&pod)) + Duration::from_secs(5));
+    }
 }
 
 #[test]
 fn pods_have_no_privileges() {
-    let workloads = all_objects().into_iter().filter_map(|object| object["spec"].get("template").cloned());
-    for pod in workloads.chain([one_off_pod(&[])]) {
+    for pod in all_pods().into_iter().chain([one_off_pod(&[])]) {
         assert_eq!(pod["spec"]["securityContext"]["runAsNonRoot"], true);
         assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
-        let rights = &container(&pod)["securityContext"];
-        assert_eq!(rights["allowPrivilegeEscalation"], false);
-        assert_eq!(rights["readOnlyRootFilesystem"], true);
-        assert_eq!(rights["capabilities"]["drop"][0], "ALL");
-        assert!(!text(&container(&pod)["image"]).ends_with(":latest"));
+
+        for container in items(&pod["spec"]["containers"]) {
+            let rights = &container["securityContext"];
+            assert_eq!(rights["allowPrivilegeEscalation"], false);
+            assert_eq!(rights["readOnlyRootFilesystem"], true);
+            assert_eq!(rights["capabilities"]["drop"][0], "ALL");
+            assert!(!text(&container["image"]).ends_with(":latest"));
+        }
+    }
+}
+
+#[test]
+fn pods_state_the_resources_that_a_quota_needs() {
+    for pod in all_pods().into_iter().chain([one_off_pod(&[])]) {
+        for container in items(&pod["spec"]["containers"]) {
+            for resource in ["/requests/cpu", "/requests/memory", "/limits/memory"] {
+                assert!(container["resources"].pointer(resource).is_some(), "no {resource} in {container}");
+            }
+        }
     }
 }
 

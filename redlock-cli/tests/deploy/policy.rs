@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::manifests::{all_objects, container, entries, items, object, one_off_pod, texts};
+use crate::manifests::{all_objects, all_pods, container, entries, items, object, one_off_pod, texts};
 
 pub(crate) fn has_labels(pod: &Value, labels: &Value) -> bool {
     entries(labels).all(|(name, value)| pod["metadata"]["labels"][name] == *value)
@@ -55,7 +55,7 @@ pub(crate) fn assert_allowed(objects: &[Value], pod: &Value) {
 #[test]
 fn every_client_reaches_the_nodes() {
     let objects = all_objects();
-    for pod in objects.iter().filter_map(|object| object["spec"].get("template")) {
+    for pod in &all_pods() {
         assert_allowed(&objects, pod);
     }
     assert_allowed(&objects, &one_off_pod(&["init".to_owned()]));

@@ -66,6 +66,19 @@ impl Nodes {
         redlock
     }
 
+    pub(crate) fn server(&self, index: usize) -> &RedisServer {
+        self.fleet.server(index)
+    }
+
+    /// Runs a Redis command as `admin`. It must succeed.
+    pub(crate) fn administer(&self, index: usize, command: &str) {
+        let mut admin = TcpStream::connect(self.server(index).address()).unwrap();
+        write!(admin, "AUTH admin admin\r\n{command}\r\nQUIT\r\n").unwrap();
+
+        let replies = io::read_to_string(admin).unwrap();
+        assert_eq!(replies.lines().filter(|reply| reply.starts_with(['+', ':'])).count(), 3, "{replies}");
+    }
+
     /// Kills all servers, and starts them again on their data.
     pub(crate) fn restart_all(&self) {
         self.fleet.iter().for_each(RedisServer::kill);
@@ -101,11 +114,29 @@ fn restart_loop_stops_at_a_wrong_acl() {
     nodes.fleet.server(2).restart().unwrap();
     script.say("2m");
     assert_eq!(script.line(), "redlock-redis-3");
-    let mut admin = TcpStream::connect(nodes.fleet.server(1).address()).unwrap();
-    admin.write_all(b"AUTH admin admin\r\nACL SETUSER client resetpass >wrong\r\nQUIT\r\n").unwrap();
-    assert_eq!(io::read_to_string(admin).unwrap(), "+OK\r\n".repeat(3));
+    nodes.administer(1, "ACL SETUSER client resetpass >wrong");
     script.say("0");
     assert_eq!(script.finish().exits(69).reports(&nodes.fleet.server(1).address()).stdout, "");
+}
+
+#[test]
+fn rotation_test_finds_a_client_with_the_old_password() {
+    let nodes = Nodes::start();
+    let follow_manual = |command: &str| {
+        assert!(page::code("operations.md").contains(command), "the manual has no {command}");
+        nodes.administer(0, &command.replace("locker", "client").replace("OLD", "secret"));
+    };
+    let client = Process::start(nodes.redlock("elect --log text reports sleep 600"));
+    client.wait_for_stderr("candidate leads");
+
+    follow_manual("ACL SETUSER locker >NEW");
+    follow_manual("ACL SETUSER locker <OLD");
+    follow_manual("CLIENT KILL USER locker");
+    client.wait_for_stderr("WRONGPASS");
+    assert!(!client.stderr().contains("node is up again"), "{}", client.stderr());
+
+    fs::write(nodes.folder().join("password"), "NEW").unwrap();
+    client.wait_for_stderr("node is up again");
 }
 
 #[test]

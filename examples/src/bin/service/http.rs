@@ -24,8 +24,22 @@ pub(crate) fn routes(service: Service) -> Router {
     Router::new()
         .route("/transfer", post(transfer))
         .route("/accounts/{id}", get(balance).put(open))
+        .route("/can-lock", get(can_lock))
         .route("/metrics", get(async |State(service): State<Service>| service.metrics.render()))
         .with_state(service)
+}
+
+/// The startup probe: an instance that cannot use the nodes must not replace one that can.
+///
+/// It is no liveness or readiness probe, because an outage of the nodes fails it on all instances at once.
+async fn can_lock(State(service): State<Service>) -> StatusCode {
+    let readiness = service.locks.readiness().await;
+    if readiness.is_ready() {
+        return StatusCode::OK;
+    }
+
+    eprintln!("cannot lock: {readiness}");
+    StatusCode::SERVICE_UNAVAILABLE
 }
 
 async fn transfer(

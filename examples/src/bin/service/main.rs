@@ -6,6 +6,7 @@
 //! curl -X POST 'http://127.0.0.1:8080/transfer?from=1&to=2&amount=5'
 //! curl http://127.0.0.1:8080/accounts/2
 //! curl http://127.0.0.1:8080/metrics
+//! curl --fail http://127.0.0.1:8080/can-lock
 //! ```
 //!
 //! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis with the
@@ -34,7 +35,8 @@ async fn main() -> anyhow::Result<()> {
     // The recorder must come first, because locks register their metrics when they are built.
     let metrics = PrometheusBuilder::new().install_recorder()?;
     let nodes = Nodes::find(3)?;
-    let locks = Locks::builder().nodes(nodes.urls()).build().await?;
+    // An instance that starts during an outage waits for the nodes. `/can-lock` says when it has them.
+    let locks = Locks::builder().nodes(nodes.urls()).start_without_quorum().build().await?;
 
     let url = env::var("ACCOUNTS").ok().or_else(|| nodes.urls().first().cloned());
     let accounts = Accounts::connect(&url.context("there is no node")?).await?;
