@@ -16,7 +16,7 @@ use crate::protections::Protections;
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity, group_by_store};
 use crate::telemetry::events;
 
-/// The connections that an operator's check opens to one address at once. A balancer that chooses between two servers
+/// The connections that an operator's check opens to one address. A balancer that chooses between two servers
 /// at random hides from them in one of 128 checks.
 const CONNECTIONS: usize = 8;
 
@@ -92,7 +92,7 @@ pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'a>(
     identify: &Identify<'a, T>,
 ) -> Vec<FindingKind> {
     let findings = compare_once(dialer, wording, addresses, identify).await;
-    if findings.is_empty() {
+    if findings.iter().all(|finding| finding.severity() == Severity::Unknown) {
         return findings;
     }
 
@@ -110,7 +110,13 @@ async fn compare_once<'a, T: StoreIdentity + Send + 'a>(
 
     let mut findings = Vec::new();
     let mut evidence = Vec::new();
-    for (address, mut replies) in addresses.iter().zip(samples) {
+    // The node works, so some address should have replied. Beside one that has, a dead address is no gap.
+    let has_no_reply = samples.iter().all(|sample| sample.replies.is_empty());
+
+    for (address, Sample { mut replies, is_incomplete }) in addresses.iter().zip(samples) {
+        if is_incomplete || has_no_reply {
+            findings.push(unchecked(address, replies.len()));
+        }
         if group_by_store(&replies).len() > 1 {
             findings.push(shared_address(wording, address));
             replies.clear();
@@ -122,17 +128,63 @@ async fn compare_once<'a, T: StoreIdentity + Send + 'a>(
     findings
 }
 
-/// The replies on several connections to one address. They cover all addresses of its host name.
+/// The replies on several connections to one address.
+struct Sample<T> {
+    replies: Vec<Evidence<T>>,
+    /// Whether a server that runs has left out some replies.
+    is_incomplete: bool,
+}
+
+/// Covers all addresses of the host name.
 async fn sample<'a, T: Send + 'a>(
     dialer: &Dialer,
     address: &'a Endpoint,
     identify: &Identify<'a, T>,
-) -> Vec<Evidence<T>> {
+) -> Sample<T> {
     let resolved = dialer.resolve(address).await.unwrap_or_default();
-    let targets = resolved.iter().cycle().take(CONNECTIONS.max(resolved.len()));
-    let queries: Vec<_> = targets.map(|&target| identify(address, target)).collect();
+    let count = CONNECTIONS.div_ceil(resolved.len().max(1));
+    let queries: Vec<_> =
+        resolved.iter().map(|&target| identify_repeatedly(address, target, count, identify)).collect();
+    let by_target = join_all(queries).await;
 
-    join_all(queries).await.into_iter().flatten().map(Evidence::Store).collect()
+    Sample {
+        is_incomplete: by_target.iter().any(|stores| (1..count).contains(&stores.len())),
+        replies: by_target.into_iter().flatten().map(Evidence::Store).collect(),
+    }
+}
+
+async fn identify_repeatedly<'a, T: Send + 'a>(
+    address: &'a Endpoint,
+    target: SocketAddr,
+    count: usize,
+    identify: &Identify<'a, T>,
+) -> Vec<T> {
+    // The first connection goes alone, so that its failure shows a dead server and not an overloaded one.
+    let Some(first) = identify(address, target).await else { return Vec::new() };
+
+    // A balancer that counts connections shows its other servers only to simultaneous ones.
+    let queries: Vec<_> = (1..count).map(|_| identify(address, target)).collect();
+    let mut stores = vec![first];
+    stores.extend(join_all(queries).await.into_iter().flatten());
+
+    // So many logins at once can be too many, so the failed ones are repeated in turn.
+    while stores.len() < count {
+        let Some(store) = identify(address, target).await else { break };
+        stores.push(store);
+    }
+    stores
+}
+
+fn unchecked(address: &Endpoint, replies: usize) -> FindingKind {
+    FindingKind::Other {
+        severity: Severity::Unknown,
+        what: format!(
+            "{address} has identified its store on {replies} of {CONNECTIONS} connections, so it may also lead to another"
+        ),
+        advice: Some(
+            "check its load, its limit of connections and any load balancer, and try again".to_owned(),
+        ),
+    }
 }
 
 fn shared_address(wording: &Wording, address: &Endpoint) -> FindingKind {
@@ -211,5 +263,23 @@ mod tests {
     async fn restart_or_silent_address_is_no_finding() {
         assert_eq!(severities(|_, connection| Some(connection.min(1))).await, []);
         assert_eq!(severities(|port, _| (port == 1).then_some(0)).await, []);
+    }
+
+    #[tokio::test]
+    async fn failed_samples_are_repeated() {
+        let found = severities(|port, connection| match (port, connection % 31) {
+            (1, 1..8) => None,
+            (1, 8) => Some(1),
+            _ => Some(0),
+        })
+        .await;
+        assert_eq!(found, [Severity::Error]);
+    }
+
+    #[tokio::test]
+    async fn missing_samples_leave_the_result_unknown() {
+        let found = severities(|port, connection| (port > 1 || connection == 0).then_some(0)).await;
+        assert_eq!(found, [Severity::Unknown]);
+        assert_eq!(severities(|_, _| None).await, [Severity::Unknown; 3]);
     }
 }
