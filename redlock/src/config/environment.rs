@@ -154,7 +154,8 @@ pub(super) fn from_nodes(
 
 #[cfg(feature = "redis")]
 fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<NodeConfig>, ConfigError> {
-    let urls = urls(text);
+    let urls =
+        urls(text).map_err(|problem| ConfigError::new(ConfigErrorKind::InvalidValue, origin, problem))?;
     // Only a URL has a login, so a later piece with an `@` is the rest of one.
     let mut after_url = urls.iter().skip_while(|url| !url.contains("://"));
     let is_torn = after_url.any(|piece| piece.contains('@') && !piece.contains("://"));
@@ -172,26 +173,29 @@ fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<No
 /// Splits a list of URLs at commas and spaces. Commas also separate the members of an ensemble, which have no
 /// scheme.
 #[cfg(feature = "redis")]
-fn urls(text: &str) -> Vec<String> {
+fn urls(text: &str) -> Result<Vec<String>, String> {
     let mut urls: Vec<String> = Vec::new();
-    for list in text.split_whitespace() {
-        let mut is_in_ensemble = false;
-        for piece in list.split(',').filter(|piece| !piece.is_empty()) {
-            if is_in_ensemble
+    let mut follows_comma = false;
+
+    for word in text.split_whitespace() {
+        follows_comma |= word.starts_with(',');
+        for (index, piece) in word.split(',').filter(|piece| !piece.is_empty()).enumerate() {
+            if let Some(url) = urls.last_mut()
+                && matches!(backend_of(url), Some("etcd" | "zookeeper"))
                 && !piece.contains("://")
-                && let Some(url) = urls.last_mut()
+                && (index > 0 || (follows_comma && typos::is_next_member(url, piece)?))
             {
                 url.push(',');
                 url.push_str(piece);
                 continue;
             }
 
-            is_in_ensemble = matches!(backend_of(piece), Some("etcd" | "zookeeper"));
             urls.push(piece.to_owned());
         }
+        follows_comma = word.ends_with(',');
     }
 
-    urls
+    Ok(urls)
 }
 
 #[cfg(not(feature = "redis"))]
@@ -213,10 +217,27 @@ mod tests {
 
     #[test]
     fn commas_separate_nodes_and_the_members_of_an_ensemble() {
-        assert_eq!(urls("a:1,redis://b, c\td,,"), ["a:1", "redis://b", "c", "d"]);
+        assert_eq!(urls("a:1,redis://b, c\td,,").unwrap(), ["a:1", "redis://b", "c", "d"]);
         assert_eq!(
-            urls("redis://a,etcd://b:1,c:2,zookeeper://d,e f,redis://g"),
+            urls("redis://a,etcd://b:1,c:2,zookeeper://d,e f,redis://g").unwrap(),
             ["redis://a", "etcd://b:1,c:2", "zookeeper://d,e", "f", "redis://g"]
         );
+    }
+
+    #[test]
+    fn member_may_follow_a_space_if_its_port_shows_the_store() {
+        for list in ["etcd://u:p@a:1, b:1 , c:1", "etcd://a, b:2379", "zookeeper://a:1,\n[::1]:2181/app"] {
+            assert_eq!(urls(list).unwrap(), [list.replace([' ', '\n'], "")]);
+        }
+        assert_eq!(urls("etcd://a, b:6379, c").unwrap(), ["etcd://a", "b:6379", "c"]);
+        assert_eq!(urls("etcd://a, redis://b").unwrap(), ["etcd://a", "redis://b"]);
+    }
+
+    #[test]
+    fn address_that_may_be_a_member_or_a_redis_is_refused() {
+        for list in ["etcd://a, b", "etcd://a:1, b:2"] {
+            let problem = urls(list).unwrap_err();
+            assert!(problem.contains("etcd://A,B,C") && problem.contains("redis://"), "{problem}");
+        }
     }
 }

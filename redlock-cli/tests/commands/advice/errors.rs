@@ -1,13 +1,14 @@
 //! The errors of the library name the real cause, and a remedy that works.
 
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::backend::memory::MemoryNode;
-use redlock::node::{AcquireRequest, Node as _};
+use redlock::node::{self, Abilities, AcquireRequest, ClockReading, Node as _};
 use redlock::testing::faulty::{Fault, FaultyNode};
-use redlock::testing::servers::RedisFleet;
+use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{LockName, Locks, OwnerToken, Ttl};
 
@@ -103,4 +104,70 @@ fn retry_after_counts_a_free_node() {
         sim.block_on(sim.sleep(wait));
         assert!(sim.block_on(locks.lock("job").try_acquire()).unwrap().is_some());
     }
+}
+
+#[derive(Debug)]
+struct StoreWithoutClock {
+    inner: Arc<dyn node::Node>,
+    settable_clock: bool,
+}
+
+impl node::wrapper::NodeWrapper for StoreWithoutClock {
+    fn inner(&self) -> &Arc<dyn node::Node> {
+        &self.inner
+    }
+
+    fn abilities(&self) -> Abilities {
+        let mut abilities = self.inner.abilities();
+        abilities.settable_clock = self.settable_clock;
+        abilities
+    }
+
+    fn clock(&self) -> Option<ClockReading> {
+        None
+    }
+}
+
+#[test]
+fn store_without_a_clock_is_told_its_ability() {
+    let try_lock = |settable_clock| {
+        let inner = MemoryNode::new("own", redlock::testing::real_env().unwrap());
+        let builder = client(&[]).node(Arc::new(StoreWithoutClock { inner, settable_clock }));
+        builder.build_blocking().unwrap().lock("a").try_acquire()
+    };
+
+    let error = try_lock(true).unwrap_err();
+    assert!(error.to_string().contains("set settable_clock to false"), "{error}");
+    assert!(try_lock(false).unwrap().is_some());
+}
+
+fn server_with_password() -> RedisServer {
+    let server = RedisServer::start().unwrap();
+    server.command(&["CONFIG", "SET", "requirepass", "sesame"]).unwrap();
+    server
+}
+
+fn run_at(url: String) -> std::process::Command {
+    configured(&[url], "restartGuard = false", &["run", "a", "true"])
+}
+
+#[test]
+fn password_in_place_of_the_user_needs_a_colon() {
+    let server = server_with_password();
+
+    let ran = finish(run_at(format!("redis://sesame@{}", server.address())))
+        .exits(78)
+        .reports("redis://:PASSWORD@host");
+    assert!(!ran.stderr.contains("sesame"), "{ran}");
+    finish(run_at(format!("redis://:sesame@{}", server.address()))).exits(0);
+}
+
+#[test]
+fn nested_command_needs_a_password_file() {
+    let server = server_with_password();
+    let mut nested = run_at(server.address());
+    finish(nested.env("REDLOCK_NAME", "outer")).exits(78).reports("set REDLOCK_PASSWORD_FILE instead");
+
+    let sandbox = Sandbox::new();
+    finish(nested.env("REDLOCK_PASSWORD_FILE", sandbox.write("password", "sesame"))).exits(0);
 }

@@ -76,6 +76,29 @@ pub(crate) fn torn_ensemble(earlier: &[&str], item: &str) -> Option<String> {
     Some(format!("it is no host:port; {}", ensemble(scheme)))
 }
 
+/// Whether the address B in `etcd://A, B` is a member. Otherwise it is a Redis node.
+///
+/// Fails unless its port shows which. Clients that guessed differently would count different quorums.
+pub(crate) fn is_next_member(url: &str, address: &str) -> Result<bool, String> {
+    let (scheme, members) = url.split_once("://").unwrap_or_default();
+    match port(address) {
+        Some(6379) => Ok(false),
+        // The default ports of ZooKeeper and etcd.
+        Some(2181 | 2379) => Ok(true),
+        Some(own) if port(members) == Some(own) => Ok(true),
+        _ => Err(format!(
+            "an address after a comma and a space can be a member or a Redis; {}, and a Redis needs redis://",
+            ensemble(scheme)
+        )),
+    }
+}
+
+/// The port of the last address.
+fn port(addresses: &str) -> Option<u16> {
+    let (_, port) = addresses.split('/').next()?.rsplit_once(':')?;
+    port.parse().ok()
+}
+
 /// Names our spelling for a scheme of other libraries.
 fn foreign_scheme(scheme: &str) -> Option<String> {
     let spelling = match scheme.to_ascii_lowercase().as_str() {

@@ -44,9 +44,19 @@ pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Sen
     match dialer.step("the login", auth(arguments)).await {
         // Preflight warns of it.
         Err(failure) if failure.cause == Cause::UnusedPassword => Ok(()),
+        Err(mut failure) if failure.kind == NodeErrorKind::Denied && has_only_user(credentials) => {
+            failure.detail += "; the login has a user and no password: a password alone follows a colon, as in \
+                               redis://:PASSWORD@host";
+            Err(failure)
+        }
         Err(failure) => Err(failure.of_login(Some(credentials))),
         Ok(_) => Ok(()),
     }
+}
+
+/// `redis-cli` takes the only word before the `@` of a URL for the password. Here it is the user.
+fn has_only_user(credentials: &Credentials) -> bool {
+    credentials.username.is_some() && credentials.password.is_empty()
 }
 
 /// Logs in again whenever half of a token's time has passed. A refused AUTH leaves the earlier login in
