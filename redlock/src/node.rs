@@ -62,6 +62,7 @@ pub use page::NamePage;
 pub use period::{PeriodRequest, PeriodWrite};
 pub use queue::{Blocker, QueuePlace, Ticket};
 pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, Reply};
+pub(crate) use request::ShutdownHold;
 pub use request::{AcquireRequest, ExtendRequest, NodeRequest, RaiseRequest, ReleaseRequest, RevokeRequest};
 pub(crate) use sessions::SessionOwner;
 pub use sharing::{LockMode, ReaderEntry};

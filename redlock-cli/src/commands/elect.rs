@@ -22,7 +22,8 @@ use tokio::time::{sleep, timeout};
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::health::{self, State};
-use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
+use crate::shutdown;
+use crate::source::LockSource;
 use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
@@ -190,7 +191,7 @@ impl Args {
 
         reporter.set_unless_stalled(State::Ended);
         reporter.flush().await;
-        locks.shutdown(SHUTDOWN_TIMEOUT).await;
+        shutdown::after_release(&locks).await;
         result
     }
 

@@ -18,7 +18,9 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::parse::Lenient;
+use crate::shutdown;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
+use crate::start;
 use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 
@@ -202,7 +204,7 @@ impl Args {
         };
 
         // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
-        let unsettled = locks.shutdown(SHUTDOWN_TIMEOUT).await.unsettled;
+        let unsettled = shutdown::after_release(&locks).await;
         if unsettled > 0 {
             front.warn_if_unconfirmed(&released);
         } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
@@ -217,7 +219,7 @@ impl Args {
         let builder = self.builder(front)?;
 
         loop {
-            let built = front.unless_interrupted(|| builder.clone().build()).await?;
+            let built = front.unless_interrupted(|| start::within(&builder, self.wait_limit())).await?;
             if matches!(built, Err(BuildError::NoQuorum { .. })) {
                 counters::count_unavailable(Instant::now().saturating_since(started));
             }

@@ -30,6 +30,8 @@ const TIME_TO_START: Duration = Duration::from_secs(60);
 /// ZooKeeper ensemble must serve too. The command acts as a client: it starts the quarantine of a new or restarted node, and admits
 /// the node afterwards. It never shortens a quarantine, and takes no lock. You can interrupt it at any time.
 ///
+/// Two host names of one server get a minute to differ, because one may be stale after a restart.
+///
 /// A terminal shows the progress. Otherwise stderr gets a line whenever the state of a node changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
@@ -124,6 +126,10 @@ fn failure(fleet: &FleetState, limit: Duration) -> Option<CliError> {
     }
     if fleet.is_ready() {
         return None;
+    }
+
+    if let Some(finding) = &fleet.same_server {
+        return Some(CliError::Misconfigured(format!("after {}, {finding}", readable(limit))));
     }
 
     let reasons: Vec<&str> = fleet.nodes.iter().filter_map(|node| node.why.as_deref()).collect();

@@ -19,6 +19,7 @@ const SETTINGS_CONFLICT: &str = "settings_conflict";
 const UNPROTECTED_FAILOVER: &str = "failover_unprotected";
 const PROTECTED_FAILOVER: &str = "failover_protected";
 const STRAY_ADDRESS: &str = "stray_address";
+const STALE_NAME: &str = "stale_name";
 const NOT_A_MEMBER: &str = "node_not_member";
 
 static STATE: Mutex<State> = Mutex::new(State { seen: BTreeSet::new(), deferred: Some(Vec::new()) });
@@ -86,8 +87,9 @@ impl<S: Subscriber> Layer<S> for WarningLayer {
         }
 
         match &mut state.deferred {
-            Some(deferred) => deferred.push(warning),
-            None => log::warn(warning),
+            // The start waits for a stale name, so its warning cannot wait for the start.
+            Some(deferred) if event.metadata().name() != STALE_NAME => deferred.push(warning),
+            _ => log::warn(warning),
         }
     }
 }
@@ -107,7 +109,7 @@ impl Fields {
     fn warning(&self) -> Option<String> {
         let Self { name, message, node, reason, advice } = self;
         match *name {
-            SETTINGS_CONFLICT | STRAY_ADDRESS => Some(format!("warning: {reason}; {advice}")),
+            SETTINGS_CONFLICT | STALE_NAME | STRAY_ADDRESS => Some(format!("warning: {reason}; {advice}")),
             UNPROTECTED_FAILOVER => Some(format!("warning: {node}: {message}: {reason}; {advice}")),
             PROTECTED_FAILOVER => Some(format!("{node}: {message}")),
             NOT_A_MEMBER => Some(format!("warning: {node}: {reason}")),

@@ -10,6 +10,7 @@ mod max_ttl;
 mod mixed_schemes;
 mod node_config;
 mod node_set;
+mod stale_names;
 mod user_node;
 
 use std::fmt;
@@ -428,6 +429,9 @@ impl LocksBuilder {
     /// two seconds, and the missing nodes are tried again in the background. Until a quorum is there,
     /// acquiring waits as long as its limits allow. An address that the other nodes do not know as a member is
     /// still waited for.
+    ///
+    /// If two host names lead to one server, one may be stale after a restart. The start then tries again for a minute,
+    /// before it fails with [`BuildError::SameServer`].
     pub fn start_without_quorum(mut self) -> Self {
         self.start_without_quorum = true;
         self

@@ -31,6 +31,7 @@ pub(crate) mod findings;
 #[cfg(test)]
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod fixture;
+pub(crate) mod forming;
 pub(crate) mod handshake;
 pub(crate) mod helper_threads;
 pub(crate) mod login;

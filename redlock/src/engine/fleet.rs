@@ -12,6 +12,7 @@ mod connecting;
 mod driver;
 pub(crate) mod monitor;
 pub(crate) mod readiness;
+pub(crate) mod release_hold;
 pub(crate) mod report;
 mod requests;
 pub(super) mod roster;

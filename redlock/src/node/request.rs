@@ -1,5 +1,7 @@
 //! The requests that a node receives.
 
+use std::panic::RefUnwindSafe;
+use std::sync::Weak;
 use std::time::Duration;
 
 use super::{Description, Fence, LockMode, QueuePlace, Raise, Released, Reply, ReplyNotice, ReplyTo, Ticket};
@@ -87,7 +89,12 @@ pub struct ReleaseRequest {
     pub unsettled: Option<Instant>,
     /// A ticket that leaves the wait queue of the name in the same request. A node may ignore it.
     pub(crate) leaving: Option<Ticket>,
+    /// Asks a node behind sentinels to repeat the release after a failover. It is valid until the reply.
+    pub(crate) hold: Option<Weak<dyn ShutdownHold>>,
 }
+
+/// Delays the shutdown of a client for as long as a node keeps it.
+pub(crate) trait ShutdownHold: Send + Sync + RefUnwindSafe {}
 
 /// Asks a node to revoke an owner: see [`Node::revoke`](super::Node::revoke).
 #[derive(Debug, Clone)]
@@ -180,6 +187,6 @@ impl RaiseRequest {
 impl ReleaseRequest {
     /// A request with these fields.
     pub fn new(name: LockName, owner: OwnerToken, unsettled: Option<Instant>) -> Self {
-        Self { name, owner, mode: LockMode::Exclusive, unsettled, leaving: None }
+        Self { name, owner, mode: LockMode::Exclusive, unsettled, leaving: None, hold: None }
     }
 }

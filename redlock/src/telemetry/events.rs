@@ -84,6 +84,11 @@ pub(super) fn settings_conflict(reason: &str, advice: &str) {
     event!(WARN, SETTINGS, name: "settings_conflict", reason, advice, "settings conflict");
 }
 
+/// As [`settings_conflict`], for a conflict that delays the start. The command shows it at once.
+pub(crate) fn stale_name(reason: &str, advice: &str) {
+    event!(WARN, SETTINGS, name: "stale_name", reason, advice, "settings conflict");
+}
+
 /// `nodes` lists the nodes that the finding concerns. It is empty if it concerns all of them together.
 pub(crate) fn preflight_warning(nodes: &str, finding: &str, advice: &str) {
     let nodes = if nodes.is_empty() { "all" } else { nodes };

@@ -11,6 +11,8 @@ pub(super) struct FleetState {
     pub(super) nodes: Vec<NodeState>,
     /// Why no client can lock until somebody changes a setting.
     pub(super) refusal: Option<String>,
+    /// The finding that two nodes are one server. It passes if a host name is stale.
+    pub(super) same_server: Option<String>,
     /// Risks of a restart that waiting does not remove.
     pub(super) warnings: Vec<String>,
 }
@@ -71,7 +73,10 @@ impl FleetState {
             warnings.push("without a restart guard, a restarted node grants at once, even locks that are still held (`redlock doctor`)");
         }
 
+        let same_server =
+            report.findings().iter().find(|found| matches!(found.kind, FindingKind::SameServer { .. }));
         Self {
+            same_server: same_server.map(Finding::to_string),
             nodes: nodes
                 .iter()
                 .map(|node| NodeState::new(node.as_ref(), report, &readiness, is_changing))

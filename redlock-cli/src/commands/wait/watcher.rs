@@ -5,12 +5,15 @@
 use std::time::Duration;
 
 use redlock::node::MemoryStatus;
-use redlock::{Locks, LocksBuilder, Readiness};
+use redlock::{BuildError, Locks, LocksBuilder, Readiness};
 
 use super::state::{self, FleetState};
 use crate::exit::CliError;
 use crate::readiness::is_foreign;
-use crate::source;
+use crate::{source, start};
+
+const STALE_NAME: &str = "two nodes lead to one server; after a restart, a host name can be stale for up to a minute, \
+    so change nothing yet";
 
 pub(super) struct Watcher {
     builder: LocksBuilder,
@@ -18,11 +21,13 @@ pub(super) struct Watcher {
     reads_max_ttl: bool,
     client: Option<Locks>,
     max_ttl: Duration,
+    /// Whether the latest check has found two nodes on one server.
+    has_same_server: bool,
 }
 
 impl Watcher {
     pub(super) fn new(builder: LocksBuilder, reads_max_ttl: bool) -> Self {
-        Self { builder, reads_max_ttl, client: None, max_ttl: Duration::ZERO }
+        Self { builder, reads_max_ttl, client: None, max_ttl: Duration::ZERO, has_same_server: false }
     }
 
     /// The longest TTL of the latest client. Zero if none has started.
@@ -44,7 +49,16 @@ impl Watcher {
             Some(client) => client,
             None => {
                 let is_guessed = self.reads_max_ttl && self.have_no_markers().await?;
-                match self.builder.clone().start_without_quorum().build().await.map_err(CliError::from) {
+                let built = tokio::select! {
+                    biased;
+                    built = self.builder.clone().start_without_quorum().build() => built,
+                    // The user should see the reason for a long start.
+                    _ = start::same_server_after(&self.builder, Duration::ZERO), if !self.has_same_server => {
+                        let fleet = self.check_anew().await?;
+                        return Ok(self.defer_same_server(fleet));
+                    }
+                };
+                match built.map_err(CliError::from) {
                     Ok(client) => {
                         if is_guessed {
                             warnings.push(guessed(client.max_ttl()));
@@ -72,7 +86,19 @@ impl Watcher {
             fleet.refusal = self.refusal_of_list(&report.readiness()).await;
         }
         fleet.warnings.extend(warnings);
-        Ok(fleet)
+        Ok(self.defer_same_server(fleet))
+    }
+
+    /// Leaves the verdict on two nodes with one server to the next start. It outlasts a stale name, or refuses the list.
+    fn defer_same_server(&mut self, mut fleet: FleetState) -> FleetState {
+        self.has_same_server = fleet.same_server.is_some();
+        if !self.has_same_server {
+            return fleet;
+        }
+
+        self.client = None;
+        fleet.warnings.push(STALE_NAME.to_owned());
+        FleetState { refusal: None, ..fleet }
     }
 
     /// The reason why clients refuse this list, if a node that has replied late shows one.
@@ -86,8 +112,14 @@ impl Watcher {
             return Some(readiness.to_string());
         }
 
-        match self.builder.inspector().await.map_err(CliError::from) {
-            Err(CliError::Misconfigured(refusal)) => Some(refusal),
+        // The next report shows a duplicate too, and a start decides on it.
+        let error = self.builder.inspector().await.err()?;
+        if matches!(error, BuildError::SameServer { .. }) {
+            return None;
+        }
+
+        match CliError::from(error) {
+            CliError::Misconfigured(refusal) => Some(refusal),
             _ => None,
         }
     }

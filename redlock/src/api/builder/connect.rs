@@ -53,7 +53,7 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting or node is wrong, and what was expected.
     pub async fn build(self) -> Result<Locks, BuildError> {
-        let (driver, settings) = self.connect(WaitFor::Quorum).await?;
+        let (driver, settings) = self.connect_patiently().await?;
 
         if let Some(monitor) = NodeMonitor::of(&driver) {
             // A founding marker leads to the advice `redlock init`, which cannot reach the program's own nodes.

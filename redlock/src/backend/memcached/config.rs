@@ -21,7 +21,7 @@ use crate::id::debug_as_message;
 #[derive(Clone, PartialEq, Eq)]
 pub struct MemcachedConfig {
     /// At least one.
-    pub(super) servers: Vec<Endpoint>,
+    pub(crate) servers: Vec<Endpoint>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) restart_guard: bool,

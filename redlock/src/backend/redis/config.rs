@@ -315,6 +315,11 @@ impl RedisConfig {
         Endpoint { host: self.host.clone(), port: self.port }
     }
 
+    /// The server, unless sentinels or a Cluster name it, or it has a Unix socket.
+    pub(crate) fn single_server(&self) -> Option<Endpoint> {
+        (self.topology == Topology::Fixed && self.socket.is_none()).then(|| self.endpoint())
+    }
+
     /// The address of a single server, without the database.
     pub(super) fn server_address(&self) -> String {
         self.socket.as_deref().map_or_else(|| self.endpoint().to_string(), url::of_socket)

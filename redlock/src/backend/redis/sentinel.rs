@@ -5,6 +5,7 @@
 //!
 //! The other modules cover the time until the sentinels name a promoted replica. [`confirm`] holds each grant back until
 //! the pure rule decides on it. [`acks`] and [`suspects`] get the evidence, and [`warnings`] reports when it is missing.
+//! [`releases`] takes each release to the promoted replica.
 
 mod acks;
 mod address_check;
@@ -13,6 +14,7 @@ mod claims;
 mod confirm;
 mod diagnosis;
 mod listing;
+mod releases;
 mod state;
 mod suspects;
 mod warnings;
@@ -29,14 +31,18 @@ use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::task::{sleep, within};
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
+use crate::compact::join_all;
+use crate::env::lock;
 use crate::node::NodeErrorKind;
 pub(super) use address_check::address_check;
 pub(super) use confirm::{VoteContext, confirm_grants, send_confirmed};
 pub(super) use diagnosis::diagnosis;
 use listing::MonitoredReplica;
+pub(super) use releases::{follow_releases, track_release};
 pub(super) use state::FailoverState;
 use warnings::{Risk, warn_until_resolved};
 
@@ -235,6 +241,16 @@ async fn query_one(
     Ok(SentinelReply { master, replicas })
 }
 
+/// Whether the sentinel has no master of another name. It may have got ours since its last reply.
+async fn monitors_no_other(state: &NodeState, master_name: &str, sentinel: &Endpoint) -> bool {
+    let config = state.config.at_sentinel(sentinel);
+    let query = state.queries.send_after(&config, &state.dialer, "INFO", None, vec!["sentinel".into()]);
+    let Ok((_, frame)) = query.await else { return false };
+    let info = reply::text(&frame).unwrap_or_default();
+
+    field(info, "sentinel_masters") == Some("0") || info.contains(&format!(":name={master_name},"))
+}
+
 fn with_login_hint(mut failure: Failure) -> Failure {
     if failure.kind == NodeErrorKind::Denied {
         failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
@@ -281,7 +297,7 @@ impl Replies {
             Ok(SentinelReply { master: Some(master), replicas }) => {
                 self.namings.push(Naming { sentinel, master, replicas: replicas.unwrap_or_default() });
             }
-            Ok(SentinelReply { master: None, .. }) => self.rest.unknown += 1,
+            Ok(SentinelReply { master: None, .. }) => self.rest.unknown.push(address.clone()),
             Err(failure) => self.rest.failed.push((address.clone(), failure)),
         }
     }
@@ -310,23 +326,49 @@ impl Replies {
 /// The sentinels that have named no master.
 #[derive(Debug, Default)]
 struct NoMaster {
-    /// How many know no master of that name.
-    unknown: usize,
+    /// Those that know no master of that name.
+    unknown: Vec<Endpoint>,
     failed: Vec<(Endpoint, Failure)>,
 }
 
 impl NoMaster {
+    /// Sentinels without any master may be about to get ours. One with other masters shows a wrong name.
+    async fn explain(self, state: &NodeState, master_name: &str, sentinels: &[Endpoint]) -> Failure {
+        let are_empty = self.are_empty(state, master_name).await;
+        let failure = self.into_failure(master_name, sentinels);
+        if failure.kind != NodeErrorKind::Unsupported || !are_empty {
+            return failure;
+        }
+
+        lock(&state.failover.unknown_master).forming.failure(failure.detail, state.env.now())
+    }
+
+    /// Asks the sentinels only once, because each query costs a connection.
+    async fn are_empty(&self, state: &NodeState, master_name: &str) -> bool {
+        if self.unknown.is_empty() {
+            return false;
+        }
+        if let Some(known) = lock(&state.failover.unknown_master).are_sentinels_empty {
+            return known;
+        }
+
+        let queries = self.unknown.iter().map(|sentinel| monitors_no_other(state, master_name, sentinel));
+        let are_empty = !join_all(queries).await.contains(&false);
+        lock(&state.failover.unknown_master).are_sentinels_empty = Some(are_empty);
+        are_empty
+    }
+
     fn into_failure(self, master_name: &str, sentinels: &[Endpoint]) -> Failure {
         let failed: Vec<_> =
             self.failed.iter().map(|(sentinel, failure)| format!("{sentinel}: {}", failure.detail)).collect();
         let failed = failed.join("; ");
 
         // An unknown name is a mistake in the configuration, which does not end by itself.
-        let unknown = std::iter::repeat_n(NodeErrorKind::Unsupported, self.unknown);
+        let unknown = std::iter::repeat_n(NodeErrorKind::Unsupported, self.unknown.len());
         let kinds = unknown.chain(self.failed.iter().map(|(_, failure)| failure.kind));
         let kind = permanent_kind(kinds).unwrap_or(NodeErrorKind::Unreachable);
 
-        if self.unknown > 0 {
+        if !self.unknown.is_empty() {
             let others = if failed.is_empty() { failed } else { format!("; {failed}") };
             let detail = format!(
                 "no sentinel knows a master called `{master_name}` (asked: {}{others}); expected the name in their \
@@ -375,13 +417,13 @@ mod tests {
         let unreachable = (address(1), Failure::new(NodeErrorKind::Unreachable, "connection refused"));
         let denied = (address(2), Failure::new(NodeErrorKind::Denied, "NOAUTH"));
         let failed = vec![unreachable.clone(), denied];
-        let failure = NoMaster { unknown: 0, failed }.into_failure("m", &[]);
+        let failure = NoMaster { unknown: Vec::new(), failed }.into_failure("m", &[]);
         assert_eq!(failure.kind, NodeErrorKind::Denied);
         assert_eq!(
             failure.detail,
             "no sentinel has named the master `m`: h:1: connection refused; h:2: NOAUTH"
         );
-        let failure = NoMaster { unknown: 0, failed: vec![unreachable] }.into_failure("m", &[]);
+        let failure = NoMaster { unknown: Vec::new(), failed: vec![unreachable] }.into_failure("m", &[]);
         assert_eq!(failure.kind, NodeErrorKind::Unreachable);
     }
 

@@ -4,8 +4,10 @@
 mod clocks;
 mod cluster;
 mod disagreement;
+mod forming;
 mod migration;
 mod refused;
+mod releases;
 mod replicas;
 mod seeds;
 mod sentinel;

@@ -51,6 +51,7 @@ impl Slots {
         let mut members = Members::default();
         for range in &ranges {
             members.add_master(range.master.clone());
+            members.add_slots(range.first..=range.last);
         }
         for member in items(frame).iter().flat_map(items).filter_map(Member::read) {
             member.add_to(&mut members, queried);

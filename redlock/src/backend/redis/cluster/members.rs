@@ -1,6 +1,7 @@
 //! The members that a reply to CLUSTER SLOTS names. They identify a Cluster, which has no id of its own.
 
 use std::net::{IpAddr, SocketAddr};
+use std::ops::RangeInclusive;
 
 use crate::backend::common::endpoint::Endpoint;
 use crate::protocol::safety::addresses::StoreIdentity;
@@ -12,6 +13,8 @@ pub(super) struct Members {
     masters: Vec<Endpoint>,
     /// The addresses and host names of masters and replicas.
     addresses: Vec<Endpoint>,
+    /// The slots that have a master, in order.
+    slots: Vec<RangeInclusive<u16>>,
 }
 
 impl Members {
@@ -27,6 +30,18 @@ impl Members {
 
     pub(super) fn add_address(&mut self, address: Endpoint) {
         add_once(&mut self.addresses, address);
+    }
+
+    pub(super) fn add_slots(&mut self, slots: RangeInclusive<u16>) {
+        self.slots.push(slots);
+    }
+
+    /// Whether both have a master for one slot. The parts of a Cluster that is being created do not.
+    pub(super) fn shares_slot_with(&self, other: &Self) -> bool {
+        self.slots.iter().any(|ours| {
+            let next = other.slots.partition_point(|theirs| theirs.end() < ours.start());
+            other.slots.get(next).is_some_and(|theirs| theirs.start() <= ours.end())
+        })
     }
 
     /// Whether a member has the address of this seed, or one to which its name resolves.
@@ -113,6 +128,18 @@ mod tests {
             let mut members = Members::default();
             members.add_address(Endpoint { host: host.to_owned(), port });
             assert_eq!(members.includes(&seed, &resolved), is_listed, "{host}:{port}");
+        }
+    }
+
+    #[test]
+    fn one_common_slot_is_shared() {
+        let ours = Members { slots: vec![0..=4, 10..=14], ..Members::default() };
+        for (slots, expected) in
+            [(5..=9, false), (15..=20, false), (4..=9, true), (5..=10, true), (11..=12, true)]
+        {
+            let theirs = Members { slots: vec![slots], ..Members::default() };
+            assert_eq!(ours.shares_slot_with(&theirs), expected, "{theirs:?}");
+            assert_eq!(theirs.shares_slot_with(&ours), expected, "{theirs:?}");
         }
     }
 }

@@ -14,8 +14,10 @@ use crate::backend::common::addresses::{self, StrayLog, Wording};
 use crate::backend::common::diagnosis;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, permanent_kind};
+use crate::backend::common::forming::Forming;
 use crate::node::{Cause, Diagnosis, FindingKind, NodeErrorKind};
-use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
+use crate::protocol::safety::addresses::last_seen::{LastSeen, Retention};
+use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity as _, group_by_store};
 
 const WORDING: Wording = Wording { stores: "Redis Clusters", remedy: "list only members of one Cluster" };
 
@@ -24,7 +26,7 @@ pub(super) enum Verdict {
     Slots(Slots),
     /// No member has reported them.
     Unknown(Failure),
-    /// The seeds belong to several Clusters, so no slots may be used.
+    /// The seeds belong to several Clusters, or to parts that have not met. So no slots may be used.
     Conflict(Failure),
 }
 
@@ -43,10 +45,8 @@ pub(super) struct Seeds<'a> {
     queries: Vec<Query>,
     /// Each future returns the index of a seed, and the next state of its query.
     running: FuturesUnordered<BoxFuture<'a, (usize, Query)>>,
-    /// The Cluster that each seed has shown last.
-    last_seen: Vec<Option<Members>>,
-    /// Whether the seeds have contradicted each other, and have not all agreed since.
-    are_divided: bool,
+    last_seen: LastSeen<Members>,
+    forming: Forming,
     log: StrayLog,
 }
 
@@ -56,8 +56,8 @@ impl<'a> Seeds<'a> {
             state,
             queries: Vec::new(),
             running: FuturesUnordered::new(),
-            last_seen: vec![None; state.seeds.len()],
-            are_divided: false,
+            last_seen: LastSeen::new(state.seeds.len(), Retention::WhileDivided),
+            forming: Forming::default(),
             log: StrayLog::default(),
         }
     }
@@ -83,10 +83,8 @@ impl<'a> Seeds<'a> {
     pub(super) async fn next_verdict(&mut self) -> Option<Verdict> {
         loop {
             let (seed, query) = self.running.next().await?;
-            match &query {
-                Query::Sent(addresses) => self.running.push(send(self.state, seed, addresses.clone())),
-                Query::Replied(slots) => self.last_seen[seed] = Some(slots.members.clone()),
-                Query::Resolving | Query::Failed(_) => {}
+            if let Query::Sent(addresses) = &query {
+                self.running.push(send(self.state, seed, addresses.clone()));
             }
             self.queries[seed] = query;
 
@@ -99,42 +97,42 @@ impl<'a> Seeds<'a> {
     fn decide(&mut self) -> Option<Verdict> {
         let seeds = &self.state.seeds;
         let evidence: Vec<_> = (0..seeds.len()).map(|seed| self.evidence(seed)).collect();
-        if group_by_store(&evidence).len() > 1 {
-            self.are_divided = true;
-        } else if self.running.is_empty() {
-            self.are_divided = false;
-        }
+        let evidence = self.last_seen.complete(evidence);
 
         let agreement = Agreement::of(&evidence, self.state.protections);
-        self.log.record(&self.state.config.address(), &WORDING, seeds, &agreement);
+        let has_rivals = has_rivals(&evidence);
+        // A master that has yet to meet the others is no stray.
+        if has_rivals || group_by_store(&evidence).len() == 1 {
+            self.log.record(&self.state.config.address(), &WORDING, seeds, &agreement);
+        }
 
         match agreement {
             Agreement::Undecided | Agreement::Unknown => None,
+            Agreement::Conflict { first, second } if !has_rivals => {
+                let detail = format!(
+                    "{} and {} have different slots, and have not met; finish the creation of the Cluster, or {}",
+                    seeds[first], seeds[second], WORDING.remedy
+                );
+                Some(Verdict::Conflict(self.forming.failure(detail, self.state.env.now())))
+            }
             Agreement::Conflict { first, second } => {
                 Some(Verdict::Conflict(WORDING.conflict(&seeds[first], &seeds[second])))
             }
             Agreement::Agreed { members, .. } => {
                 let slots = members.iter().find_map(|&seed| self.queries[seed].slots())?;
+                self.forming.end();
                 Some(Verdict::Slots(slots.clone()))
             }
         }
     }
 
     fn evidence(&self, seed: usize) -> Evidence<Members> {
-        let resolved = match (&self.queries[seed], &self.last_seen[seed]) {
-            (Query::Replied(slots), _) => return Evidence::Store(slots.members.clone()),
-            // A stray must not win because the others are down. In a list that has always agreed, a dead seed counts
-            // for nothing, so the client can follow a Cluster that is replaced.
-            (Query::Failed(_), Some(members)) if self.are_divided => return Evidence::Store(members.clone()),
-            (Query::Failed(_), _) => return Evidence::Missing,
-            (Query::Resolving, _) => &[][..],
-            (Query::Sent(addresses), _) => addresses,
+        let resolved = match &self.queries[seed] {
+            Query::Replied(slots) => return Evidence::Store(slots.members.clone()),
+            Query::Failed(_) => return Evidence::Missing,
+            Query::Resolving => &[][..],
+            Query::Sent(addresses) => addresses,
         };
-
-        // A stray may still list its former peers.
-        if self.are_divided {
-            return Evidence::Pending;
-        }
 
         let mut replies = self.queries.iter().filter_map(Query::slots);
         let is_listed = replies.any(|slots| slots.members.includes(&self.state.seeds[seed], resolved));
@@ -159,6 +157,17 @@ impl Query {
             _ => None,
         }
     }
+}
+
+/// Whether two Clusters have a master for the same slot. No meeting of their members ends such a conflict.
+fn has_rivals(evidence: &[Evidence<Members>]) -> bool {
+    let are_rivals = |one: &Evidence<Members>, other: &Evidence<Members>| match (one, other) {
+        (Evidence::Store(one), Evidence::Store(other)) => {
+            !one.is_same_store(other) && one.shares_slot_with(other)
+        }
+        _ => false,
+    };
+    evidence.iter().any(|one| evidence.iter().any(|other| are_rivals(one, other)))
 }
 
 fn resolve(state: &ClusterState, seed: usize) -> BoxFuture<'_, (usize, Query)> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::future::{Either, join, pending, select};
+use futures::future::{Either, join3, pending, select};
 
 use crate::backend::common::dial::{Dialer, gets_reaction};
 use crate::backend::common::failure::Failure;
@@ -30,7 +30,7 @@ pub(crate) async fn run(state: Arc<NodeState>) {
     let connection =
         || async { state.dialer.on_failure(confirm_unmatched(|| Box::pin(connect_and_serve(&state))).await) };
     let connected = keep_connected(&*state.env, timeout, &state.telemetry, &state.connectivity, connection);
-    join(connected, sentinel::confirm_grants(&state)).await;
+    join3(connected, sentinel::confirm_grants(&state), sentinel::follow_releases(&state)).await;
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.

@@ -1,6 +1,6 @@
 //! Turns the requests of a node into script calls, and passes their replies to a callback.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::oneshot;
@@ -14,7 +14,7 @@ use crate::backend::redis::codec::readers::Action;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::{Guard, Script};
-use crate::backend::redis::sentinel::{VoteContext, send_confirmed};
+use crate::backend::redis::sentinel::{VoteContext, send_confirmed, track_release};
 use crate::backend::redis::session::script_loading;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Request;
@@ -132,6 +132,9 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
 
+        // The reply may come at once, and end the caller's share of the hold.
+        let hold = request.hold.as_ref().and_then(Weak::upgrade);
+
         let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
         self.send_script(&session, name, encode_release(request), attempt, |origin| Callback::Release {
             origin,
@@ -140,6 +143,10 @@ impl RedisNode {
             unsettled,
             reply_to: callback,
         });
+
+        if let Some(hold) = hold {
+            track_release(&self.state, session, name.clone(), encode_release(request), hold);
+        }
     }
 
     pub(crate) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {

@@ -13,6 +13,7 @@ use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::addresses::Agreement;
+use crate::protocol::safety::addresses::overruled::Overruled;
 use crate::protocol::safety::failover::claims::{Choice, Claim};
 
 pub(super) const WORDING: Wording = Wording {
@@ -25,8 +26,7 @@ pub(super) const WORDING: Wording = Wording {
 pub(super) struct Dissent {
     /// The sentinels that have not named our master before the connection.
     unconfirmed: Mutex<Vec<usize>>,
-    /// The sentinels that a majority has overruled, each with its master. They stay out while that majority is silent.
-    strays: Mutex<Vec<(usize, Endpoint)>>,
+    strays: Mutex<Overruled<Endpoint>>,
     log: StrayLog,
     /// A sentinel names another master than ours.
     pub(super) seen: Notify,
@@ -41,7 +41,7 @@ pub(super) async fn choose(
     let mut replies = query_all(state, master_name, sentinels, true, Wait::ForMajority).await;
     leave_out_strays(state, sentinels, &mut replies);
     if replies.namings.is_empty() {
-        return Err(replies.rest.into_failure(master_name, sentinels));
+        return Err(Box::pin(replies.rest.explain(state, master_name, sentinels)).await);
     }
 
     let (master, replaced) = match replies.named_by_majority().or_else(|| replies.undisputed()) {
@@ -106,10 +106,10 @@ pub(super) async fn until_contradicted(
 fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Replies) {
     let mut strays = lock(&state.failover.dissent.strays);
     if let Some(agreed) = replies.named_by_majority() {
-        strays.retain(|(_, master)| *master != agreed);
+        strays.readmit(&agreed);
     }
 
-    let is_stray = |naming: &mut Naming| strays.contains(&(naming.sentinel, naming.master.clone()));
+    let is_stray = |naming: &mut Naming| strays.contains(naming.sentinel, &naming.master);
     for stray in replies.namings.extract_if(.., is_stray) {
         let detail =
             format!("left out, because most sentinels have contradicted its master {}", stray.master);
@@ -140,11 +140,7 @@ impl Comparison {
         let comparison = Self { claims, choice };
 
         let dissent = &state.failover.dissent;
-        let mut strays = lock(&dissent.strays);
-        strays.retain(|&(sentinel, _)| comparison.claims[sentinel].is_none());
-        strays.extend(comparison.strays());
-        drop(strays);
-
+        lock(&dissent.strays).record(&comparison.claims, comparison.strays());
         dissent.log.record(&state.config.address(), &WORDING, sentinels, &comparison.choice.agreement);
         comparison
     }

@@ -28,20 +28,28 @@ const MIN_TIMEOUT: Duration = Duration::from_millis(250);
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
+/// The kind of write that a check follows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Write {
+    Grant,
+    Renewal,
+    Release,
+}
+
 /// The facts about a vote that its confirmation needs.
 pub(crate) struct VoteContext {
     ttl: Duration,
-    is_renewal: bool,
+    write: Write,
     notice: Option<ReplyNotice>,
 }
 
 impl VoteContext {
     pub(crate) fn of_grant(ttl: Ttl) -> Self {
-        Self { ttl: ttl.get(), is_renewal: false, notice: None }
+        Self { ttl: ttl.get(), write: Write::Grant, notice: None }
     }
 
     pub(crate) fn of_renewal(request: &ExtendRequest) -> Self {
-        Self { ttl: request.ttl.get(), is_renewal: true, notice: request.notice.clone() }
+        Self { ttl: request.ttl.get(), write: Write::Renewal, notice: request.notice.clone() }
     }
 }
 
@@ -66,7 +74,7 @@ struct CheckQueue {
 struct HeldGrant {
     connection: Arc<Connection>,
     ttl: Duration,
-    is_renewal: bool,
+    write: Write,
     /// The timeout of the request. That of a repeated renewal exceeds the node timeout.
     timeout: Duration,
     callback: Box<dyn FnOnce(Result<(), Failure>) + Send>,
@@ -94,7 +102,7 @@ pub(crate) fn send_confirmed(
         return send(callback);
     }
 
-    let VoteContext { ttl, is_renewal, notice } = context;
+    let VoteContext { ttl, write, notice } = context;
     let state_for_reply = Arc::clone(state);
     let address = Arc::clone(address);
     let connection = Arc::clone(&session.connection);
@@ -112,12 +120,12 @@ pub(crate) fn send_confirmed(
             Ok(()) => callback(reply),
             Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
         });
-        let grant = HeldGrant { connection, ttl, is_renewal, timeout, callback };
+        let grant = HeldGrant { connection, ttl, write, timeout, callback };
         state_for_reply.failover.checks.push(grant, known_check.get().copied());
     }));
 
     // A renewal is nearly always granted, so its check does not wait for the reply.
-    if is_renewal {
+    if write == Write::Renewal {
         pipelined_check.get_or_init(|| state.failover.checks.request(timeout));
     }
 }
@@ -172,11 +180,21 @@ pub(super) async fn confirm_as_renewal(
     session: &Session,
     ttl: Ttl,
 ) -> Result<(), Failure> {
+    confirm(state, session, Write::Renewal, ttl.get()).await
+}
+
+/// Fails if a replica was promoted, and may lack the releases so far.
+pub(super) async fn confirm_releases(state: &NodeState, session: &Session) -> Result<(), Failure> {
+    // The waits for a stopped replica are parts of the TTL, so there are none.
+    confirm(state, session, Write::Release, Duration::ZERO).await
+}
+
+async fn confirm(state: &NodeState, session: &Session, write: Write, ttl: Duration) -> Result<(), Failure> {
     let (sender, receiver) = oneshot::channel();
     let grant = HeldGrant {
         connection: Arc::clone(&session.connection),
-        ttl: ttl.get(),
-        is_renewal: true,
+        ttl,
+        write,
         timeout: Duration::ZERO,
         callback: Box::new(|result| drop(sender.send(result))),
     };
@@ -207,7 +225,7 @@ pub(crate) async fn confirm_grants(state: &NodeState) -> Infallible {
             }
         };
 
-        let has_renewal = new_grants.iter().any(|grant| grant.is_renewal);
+        let has_renewal = new_grants.iter().any(|grant| grant.write == Write::Renewal);
         if has_renewal && state.failover.master().replicas.await_acks(position) {
             state.failover.acks_due.notify_one();
         }
@@ -291,7 +309,7 @@ fn conclude(
 
     let master = state.failover.master();
     // Without `WAIT`, each renewal would take until the next periodic acknowledgement.
-    let awaits_acks = checked.grant.is_renewal && !master.refuses_wait;
+    let awaits_acks = checked.grant.write == Write::Renewal && !master.refuses_wait;
     let grant = PendingGrant {
         ttl: checked.grant.ttl,
         node_timeout: state.config.access.reply_timeout(Duration::ZERO),
@@ -303,6 +321,8 @@ fn conclude(
     match decision {
         Decision::Wait => None,
         Decision::Refuse(objection) => Some(Err(refusal(&objection))),
+        // A lost release gives no lock a second holder.
+        Decision::Count(_) if checked.grant.write == Write::Release => Some(Ok(())),
         Decision::Count(gaps) => {
             if awaits_acks && gaps.is_empty() {
                 report_protection(state);
@@ -343,7 +363,7 @@ mod tests {
 
     fn held_grant(session: &Session) -> HeldGrant {
         let connection = Arc::clone(&session.connection);
-        HeldGrant { connection, ttl: MAX_TTL, is_renewal: false, timeout: SECOND, callback: Box::new(drop) }
+        HeldGrant { connection, ttl: MAX_TTL, write: Write::Grant, timeout: SECOND, callback: Box::new(drop) }
     }
 
     #[tokio::test]

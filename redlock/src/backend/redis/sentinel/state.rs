@@ -8,8 +8,10 @@ use tokio::sync::Notify;
 use super::agreement::Dissent;
 use super::confirm::Checks;
 use super::listing::MonitoredReplica;
+use super::releases::NewReleases;
 use super::warnings::Warnings;
 use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::forming::Forming;
 use crate::env::lock;
 use crate::protocol::safety::failover::ReplicaSet;
 
@@ -17,6 +19,8 @@ use crate::protocol::safety::failover::ReplicaSet;
 pub(crate) struct FailoverState {
     master: Mutex<Master>,
     pub(super) checks: Checks,
+    pub(super) releases: NewReleases,
+    pub(super) unknown_master: Mutex<UnknownMaster>,
     pub(super) dissent: Dissent,
     pub(super) warnings: Warnings,
     /// A renewal waits for acknowledgements.
@@ -25,6 +29,14 @@ pub(crate) struct FailoverState {
     pub(super) inquiry_due: Notify,
     /// The sentinels may name another master soon.
     pub(super) suspected: Notify,
+}
+
+/// The facts since the sentinels have last named a master.
+#[derive(Default)]
+pub(super) struct UnknownMaster {
+    /// Whether they monitor no other master either. `None` until they were asked.
+    pub(super) are_sentinels_empty: Option<bool>,
+    pub(super) forming: Forming,
 }
 
 /// The master that the sentinels named at the latest connection attempt.
@@ -46,6 +58,8 @@ impl FailoverState {
 
     /// Records the replies of the sentinels before a connection attempt.
     pub(super) fn follow(&self, address: &Endpoint, replicas: Vec<MonitoredReplica>) {
+        *lock(&self.unknown_master) = UnknownMaster::default();
+
         // A replica that can still be promoted is announced below, and so is queried again.
         self.warnings.resolve(|cause| cause.detached_replica().is_some());
 

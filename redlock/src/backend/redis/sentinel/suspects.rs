@@ -173,7 +173,7 @@ pub(super) fn predecessor_id(info: &str) -> Option<&str> {
     field(info, "master_replid2")
 }
 
-fn is_successor(info: &str, replication_id: &str) -> bool {
+pub(super) fn is_successor(info: &str, replication_id: &str) -> bool {
     predecessor_id(info) == Some(replication_id)
 }
 

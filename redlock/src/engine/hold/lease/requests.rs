@@ -10,6 +10,7 @@ use std::time::Duration;
 use super::Lease;
 use super::subscription::Topic;
 use crate::engine::dispatch::submit;
+use crate::engine::fleet::release_hold::ReleaseHold;
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::fleet::vote_of;
 use crate::id::{Instant, OwnerToken};
@@ -266,6 +267,7 @@ impl Lease {
             request.leaving = entries.take_for_release(node, self.owner);
         }
         let is_leaving = request.leaving.is_some();
+        let hold = ReleaseHold::attach(&self.driver, node, &mut request);
 
         // A release is useful until the key expires.
         let mut envelope = Envelope::new(RequestKind::Release(self.owner), self.node_timeout, now);
@@ -277,7 +279,14 @@ impl Lease {
             now,
             None,
             move |callback| NodeRequest::Release(request, callback),
-            move |lease, reply| lease.on_release(node, reply, is_leaving),
+            move |lease, reply| {
+                if let Some(hold) = hold
+                    && reply.is_ok()
+                {
+                    hold.begin(&lease.driver);
+                }
+                lease.on_release(node, reply, is_leaving);
+            },
         );
     }
 }

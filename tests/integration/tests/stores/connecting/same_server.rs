@@ -2,7 +2,7 @@
 
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisFleet, ZooKeeperEnsemble};
-use redlock::{Occupancy, ReleaseError};
+use redlock::{BuildError, Occupancy, ReleaseError};
 use redlock_testkit::resolver::Resolver;
 
 use super::dead_ends::closed_port;
@@ -179,4 +179,24 @@ fn directory_counts_once() {
     std::fs::remove_dir_all(&first).unwrap();
     std::os::unix::fs::symlink(&second, &first).unwrap();
     assert_counts_once(&locks);
+}
+
+#[test]
+fn only_a_start_that_waits_outlasts_a_stale_name() {
+    let fleet = RedisFleet::start(2).unwrap();
+    let reused = fleet.server(0).address();
+    let resolver = Resolver::new(&[&reused]);
+    resolver.set_host("a.test", &reused);
+    let builder = without_nodes().restart_guard(false).env(resolver.clone()).nodes(["a.test", "b.test"]);
+
+    let error = block_on(builder.clone().build()).unwrap_err();
+    assert!(matches!(error, BuildError::SameServer { .. }), "{error}");
+
+    let start = std::thread::spawn(|| block_on(builder.start_without_quorum().build()));
+    resolver.set_and_wait(&[&reused]);
+    resolver.set(&[&fleet.server(1).address()]);
+
+    let locks = start.join().unwrap().unwrap();
+    let _guard = block_on(locks.lock("job").acquire()).unwrap();
+    assert_eq!(fleet.server(1).lock_keys().unwrap(), ["redlock:job"]);
 }

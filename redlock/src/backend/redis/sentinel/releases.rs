@@ -1,0 +1,234 @@
+//! Repeats a release on the next master, if a failover may have kept it from being replicated.
+//!
+//! The caller gets the old master's reply at once. A [check](super::confirm) follows the release in the same pipeline.
+//! If it shows a promotion, the release goes straight to the promoted replica. So it needs no wait for the sentinels,
+//! and holds whether they finish or abandon the failover. A release affects only its owner, so it is safe on any server.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::mem::take;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::future::{FutureExt as _, join, select_ok};
+use tokio::sync::Notify;
+
+use super::confirm::confirm_releases;
+use super::listing::read_info;
+use super::suspects::is_successor;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::{sleep, within};
+use crate::backend::redis::codec::failure::server_error;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::operation::Operation;
+use crate::backend::redis::codec::reply::ScriptReply;
+use crate::backend::redis::codec::scripts::Hashes;
+use crate::backend::redis::codec::server_info::Server;
+use crate::backend::redis::session::marker::Marker;
+use crate::backend::redis::session::script_loading::Bundle;
+use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::transport::connection::{Connection, Outcome};
+use crate::backend::redis::transport::connection_guard::ConnectionGuard;
+use crate::backend::redis::transport::login;
+use crate::compact::join_all;
+use crate::env::lock;
+use crate::id::{Instant, LockName};
+use crate::node::{NodeErrorKind, ShutdownHold};
+
+/// A master can still list a replica that was just promoted. So a release gets a second check after this time.
+const SECOND_CHECK: Duration = Duration::from_secs(1);
+/// The pause between two checks, so that the releases of a busy client share them.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+/// The pause in a failover or an outage is a quarter of the oldest release's age, within these bounds.
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(2);
+/// The longest time for which a release delays a shutdown.
+const MAX_HOLD: Duration = Duration::from_secs(5);
+/// An older release is left to its TTL. So are those beyond the limit of their number.
+const MAX_AGE: Duration = Duration::from_secs(60);
+const MAX_RELEASES: usize = 16_384;
+/// The number of repeated releases in flight.
+const WINDOW: usize = 256;
+
+/// The releases that have had no check yet.
+#[derive(Default)]
+pub(super) struct NewReleases {
+    queue: Mutex<VecDeque<SentRelease>>,
+    due: Notify,
+}
+
+struct SentRelease {
+    name: LockName,
+    operation: Operation,
+    session: Arc<Session>,
+    sent_at: Instant,
+    hold: Option<Arc<dyn ShutdownHold>>,
+}
+
+/// Records a release that was just sent.
+pub(crate) fn track_release(
+    state: &NodeState,
+    session: Arc<Session>,
+    name: LockName,
+    operation: Operation,
+    hold: Arc<dyn ShutdownHold>,
+) {
+    let release = SentRelease { name, operation, session, sent_at: state.env.now(), hold: Some(hold) };
+
+    let releases = &state.failover.releases;
+    let mut queue = lock(&releases.queue);
+    if queue.len() < MAX_RELEASES {
+        queue.push_back(release);
+    }
+    drop(queue);
+
+    releases.due.notify_one();
+}
+
+/// Checks the releases, and repeats those that the next master may lack.
+pub(crate) async fn follow_releases(state: &NodeState) -> Infallible {
+    let new = &state.failover.releases;
+    let mut open: VecDeque<SentRelease> = VecDeque::new();
+
+    loop {
+        open.extend(take(&mut *lock(&new.queue)));
+        give_up_old(&mut open, state.env.now());
+        let Some(oldest) = open.front().map(|release| release.sent_at) else {
+            new.due.notified().await;
+            continue;
+        };
+
+        let is_stable = Box::pin(settle(state, &mut open)).await;
+        if !is_stable {
+            let age = state.env.now().saturating_since(oldest);
+            sleep(&*state.env, (age / 4).clamp(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)).await;
+            continue;
+        }
+
+        sleep(&*state.env, MIN_PAUSE).await;
+        within(&*state.env, SECOND_CHECK, new.due.notified()).await;
+    }
+}
+
+fn give_up_old(open: &mut VecDeque<SentRelease>, now: Instant) {
+    open.drain(..count_older(open, MAX_AGE, now).max(open.len().saturating_sub(MAX_RELEASES)));
+
+    for release in open.range_mut(..count_older(open, MAX_HOLD, now)) {
+        release.hold = None;
+    }
+}
+
+fn count_older(open: &VecDeque<SentRelease>, age: Duration, now: Instant) -> usize {
+    open.partition_point(|release| now.saturating_since(release.sent_at) >= age)
+}
+
+/// Makes one attempt, and removes the releases that need no other. Returns whether it has found no sign of a failover.
+async fn settle(state: &NodeState, open: &mut VecDeque<SentRelease>) -> bool {
+    let Some(session) = state.connectivity.now().session().cloned() else { return false };
+
+    // The client may have followed the sentinels already.
+    let moved = open.iter().take_while(|release| !release.session.server.is_same(&session.server)).count();
+    let repeated = repeat(state, &session.connection, &session.hashes, open, moved).await;
+    if repeated.is_err() {
+        return false;
+    }
+
+    let checked_at = state.env.now();
+    if confirm_releases(state, &session).await.is_err() {
+        // A failure leaves the releases open for the next attempt.
+        let _ = repeat_on_successor(state, open).await;
+        return false;
+    }
+
+    open.drain(..count_older(open, SECOND_CHECK, checked_at));
+    for release in open {
+        release.hold = None;
+    }
+    true
+}
+
+async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentRelease>) -> Result<(), Failure> {
+    let suspects = state.failover.master().replicas.suspects();
+    if suspects.is_empty() {
+        return Ok(());
+    }
+
+    let attempts = suspects.iter().map(|replica| connect_if_promoted(state, replica).boxed());
+    let ((guard, hashes), _) = select_ok(attempts).await?;
+    repeat(state, &guard.connection, &hashes, open, open.len()).await
+}
+
+/// Opens a connection for releases. They depend on no marker, so it needs no session.
+async fn connect_if_promoted(
+    state: &NodeState,
+    replica: &Endpoint,
+) -> Result<(ConnectionGuard, Hashes), Failure> {
+    let config = state.config.at(replica);
+    let credentials = login::credentials(&state.dialer, &config).await?;
+    let guard = ConnectionGuard::open(&state.dialer, &config, credentials.as_ref()).await?;
+
+    let hashes = state.dialer.step("the set-up for releases", set_up(state, &guard.connection)).await?;
+    Ok((guard, hashes))
+}
+
+async fn set_up(state: &NodeState, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
+    let (info, selected) = join(read_info(connection, Vec::new()), select_database(state, connection)).await;
+    let info = info?;
+    selected?;
+
+    if !is_successor(&info, &state.failover.master().replication_id) {
+        return Err(Failure::new(NodeErrorKind::NotReady, "it was not promoted"));
+    }
+
+    let bundle = Bundle::new(state, &Server::from_info(&info, &info)?, &Marker::Unguarded);
+    if bundle.is_loaded(connection).await {
+        return Ok(bundle.hashes);
+    }
+    bundle.load(connection).await
+}
+
+async fn select_database(state: &NodeState, connection: &Connection) -> Result<(), Failure> {
+    match state.config.database() {
+        0 => Ok(()),
+        database => connection.command("SELECT", vec![i64::from(database).into()]).await.map(drop),
+    }
+}
+
+/// Sends the oldest `count` releases on this connection, and removes those that have run.
+async fn repeat(
+    state: &NodeState,
+    connection: &Connection,
+    hashes: &Hashes,
+    open: &mut VecDeque<SentRelease>,
+    mut count: usize,
+) -> Result<(), Failure> {
+    while count > 0 {
+        let window = count.min(WINDOW);
+        let mut calls = Vec::new();
+        for SentRelease { name, operation, .. } in open.range(..window) {
+            let key = keys::main(&state.config.prefix, name);
+            calls.push(connection.call_script(operation.alone(hashes.of(operation.script()), &key, &[])));
+        }
+
+        let outcomes = state.dialer.step("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
+        if !outcomes.iter().all(is_final) {
+            return Err(Failure::new(NodeErrorKind::NotReady, "the server has not run all releases"));
+        }
+
+        open.drain(..window);
+        count -= window;
+    }
+    Ok(())
+}
+
+/// Whether a release has run, or never will. A key of another type must not hold back the other releases.
+fn is_final(outcome: &Outcome<ScriptReply>) -> bool {
+    match outcome {
+        Outcome::Replied(ScriptReply::Returned(_)) => true,
+        Outcome::Replied(ScriptReply::Refused(text)) => {
+            server_error(text).is_some_and(|kind| !kind.is_transient())
+        }
+        _ => false,
+    }
+}

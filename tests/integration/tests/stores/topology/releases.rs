@@ -1,0 +1,74 @@
+//! A release reaches the next master, also if the old one no longer replicates it.
+
+use super::switchover::{await_replicas, slow_sentinels};
+use super::*;
+
+fn shut_down(locks: &Locks) {
+    assert_eq!(block_on(locks.shutdown(LIMIT)).unsettled, 0);
+}
+
+#[test]
+fn shutdown_takes_releases_to_the_promoted_replica() {
+    let group = slow_sentinels();
+    let new = group.server(2);
+    let config = by_sentinels(&group).login("locker", "pw");
+    let user = format!("ACL SETUSER locker on >pw {}", config.acl_rule());
+    for server in group.servers() {
+        server.command(&user.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+
+    let locks = locks(config);
+    let writer = block_on(locks.lock("writer").acquire()).unwrap();
+    let reader = block_on(locks.lock("reader").shared().acquire()).unwrap();
+    let replaced = block_on(locks.lock("replaced").acquire()).unwrap();
+    eventually("they are replicated", || new.lock_keys().unwrap().len() == 3);
+
+    group.server(1).kill();
+    new.promote().unwrap();
+    await_replicas(group.server(0), 0);
+    new.command(&["SET", "redlock:replaced", "another owner"]).unwrap();
+
+    block_on(writer.release()).unwrap();
+    drop((reader, replaced));
+    shut_down(&locks);
+
+    assert_eq!(new.lock_keys().unwrap(), ["redlock:replaced"]);
+}
+
+#[test]
+fn release_follows_the_sentinels_if_the_replica_has_refused_it() {
+    let group = slow_sentinels();
+    let new = group.server(1);
+    group.servers().for_each(add_locker);
+    let locks = locks(by_sentinels(&group).login("locker", "pw"));
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+    eventually("it is replicated", || new.lock_keys().unwrap().len() == 1);
+
+    new.command(&["ACL", "SETUSER", "locker", "-script"]).unwrap();
+    new.promote().unwrap();
+    await_replicas(group.server(0), 1);
+    block_on(guard.release()).unwrap();
+
+    // Without the old master, the client must ask the sentinels.
+    group.server(0).kill();
+    eventually("the connection has ended", || block_on(Arc::clone(&locks.nodes()[0]).probe()).is_err());
+    (0..3).for_each(|index| rename(&group, index, new));
+    add_locker(new);
+
+    eventually("it is released", || new.lock_keys().unwrap().is_empty());
+}
+
+#[test]
+fn failing_replicas_leave_no_release_unsettled() {
+    let group = slow_sentinels();
+    let locks = locks(by_sentinels(&group));
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+
+    group.server(1).kill();
+    group.server(2).pause().unwrap();
+    group.sentinel(0).pause().unwrap();
+    await_replicas(group.server(0), 1);
+
+    block_on(guard.release()).unwrap();
+    shut_down(&locks);
+}
