@@ -340,11 +340,12 @@ fn quarantine_timer(settings: &Settings) -> QuarantineTimer {
 /// Applies the topology and restart guard settings of this `Locks`. A Cluster has no restart guard.
 #[cfg(feature = "redis")]
 fn with_client_settings(config: RedisConfig, settings: &Settings) -> RedisConfig {
-    let config = if settings.cluster { config.into_cluster() } else { config };
+    let mut config = if settings.cluster { config.into_cluster() } else { config };
     if config.is_cluster() {
         if settings.restart_guard {
             crate::telemetry::events::cluster_unguarded(&config.address());
         }
+        config.quarantine = quarantine_timer(settings);
         return config;
     }
 

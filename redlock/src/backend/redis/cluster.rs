@@ -7,6 +7,7 @@ mod findings;
 mod map;
 mod members;
 mod refresh;
+mod replacement;
 mod seeds;
 mod state;
 #[cfg(test)]
@@ -22,6 +23,7 @@ use tokio::sync::Notify;
 
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
+use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::task::{Task, within};
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys;
@@ -32,9 +34,9 @@ use crate::compact::join_all;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Inspection,
-    NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Effect, Examination, ExtendRequest, Identity,
+    Inspection, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest,
+    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use map::{SlotMap, View};
@@ -75,6 +77,8 @@ impl RedisClusterNode {
         let dialer = config.dialer(&env)?;
         let address = config.address().into();
         let state = Arc::new(ClusterState {
+            quarantine: Quarantine::new(&address, &env, config.quarantine),
+            known: replacement::Known::default(),
             config,
             dialer,
             queries: TopologyQueries::default(),
@@ -156,6 +160,14 @@ impl RedisClusterNode {
             )),
             View::Unknown(failure) => Err(failure.to_error(&self.address)),
         }
+    }
+
+    async fn examine_master(&self, master: &Arc<RedisNode>) -> Result<Examination, NodeError> {
+        let examination = Arc::clone(master).examine().await?;
+
+        let identified = self.state.identify_if_new(&master.server(), &examination.processes).await;
+        identified.map_err(|failure| failure.to_error(&master.address))?;
+        Ok(examination)
     }
 
     /// Joins the lists of the masters. `requests` has the next request of each master that is not finished.
@@ -281,7 +293,17 @@ impl Node for RedisClusterNode {
     fn acquire(self: Arc<Self>, mut request: AcquireRequest) -> NodeFuture<Reply> {
         // The queue of a semaphore and its permits lie in different slots, which one script cannot use.
         request.place.take_if(|place| place.queue.permit().is_some());
-        Box::pin(async move { self.forward(&request.name, &|master| master.acquire(request.clone())).await })
+        Box::pin(async move {
+            if let Some(refusal) = self.state.quarantine.refusal() {
+                return Ok(refusal);
+            }
+            let reply = self.forward(&request.name, &|master| master.acquire(request.clone())).await?;
+
+            // The quarantine may have begun meanwhile.
+            let vacancy = self.state.quarantine.validate_vacancy();
+            vacancy.map_err(|failure| failure.with_effect(Effect::Unknown).to_error(&self.address))?;
+            Ok(reply)
+        })
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
@@ -343,7 +365,16 @@ impl Node for RedisClusterNode {
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        Box::pin(async move { self.forward(&name, &|master| master.inspect(name.clone())).await })
+        Box::pin(async move {
+            let inspection = self.forward(&name, &|master| master.inspect(name.clone())).await?;
+            if !inspection.held {
+                self.state
+                    .quarantine
+                    .validate_vacancy()
+                    .map_err(|failure| failure.to_error(&self.address))?;
+            }
+            Ok(inspection)
+        })
     }
 
     /// The master of the name's slot notifies the waiter. If the slot moves, the waiter learns of a release
@@ -376,7 +407,9 @@ impl Node for RedisClusterNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let map = self.map()?;
-            let replies = join_all(map.masters().iter().map(|master| Arc::clone(master).examine())).await;
+            let examinations: Vec<_> =
+                map.masters().iter().map(|master| self.examine_master(master)).collect();
+            let replies = join_all(examinations).await;
 
             let mut all = Examination::new(vec![findings::no_restart_guard()]);
             let mut of_masters = Vec::new();
@@ -399,6 +432,8 @@ impl Node for RedisClusterNode {
                 all.expiring = examination.expiring;
             }
 
+            self.state.record_processes(&all.processes);
+            all.quarantine = self.state.quarantine.left();
             all.findings.extend(findings::merge(&of_masters));
             all.address_check = Some(seeds::address_check(&self.state));
             all.with_failed_members(absent)

@@ -19,6 +19,7 @@ use crate::backend::common::tls_files::TlsProfile;
 use crate::backend::common::typos;
 use crate::backend::redis::config::topology::Topology;
 use crate::env::Env;
+use crate::protocol::safety::replacement::QuarantineTimer;
 pub use error::RedisConfigError;
 
 /// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as a whole
@@ -47,6 +48,8 @@ pub struct RedisConfig {
     pub(super) trust_aof: bool,
     /// Whether the user should have the permissions of `trust_aof`, even if this client only reads.
     pub(crate) expects_config_get: bool,
+    /// Only for a Cluster, which has no marker.
+    pub(crate) quarantine: QuarantineTimer,
 }
 
 impl RedisConfig {
@@ -73,6 +76,7 @@ impl RedisConfig {
             restart_guard: false,
             trust_aof: false,
             expects_config_get: false,
+            quarantine: QuarantineTimer::with_defaults(None),
         }
     }
 

@@ -44,6 +44,17 @@ impl Members {
         })
     }
 
+    /// Whether other servers have taken over our slots, and none of ours is left. A member keeps its id over a restart.
+    pub(super) fn is_replaced_by(&self, other: &Self) -> bool {
+        let have_ids = !self.ids.is_empty() && !other.ids.is_empty();
+        let is_same = if have_ids { self.shares_id_with(other) } else { self.is_same_store(other) };
+        !is_same && self.shares_slot_with(other)
+    }
+
+    fn shares_id_with(&self, other: &Self) -> bool {
+        self.ids.iter().any(|id| other.ids.contains(id))
+    }
+
     /// Whether a member has the address of this seed, or one to which its name resolves.
     pub(super) fn includes(&self, seed: &Endpoint, resolved: &[SocketAddr]) -> bool {
         self.addresses.iter().any(|member| member == seed || is_among(member, resolved))
@@ -53,7 +64,7 @@ impl Members {
 impl StoreIdentity for Members {
     fn is_same_store(&self, other: &Self) -> bool {
         // One common id is enough, because two members can differ in their view of a failover or a migration.
-        if self.ids.iter().any(|id| other.ids.contains(id)) {
+        if self.shares_id_with(other) {
             return true;
         }
 
@@ -141,5 +152,17 @@ mod tests {
             assert_eq!(ours.shares_slot_with(&theirs), expected, "{theirs:?}");
             assert_eq!(theirs.shares_slot_with(&ours), expected, "{theirs:?}");
         }
+    }
+
+    #[test]
+    fn only_new_members_with_our_slots_replace_us() {
+        let with_slot = |slot, masters| Members { slots: vec![slot..=slot], ..members(masters) };
+        let ours = with_slot(0, &[("1", "a"), ("2", "b")]);
+
+        assert!(ours.is_replaced_by(&with_slot(0, &[("3", "a"), ("4", "b")])));
+        assert!(ours.is_replaced_by(&with_slot(0, &[("", "c")])));
+        assert!(!ours.is_replaced_by(&with_slot(0, &[("2", "c")])), "a failover");
+        assert!(!ours.is_replaced_by(&with_slot(0, &[("", "a"), ("", "b")])), "a proxy without ids");
+        assert!(!ours.is_replaced_by(&with_slot(1, &[("3", "c")])), "another part of a new Cluster");
     }
 }

@@ -124,6 +124,8 @@ fn publish(state: &ClusterState, verdict: Verdict) -> bool {
         tls.aliases.set_reported(slots.names.clone());
     }
 
+    state.record_members(&slots.members);
+
     // A master that stays keeps its node, with its connection and its clock.
     let previous = state.masters();
     let map =

@@ -7,9 +7,11 @@ use tokio::sync::{Notify, watch};
 
 use super::map::{Slots, View};
 use super::members::Members;
+use super::replacement::Known;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
+use crate::backend::common::quarantine::Quarantine;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::topology_query::TopologyQueries;
@@ -24,6 +26,8 @@ pub(super) struct ClusterState {
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) seeds: Vec<Endpoint>,
+    pub(super) known: Known,
+    pub(super) quarantine: Quarantine,
     pub(super) view: watch::Sender<View>,
     /// Notifies the task that the slots may have changed.
     pub(super) refresh_due: Notify,

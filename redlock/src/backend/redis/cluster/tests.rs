@@ -174,3 +174,23 @@ async fn conflict_keeps_the_clock_lag_of_the_masters() {
     eventually(|| node.map().is_err()).await;
     assert_eq!(*lock(&node.state.retired_lag_micros), 10_000_000);
 }
+
+#[tokio::test]
+async fn new_process_is_in_quarantine_only_if_its_cluster_is_new() {
+    let member = single().await;
+    let env = ManualEnv::new();
+    let node = start(&[&member], env.clone());
+    Arc::clone(&node).probe().await.unwrap();
+    let examine_as_new = || {
+        node.state.record_processes(&[INCARNATION]);
+        Arc::clone(&node).examine()
+    };
+    assert_eq!(examine_as_new().await.unwrap().quarantine, None);
+
+    report(&member, &[&single().await]);
+    let left = examine_as_new().await.unwrap().quarantine.unwrap();
+    assert!(left > MAX_TTL);
+
+    env.advance(left);
+    assert_eq!(examine_as_new().await.unwrap().quarantine, None);
+}

@@ -1,5 +1,8 @@
 //! The seeds of a node must belong to one Cluster.
 
+use redlock::LockName;
+use redlock::node::{RefusalReason, Reply};
+use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::resolver::Resolver;
 
 use super::*;
@@ -72,4 +75,31 @@ fn node_has_no_vote_until_all_names_have_moved() {
     resolver.set_host("b.test", &new.addresses()[0]);
     acquire_eventually(&node, "job", 1);
     assert!(has_locks(&new));
+}
+
+#[test]
+fn cluster_that_was_created_anew_grants_only_after_a_quarantine() {
+    let cluster = RedisCluster::start(1).unwrap();
+    let env = MovedEnv::new();
+    let builder = patient().restart_guard(false).env(env.clone()).ttl(LONG).max_ttl(LONG);
+    let node = block_on(builder.redis(of_cluster(&cluster)).look()).unwrap().remove(0);
+
+    cluster.master(0).command(&["CLUSTER", "RESET", "HARD"]).unwrap();
+    let slots: Vec<String> = (0..16_384).map(|slot| slot.to_string()).collect();
+    let words = ["CLUSTER", "ADDSLOTS"].into_iter().chain(slots.iter().map(String::as_str));
+    cluster.master(0).command(&words.collect::<Vec<_>>()).unwrap();
+    cluster.master(0).restart().unwrap();
+
+    eventually("the new Cluster is noticed", || {
+        let inspection = block_on(Arc::clone(&node).inspect(LockName::new("job").unwrap()));
+        inspection.is_err_and(|error| error.detail.contains("has lost its data"))
+    });
+    let vote = acquire(&node, "job", 1);
+    assert!(
+        matches!(&vote, Ok(Reply::Refused(refusal)) if refusal.reason == RefusalReason::Quarantined),
+        "{vote:?}"
+    );
+
+    env.pass(2 * LONG);
+    assert!(!look(&node, "job").held);
 }
