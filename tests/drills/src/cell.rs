@@ -270,6 +270,12 @@ impl Cell {
         }
     }
 
+    /// The TTL of leaders, and `expiration`.
+    pub(crate) fn leader_ttl(self) -> Duration {
+        // With the default, a slow disk stops most leaders of every release. That would hide a difference.
+        Duration::from_secs(if self.event == Event::SlowDisk { 20 } else { 10 })
+    }
+
     /// The TTL of the long lock, and `maxExpiration`.
     pub(crate) fn long_ttl(self) -> Duration {
         if self.event.has_jobs() {

@@ -15,7 +15,9 @@ use crate::cell::{Cell, Event};
 use crate::site::Site;
 
 /// Waiters poll seldom, which saves CPU time.
-const SETTINGS: &str = "expiration = '10s'\nacquireInterval = '200ms'";
+const SETTINGS: &str = "acquireInterval = '200ms'";
+/// The start of a crowd saturates a small machine. Only the limit of connections may let a job fail.
+const CROWD_TIMEOUTS: &str = "nodeTimeout = '5s'\nconnectTimeout = '5s'";
 
 /// The client program for one version of the library.
 #[derive(Debug, Clone)]
@@ -42,16 +44,20 @@ pub(crate) struct Player<'a> {
 
 impl Player<'_> {
     fn command(&self, role: &str, cell: Cell, site: &Site) -> Command {
-        let store = site.configuration();
-        let prefix = &self.prefix;
-        let max_ttl = cell.long_ttl().as_secs();
+        let mut lines = vec![
+            site.configuration(),
+            format!("prefix = '{}'", self.prefix),
+            format!("expiration = '{:?}'", cell.leader_ttl()),
+            format!("maxExpiration = '{:?}'", cell.long_ttl()),
+            SETTINGS.to_owned(),
+        ];
+        if cell.event == Event::Crowd {
+            lines.push(CROWD_TIMEOUTS.to_owned());
+        }
 
         let mut command = Command::new(&self.build.program);
         command.env("ROLE", role);
-        command.env(
-            "CONFIGURATION",
-            format!("{store}prefix = '{prefix}'\nmaxExpiration = '{max_ttl}s'\n{SETTINGS}"),
-        );
+        command.env("CONFIGURATION", lines.join("\n"));
         command.env("RUST_LIB_BACKTRACE", "0");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command

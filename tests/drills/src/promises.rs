@@ -1,6 +1,6 @@
 //! The absolute limits. A candidate must keep them, however bad the releases are.
 
-use crate::cell::{Cell, Event};
+use crate::cell::{CROWD_SIZE, Cell, Event};
 use crate::exceptions::is_exempt;
 use crate::figures::Figure;
 
@@ -8,6 +8,10 @@ use crate::figures::Figure;
 const MAX_LAG: f64 = 3.0;
 /// Grants have stopped if a call waits for more seconds. A single timeout and the next call take less.
 const MAX_WAIT: f64 = 1.5;
+/// A client opens one session at each member, to check that they are one ensemble.
+const SESSIONS_OF_A_START: usize = 3;
+/// A service has a rival and three new clients beside its running ones.
+const FURTHER_CLIENTS: usize = 4;
 
 /// The greatest value that the manual allows for a figure in this cell, if there is one.
 pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
@@ -26,8 +30,13 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         Figure::Lag => Some(MAX_LAG),
         Figure::SecondStop => Some(MAX_WAIT),
         Figure::LocksStuck | Figure::FailedJobs | Figure::SessionsLeft => Some(0.0),
+        Figure::SessionRequests => Some((clients(cell) * SESSIONS_OF_A_START) as f64),
         _ => None,
     }
+}
+
+fn clients(cell: Cell) -> usize {
+    if cell.event == Event::Crowd { CROWD_SIZE } else { cell.running_clients() + FURTHER_CLIENTS }
 }
 
 /// Whether the store keeps its locks, and can renew them again within 2 s.

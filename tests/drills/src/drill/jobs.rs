@@ -9,12 +9,12 @@ use super::with_retries;
 use crate::cell::{CROWD_SIZE, Cell};
 use crate::figures::Figures;
 use crate::process::{self, Client, Player};
-use crate::site::Site;
+use crate::site::{Sessions, Site};
 
 /// The time for which a new store stays in each unfinished state.
 const STEP_TIME: Duration = Duration::from_millis(1_500);
-/// The time for the servers to close the connections and sessions of processes that have exited.
-const SETTLE_TIME: Duration = Duration::from_millis(500);
+/// The time for ZooKeeper to close the sessions of processes that have exited. An abandoned session lasts far longer.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The builds take turns, because they would take each other's connections.
 pub(super) fn play_crowd(cell: Cell, players: &[Player<'_>]) -> Result<Vec<Figures>> {
@@ -24,8 +24,7 @@ pub(super) fn play_crowd(cell: Cell, players: &[Player<'_>]) -> Result<Vec<Figur
 
 fn run_crowd(cell: Cell, site: &Site, player: &Player<'_>) -> Result<Figures> {
     with_retries(cell, || Client::init(player, cell, site))?;
-    sleep(SETTLE_TIME);
-    let sessions_before = site.sessions()?;
+    let sessions_before = settled_sessions(site)?;
 
     let mut jobs = Vec::new();
     for number in 0..CROWD_SIZE {
@@ -34,9 +33,15 @@ fn run_crowd(cell: Cell, site: &Site, player: &Player<'_>) -> Result<Figures> {
     process::begin_phase(&mut jobs, "run");
     let mut figures = Figures::from_jobs(&process::finish(jobs, &player.log)?);
 
-    sleep(SETTLE_TIME);
-    figures.count_sessions(sessions_before, site.sessions()?);
+    figures.count_sessions(sessions_before, settled_sessions(site)?);
     Ok(figures)
+}
+
+fn settled_sessions(site: &Site) -> Result<Option<Sessions>> {
+    if site.sessions()?.is_some_and(|sessions| sessions.open > 0) {
+        sleep(SETTLE_TIME);
+    }
+    site.sessions()
 }
 
 /// Each build starts one job in each state of the new store.

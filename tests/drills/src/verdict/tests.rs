@@ -38,6 +38,7 @@ fn broken_promise_fails_although_the_releases_break_it_too() {
         ("zookeeper/outage", Lag, 3.0),
         ("zookeeper/shorter-outage", SecondStop, 1.5),
         ("zookeeper/slow-disk", SessionsLeft, 0.0),
+        ("zookeeper/slow-disk", Figure::SessionRequests, 33.0),
         ("cluster/created", FailedJobs, 0.0),
         ("sentinel/failover-release", LocksStuck, 0.0),
         ("etcd/emptied", Lag, 23.0),
