@@ -20,18 +20,21 @@ enum Incident {
     StopSignal,
     FailedCheck,
     FrontDies,
+    /// The keeper must make up for the missed steps before it sleeps again.
+    KeeperStalls,
     Fork,
     Exit,
     ReportsArrive,
 }
 
-const WEIGHTS: [(Incident, u32); 9] = [
+const WEIGHTS: [(Incident, u32); 10] = [
     (Incident::Renewal, 12),
     (Incident::Loss(LostReason::Revoked), 2),
     (Incident::Loss(LostReason::Superseded), 1),
     (Incident::StopSignal, 3),
     (Incident::FailedCheck, 1),
     (Incident::FrontDies, 1),
+    (Incident::KeeperStalls, 1),
     (Incident::Fork, 6),
     (Incident::Exit, 4),
     (Incident::ReportsArrive, 1),
@@ -159,6 +162,7 @@ impl World {
             Incident::StopSignal => self.handle(Event::StopSignal(Signal::INT)),
             Incident::FailedCheck => self.handle(Event::Failure(String::new())),
             Incident::FrontDies => self.handle(Event::FrontDied),
+            Incident::KeeperStalls => self.now = self.now + self.ttl.mul_f64(self.random.random()),
             Incident::ReportsArrive => self.reporter = None,
             // After a kill, this is a child that the search has missed. Nobody follows survivors of a lost lock.
             Incident::Fork if !self.processes.is_empty() && !self.lifecycle.is_given_up => {
