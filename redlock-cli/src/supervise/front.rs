@@ -18,12 +18,10 @@ use tokio::time::sleep;
 
 use super::ipc::channel::{self, Channel};
 use super::ipc::messages::ToFront;
-use super::options::SignalArgs;
-use super::options::grouping::Grouping;
+use super::options::{SignalArgs, grouping::Grouping};
 use super::signal_rule::{self, Workload};
-use super::system::process::Process;
 use super::system::signals::{SignalSet, Signals};
-use super::system::{self, adopt_orphans, descendants, this_program, tty};
+use super::system::{self, adopt_orphans, descendants, process::Process, this_program, tty};
 use super::systemd::Notifier;
 use crate::exit::{self, CliError};
 use crate::log;

@@ -268,6 +268,11 @@ fn several_groups_act_as_one_job() {
 }
 
 #[test]
+fn late_request_for_the_terminal_spares_a_rollback() {
+    screen("bash", Wrapper::Run, "impatient locked asks_twice", ROLLED_BACK);
+}
+
+#[test]
 fn rollback_keeps_the_lock_without_the_front() {
     let try_lock = Type("${WRAPPER% a} -n a true\n");
     let steps = [RUNS, CTRL_C, SUCCESS, try_lock, See("code=1>>"), END, Type("locked true\n"), SUCCESS];

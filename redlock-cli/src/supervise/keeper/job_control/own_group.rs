@@ -2,6 +2,7 @@
 
 use std::io;
 
+use nix::unistd::{getpid, getsid};
 use rustix::process::{Pid, Signal};
 use rustix::termios::isatty;
 
@@ -147,7 +148,9 @@ pub(super) fn has_suspended_itself(signal: Signal, is_group: bool, supervisor: &
 
 /// Continues a command that would wait for the terminal for ever, because no shell can bring it to the foreground.
 pub(super) fn detach(supervisor: &mut Supervisor<'_>) {
-    if tty::leave_session(supervisor.tree.command) {
+    // The listener may report a request again that has already detached the keeper.
+    let is_detached = getsid(None) == Ok(getpid());
+    if is_detached || tty::leave_session(supervisor.tree.command) {
         supervisor.tree.signal_group(Signal::CONT);
     } else {
         let warning = "the command waits for a terminal that it cannot get; stopping it";

@@ -40,6 +40,8 @@ program work 'echo "$1 runs"; while read -r word && [ "$word" != end ]; do echo 
 program ask 'stty -echo </dev/tty; printf password: >/dev/tty; read -r word </dev/tty; echo "got $word"'
 program stopped 'while grep -q "^State:.[^T]" /proc/$1/task/*/status; do sleep 0.01; done'
 program rollback 'trap "echo >cue; work rollback; stty -echo 2>/dev/null; echo rolled back; exit 130" INT; work a'
+# Its signal stands for a late report of the request that stty has made.
+program asks_twice 'trap "echo >cue; work rollback; stty -echo 2>/dev/null; kill -TTOU 0; sleep 1 && echo rolled back; exit" INT; work a'
 program reloads 'trap : HUP; echo helper runs; while :; do sleep 0.1; done 2>/dev/null'
 program pause 'read -r pid <cue; kill -STOP $pid; stopped $pid; sleep 0.1; kill -CONT $pid; echo continued'
 program foreground 'set -- $(cat /proc/$$/stat); echo foreground=$(($5 == $8))'
@@ -97,7 +99,7 @@ os.wait()" "$@"'
 echo 'for host in a b; do locked work $host; done' >deploy
 printf 'all: a b\na b:\n\tlocked work $@\n' >Makefile
 echo a b >hosts
-chmod +x locked work ask stopped rollback reloads pause foreground inner impatient remote restoring nobody late_rollback survives abandon delay_front
+chmod +x locked work ask stopped rollback asks_twice reloads pause foreground inner impatient remote restoring nobody late_rollback survives abandon delay_front
 mkfifo food cue"#;
 
 /// Typed text is not echoed, because the echo may come before or after the output.
