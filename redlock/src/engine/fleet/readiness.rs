@@ -109,6 +109,11 @@ impl Readiness {
         self.snapshot.as_ref().map_or(Usage::Unknown, |snapshot| snapshot.usage)
     }
 
+    pub(crate) fn has_guarded_node(&self) -> bool {
+        let Some(snapshot) = &self.snapshot else { return false };
+        snapshot.nodes.iter().any(|node| node.status != MemoryStatus::Unguarded)
+    }
+
     /// Whether a quorum would grant.
     pub fn is_ready(&self) -> bool {
         !self.is_blocked() && self.start_error.is_none()

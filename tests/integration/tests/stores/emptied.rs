@@ -38,7 +38,14 @@ fn assert_waits_only_after_a_loss(url: &str, reconnect: impl Fn(), lose_data: im
     assert_eq!(unknown.kind, NodeErrorKind::NotReady, "{unknown}");
     eventually("the holder restores its lock", || matches!(restore(node, "held", 1), Ok(Reply::Granted(_))));
 
-    env.pass(left);
+    // The advice for a short quarantine must not name a setting without effect.
+    env.pass(refusal(vote(node, "intact", 2), RefusalReason::Quarantined).unwrap() - LIMIT);
+    eventually("the quarantine is reported without that advice", || {
+        let error = block_on(locks.lock("intact").try_acquire()).unwrap_err().to_string();
+        error.contains("in quarantine") && !error.contains("restartGuard")
+    });
+
+    env.pass(LIMIT);
     assert!(is_granted(&vote(node, "intact", 2)));
 }
 
