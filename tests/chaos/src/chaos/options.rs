@@ -79,7 +79,7 @@ pub struct Options {
     clients: Option<u32>,
     /// How long to inject faults [default: until each fault is tested; without a PROGRAM: 60s]
     ///
-    /// A complete run takes about 75 s with a TTL of 2 s, 3 min with 10 s, and 8 min with 30 s.
+    /// A complete run takes about 80 s with a TTL of 2 s, 3 min with 10 s, and 8 min with 30 s.
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub length: Option<Duration>,
     /// The TTL of the locks. The length of the faults depends on it [default: 2s; with --fleet sentinel: 5s]
