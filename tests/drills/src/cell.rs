@@ -209,6 +209,11 @@ impl Cell {
 
     /// The time after the event. A leader that cannot renew any more is stopped within it.
     pub(crate) fn observation_time(self) -> Duration {
+        if self.event.slows_disk() {
+            // Sessions are counted when the new client has asked for all held names, and has left.
+            return Duration::from_secs(12);
+        }
+
         Duration::from_secs(if self.is_long() { 30 } else { 9 })
     }
 

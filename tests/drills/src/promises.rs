@@ -21,6 +21,8 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
 
     match figure {
         Figure::LeadersStopped if serves_again_soon(cell) => Some(0.0),
+        // Only further sessions make this ensemble too slow for a renewal.
+        Figure::LeadersStopped if cell.matches("zookeeper/slow-disk") => Some(0.0),
         // The margin of a cautious leader leaves less than a second for a renewal.
         Figure::CautiousStopped if serves_throughout(cell) => Some(0.0),
         // Only a running client knows that an empty ensemble has had locks, and waits for their end.
