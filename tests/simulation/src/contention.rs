@@ -6,6 +6,7 @@ mod lag;
 mod measure;
 mod memcached;
 mod simulated;
+mod unwatchable;
 pub mod workloads;
 
 use std::time::Duration;
@@ -27,6 +28,8 @@ pub enum Store {
     Redis,
     /// Notifications, and no wait queue.
     NoQueue,
+    /// A wait queue, and no notifications.
+    NoNotifications,
     /// Neither of them. A grant and a release take two round trips each.
     Memcached,
 }
@@ -42,6 +45,8 @@ pub struct Group {
     pub wait: Wait,
     /// Each task calls once in this period, at a random moment. With zero, it calls in a loop.
     pub period: Duration,
+    /// The most calls of each task.
+    pub calls: u32,
     /// Whether a task waits for its release, or only drops its guard.
     pub awaits_release: bool,
     /// Whether each call has a new client, as each `redlock run` does.
@@ -64,6 +69,8 @@ pub enum Wait {
     Unlimited,
     AtMost(Duration),
     Retries(u32),
+    /// Single attempts until one succeeds, with random pauses of at most this time. Other libraries wait like that.
+    Polls(Duration),
 }
 
 /// The results of one group.
@@ -87,6 +94,7 @@ impl Group {
             hold,
             wait: Wait::Unlimited,
             period: Duration::ZERO,
+            calls: u32::MAX,
             awaits_release: true,
             has_new_clients: false,
             lag: Duration::ZERO,
@@ -116,6 +124,11 @@ impl Group {
 
     /// The earliest start of a task's call, counted from the start of the run.
     fn start_of(&self, call: u32, random: u64) -> Duration {
-        self.period * call + self.period * (random % 1_000) as u32 / 1_000
+        self.period * call + part_of(self.period, random)
     }
+}
+
+/// A random time below `whole`.
+fn part_of(whole: Duration, random: u64) -> Duration {
+    whole * (random % 1_000) as u32 / 1_000
 }

@@ -54,7 +54,9 @@ impl Workload {
             let release = if group.awaits_release { self.round_trip } else { Duration::ZERO };
             let number = call.number + 1;
             let began = group.start_of(number, dice.random()).max(granted + group.hold + release);
-            calls.push(Reverse(Call { began, number, ..call }));
+            if number < group.calls {
+                calls.push(Reverse(Call { began, number, ..call }));
+            }
         }
         figures
     }

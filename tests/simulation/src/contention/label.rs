@@ -13,6 +13,7 @@ impl Workload {
         let store = match self.store {
             Store::Redis => "",
             Store::NoQueue => " no queue,",
+            Store::NoNotifications => " no notifications,",
             Store::Memcached => " memcached,",
         };
         format!("{} ms,{store} {calls}", self.round_trip.as_millis())
@@ -37,6 +38,10 @@ fn describe_calls(group: &Group) -> String {
         Wait::AtMost(limit) if limit.is_zero() => parts.push("never waits".to_owned()),
         Wait::AtMost(limit) => parts.push(format!("waits {limit:?}")),
         Wait::Retries(retries) => parts.push(format!("`retries({retries})`")),
+        Wait::Polls(pause) => parts.push(format!("foreign, polls within {pause:?}")),
+    }
+    if group.calls < u32::MAX {
+        parts.push(format!("stops after call {}", group.calls));
     }
     if !group.awaits_release {
         parts.push("drops its guard".to_owned());

@@ -11,7 +11,7 @@ use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{AcquireError, BuildError, Lock, LockGuard, Locks, LocksBuilder};
 
 use super::lag::with_lag;
-use super::{Figures, Group, Kind, Store, Wait, Workload};
+use super::{Figures, Group, Kind, Store, Wait, Workload, part_of};
 
 const NAME: &str = "name-0";
 
@@ -44,7 +44,14 @@ impl Workload {
 
         let start = testbed.elapsed();
         let figures = vec![RefCell::default(); self.groups.len()];
-        let run = Run { workload: self, testbed, start, end: start + duration, figures };
+        let run = Run {
+            workload: self,
+            testbed,
+            start,
+            end: start + duration,
+            figures,
+            poll_dice: VirtualEnv::new(seed),
+        };
 
         let seeds = VirtualEnv::new(seed);
         let tasks = FuturesUnordered::new();
@@ -62,11 +69,13 @@ impl Workload {
 
     /// The settings of a client, without its nodes.
     fn builder(&self, group: &Group) -> LocksBuilder {
-        let builder = Locks::builder().wait_queue(self.store == Store::Redis);
+        let builder =
+            Locks::builder().wait_queue(matches!(self.store, Store::Redis | Store::NoNotifications));
         match group.wait {
             Wait::Unlimited => builder,
             Wait::AtMost(limit) => builder.wait_at_most(limit),
             Wait::Retries(retries) => builder.retries(retries),
+            Wait::Polls(_) => builder.retries(0),
         }
     }
 }
@@ -77,6 +86,8 @@ struct Run<'a, T> {
     start: Duration,
     end: Duration,
     figures: Vec<RefCell<Figures>>,
+    /// Draws the pauses of [`Wait::Polls`].
+    poll_dice: VirtualEnv,
 }
 
 impl<T: Testbed> Run<'_, T> {
@@ -86,7 +97,7 @@ impl<T: Testbed> Run<'_, T> {
         // Each task has its own dice, so that a change of the library moves no arrival.
         let dice = VirtualEnv::new(seed);
 
-        for call in 0.. {
+        for call in 0..group.calls {
             let arrival = self.start + group.start_of(call, dice.random());
             self.pause_until(arrival.min(self.end)).await;
             if self.testbed.elapsed() >= self.end {
@@ -104,7 +115,7 @@ impl<T: Testbed> Run<'_, T> {
     async fn call(&self, locks: &Locks, group: &Group, figures: &RefCell<Figures>) {
         let began = self.testbed.elapsed();
         let ending = pin!(self.pause_until(self.end));
-        let acquiring = pin!(acquire(locks, group.kind));
+        let acquiring = pin!(self.wait_for_guards(locks, group));
         let outcome = select(ending, acquiring).await;
 
         let longest_wait = figures.borrow().longest_wait.max(self.testbed.elapsed() - began);
@@ -120,6 +131,15 @@ impl<T: Testbed> Run<'_, T> {
         self.testbed.pause(group.hold).await;
         if group.awaits_release {
             join_all(guards.into_iter().map(LockGuard::finish)).await;
+        }
+    }
+
+    async fn wait_for_guards(&self, locks: &Locks, group: &Group) -> Result<Vec<LockGuard>, AcquireError> {
+        loop {
+            let result = acquire(locks, group.kind).await;
+            let (Err(_), Wait::Polls(longest)) = (&result, group.wait) else { return result };
+
+            self.testbed.pause(part_of(longest, self.poll_dice.random())).await;
         }
     }
 

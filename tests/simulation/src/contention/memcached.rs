@@ -7,9 +7,10 @@ use futures::channel::oneshot;
 use redlock::LockName;
 use redlock::node::wrapper::NodeWrapper;
 use redlock::node::{
-    Abilities, AcquireRequest, Inspection, Node, NodeError, NodeErrorKind, NodeFuture, OwnerId,
-    ReleaseRequest, Released, Reply, Watch,
+    Abilities, AcquireRequest, Inspection, Node, NodeFuture, OwnerId, ReleaseRequest, Released, Reply, Watch,
 };
+
+use super::unwatchable::refuse_watch;
 
 #[derive(Debug)]
 pub(super) struct LikeMemcached {
@@ -79,9 +80,6 @@ impl NodeWrapper for LikeMemcached {
     }
 
     fn watch(self: Arc<Self>, _name: LockName) -> NodeFuture<Watch> {
-        let address = self.link.address().into();
-        Box::pin(async move {
-            Err(NodeError::without_effect(&address, NodeErrorKind::Unsupported, "it cannot notify"))
-        })
+        refuse_watch(&*self.link)
     }
 }

@@ -11,6 +11,7 @@ use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{BuildError, Locks, LocksBuilder};
 
 use super::memcached::LikeMemcached;
+use super::unwatchable::Unwatchable;
 use super::{Figures, Store, Testbed, Workload};
 
 const NODES: usize = 3;
@@ -69,6 +70,7 @@ impl Testbed for Simulated<'_> {
         for link in links {
             let node: Arc<dyn Node> = match self.workload.store {
                 Store::Redis | Store::NoQueue => link,
+                Store::NoNotifications => Arc::new(Unwatchable(link)),
                 Store::Memcached => Arc::new(LikeMemcached::new(link)),
             };
             builder = builder.node(node);

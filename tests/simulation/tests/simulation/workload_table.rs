@@ -61,6 +61,8 @@ fn locks_get_no_worse() {
         (20, far(Group::new(Lock, 6, 4, SHORT_HOLD).rate(6).wait_at_most(Duration::ZERO))),
         (10, far(Group::new(Lock, 6, 1, SHORT_HOLD).new_clients())),
         (4, near(Group::new(Lock, 4, 4, SHORT_HOLD).lag(5 * MS))),
+        (1, near(Group { calls: 1, ..Group::new(Lock, 1, 2, LONG_HOLD) })),
+        (20, far(Group::new(Lock, 1, 4, LONG_HOLD))),
     ];
     check("locks", &workloads);
 }
@@ -156,6 +158,38 @@ fn many_names_get_no_worse() {
         (7, worker_loop(Names(17), Lock)),
     ];
     check("many_names", &workloads);
+}
+
+#[test]
+fn callers_outside_the_queue_get_no_worse() {
+    let busy = Group::new(Lock, 1, 4, LONG_HOLD);
+    let poller = visitor(Lock, Wait::Polls(20 * MS));
+    let workloads = [
+        (10, with_rival(near(busy), poller)),
+        (20, with_rival(far(busy), poller)),
+        (30, with_rival(near(busy), visitor(Lock, Wait::Polls(200 * MS)))),
+        (10, with_rival(near(busy), visitor(Lock, Wait::Retries(0)).rate(30))),
+    ];
+    check("outside_the_queue", &workloads);
+}
+
+#[test]
+fn waiters_without_notifications_get_no_worse() {
+    let busy = Group::new(Lock, 1, 4, LONG_HOLD);
+    let workloads = [
+        (10, worker_loop(Lock, Lock)),
+        (10, with_rival(near(busy), waiter(Lock))),
+        (20, with_rival(far(busy), waiter(Lock))),
+        (10, with_rival(near(busy), visitor(Lock, Wait::Retries(20)))),
+        (2, near(Group::new(Lock, 8, 1, MS))),
+        (3, near(Group::new(Lock, 8, 1, SHORT_HOLD))),
+        (30, far(Group::new(Lock, 8, 1, SHORT_HOLD))),
+        (4, near(Group::new(Permits(2), 4, 1, LONG_HOLD))),
+    ];
+    check(
+        "without_notifications",
+        &workloads.map(|(seconds, workload)| (seconds, on(Store::NoNotifications, workload))),
+    );
 }
 
 #[test]
