@@ -1,6 +1,6 @@
 //! The connection for votes, and for the commands that check its server.
 //!
-//! Commands go out in order, and each reply must [prove](matching) which one it answers. The caller writes its command to the socket
+//! Commands go out in order, and each reply must [prove](matching) which one it answers. The caller writes its vote to the socket
 //! itself, in its own thread, which saves waking another one. A [`Reader`] on the library's I/O thread takes the
 //! replies and runs their callbacks. No waker and no callback runs while the output is locked.
 //!
@@ -175,7 +175,7 @@ impl Connection {
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
             self.exchange(move |output, now, awaited| {
-                output.send_command(now, (command, &arguments), Proof::Echo, awaited)
+                output.append_command(now, (command, &arguments), Proof::Echo, awaited)
             })
             .await
         })
@@ -184,7 +184,7 @@ impl Connection {
     /// Sends one of the first commands, whose reply counts for nothing: PING or the login.
     pub(crate) async fn call_first(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
         self.exchange(move |output, now, awaited| {
-            output.send_command(now, (command, &arguments), Proof::NotNeeded, awaited)
+            output.append_command(now, (command, &arguments), Proof::NotNeeded, awaited)
         })
         .await
     }
@@ -195,20 +195,21 @@ impl Connection {
             if let Err(why) = self.output_with_capacity() {
                 return Outcome::NotSent(why);
             }
-            self.exchange(move |output, now, awaited| output.send_script(now, &call, self.base(), awaited))
+            self.exchange(move |output, now, awaited| output.append_script(now, &call, self.base(), awaited))
                 .await
         })
     }
 
-    /// Runs `send` with the output locked, and waits for the outcome of its command.
-    async fn exchange(&self, send: impl FnOnce(&mut Output, Instant, Awaited) -> Flush) -> Outcome {
+    /// Runs `append` with the output locked, and waits for the outcome of its command.
+    async fn exchange(&self, append: impl FnOnce(&mut Output, Instant, Awaited)) -> Outcome {
         let (sender, receiver) = oneshot::channel();
         let now = self.env.now();
-        let flush = match self.open_output() {
-            Ok(mut output) => send(&mut output, now, Awaited::Command(sender)),
+        match self.open_output() {
+            Ok(mut output) => append(&mut output, now, Awaited::Command(sender)),
             Err(why) => return Outcome::NotSent(why),
-        };
-        self.flusher.arrange(flush);
+        }
+        self.flusher.arrange(Flush::ByReader);
+
         // Every request gets an outcome before its sender is dropped.
         receiver.await.unwrap_or_else(|_| Outcome::Lost(String::new()))
     }

@@ -1,4 +1,4 @@
-//! Sends collected operations, and the bytes that the socket did not take at once.
+//! Sends commands, collected operations, and the bytes that the socket did not take at once.
 //!
 //! On a busy connection, a task on the caller's runtime sends the batch when the other tasks add no more to it.
 //! The I/O thread would come too early, and send many small batches. That costs four tasks 23 % of their

@@ -1,5 +1,8 @@
 //! The writing side of a connection. Its methods run under the connection's mutex, so they wake no task. They
 //! return the [`Flush`] that is needed.
+//!
+//! Only operations are written at once. Commands and other scripts are appended for the reader to write, so the dozens
+//! that a set-up sends together share one system call.
 
 use std::io;
 use std::pin::Pin;
@@ -42,48 +45,39 @@ impl Output {
         }
     }
 
-    /// Sends a command whose reply has no id.
-    pub(super) fn send_command(
+    /// Appends a command whose reply has no id.
+    pub(super) fn append_command(
         &mut self,
         now: Instant,
         (name, arguments): (&str, &[Value]),
         proof: Proof,
         awaited: Awaited,
-    ) -> Flush {
+    ) {
         self.queue.sent(now, proof, awaited);
         resp::encode(&mut self.unsent, name, arguments);
 
-        match proof {
-            Proof::Echo => self.send_echo(now),
-            Proof::Id { .. } | Proof::NotNeeded => self.try_write(),
+        if matches!(proof, Proof::Echo) {
+            self.append_echo(now);
         }
     }
 
-    /// Sends a request whose reply has an id, and so proves the position of the reply before it.
-    fn send_echo(&mut self, now: Instant) -> Flush {
-        let Some(hash) = &self.echo_script else { return self.send_error_echo(now) };
+    /// Appends a request whose reply has an id, and so proves the position of the reply before it.
+    fn append_echo(&mut self, now: Instant) {
+        let Some(hash) = &self.echo_script else { return self.append_error_echo(now) };
 
         let id = self.queue.sent.next_id();
         self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ScriptEcho);
         resp::encode(&mut self.unsent, "EVALSHA", &[hash.clone().into(), 0.into(), id.get().into()]);
-        self.try_write()
     }
 
-    /// Sends an echo that needs no script: an unknown command, which the server quotes in its error.
-    pub(super) fn send_error_echo(&mut self, now: Instant) -> Flush {
+    /// Appends an echo that needs no script: an unknown command, which the server quotes in its error.
+    pub(super) fn append_error_echo(&mut self, now: Instant) {
         let id = self.queue.sent.next_id();
         self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ErrorEcho);
         resp::encode(&mut self.unsent, &id.unknown_command(), &[]);
-        self.try_write()
     }
 
-    pub(super) fn send_script(
-        &mut self,
-        now: Instant,
-        call: &ScriptCall,
-        base: u64,
-        awaited: Awaited,
-    ) -> Flush {
+    pub(super) fn append_script(&mut self, now: Instant, call: &ScriptCall, base: u64, awaited: Awaited) {
         let id_and_base = self.queue.sent_script(now, base, awaited);
 
         let mut encoded = resp::Call::default();
@@ -96,7 +90,6 @@ impl Output {
         }
 
         encoded.finish(&call.hash, &[], &mut self.unsent);
-        self.try_write()
     }
 
     pub(super) fn send_operation(

@@ -13,7 +13,7 @@ use tokio::io::AsyncReadExt as _;
 
 use super::matching::{Arrival, Awaited, Mismatch, Sent};
 use super::queue::Waiting;
-use super::{Connection, Outcome, resp};
+use super::{Connection, Flush, Outcome, resp};
 use crate::backend::common::dial::ReadHalf;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::{
@@ -156,9 +156,9 @@ impl Connection {
             Arrival::Proven => output.queue.take_proven(proven, operations),
             Arrival::Held => {}
             Arrival::NeedsEcho => {
-                let flush = output.send_error_echo(self.env.now());
+                output.append_error_echo(self.env.now());
                 drop(output);
-                self.flusher.arrange(flush);
+                self.flusher.arrange(Flush::ByReader);
             }
         }
         Ok(())

@@ -148,14 +148,19 @@ async fn blocked_runtime_collects_few_tasks() {
     close(&connection);
 }
 
-#[tokio::test]
-async fn batch_waits_while_it_grows() {
+/// A connection whose reader does not run, so that nothing is flushed behind the test's back.
+async fn without_running_reader() -> (Arc<Connection>, Reader, TcpListener) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
     let config = RedisConfig::new("127.0.0.1").port(listener.local_addr().unwrap().port());
     let config = config.connect_timeout(Duration::from_secs(30));
-    // The reader does not run, so no timer sends the batch.
-    let (connection, _reader) = open(&config, &config.dialer(&env).unwrap()).await.unwrap();
+    let (connection, reader) = open(&config, &config.dialer(&env).unwrap()).await.unwrap();
+    (connection, reader, listener)
+}
+
+#[tokio::test]
+async fn batch_waits_while_it_grows() {
+    let (connection, _reader, _server) = without_running_reader().await;
     let collect = || inspect(|request| lock(&connection.output).queue.collect(request, waiting()));
     let sent = || reply_to_oldest(&mut lock(&connection.output).queue, &mut Vec::new());
     connection.flusher.arrange(Flush::ByCaller);
@@ -175,6 +180,24 @@ async fn batch_waits_while_it_grows() {
     }
     assert!(matches!(sent(), Some(Awaited::Batch(128))), "a full batch waits no longer");
     close(&connection);
+}
+
+#[tokio::test]
+async fn commands_of_one_poll_share_a_write() {
+    let (connection, _reader, listener) = without_running_reader().await;
+    let (stream, _) = listener.accept().unwrap();
+    assert!(connection.call_first("PING", vec![]).now_or_never().is_none());
+    assert!(connection.call("TIME", vec![]).now_or_never().is_none());
+
+    stream.set_nonblocking(true).unwrap();
+    assert_eq!(stream.peek(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+
+    assert!(connection.flush_on_demand().now_or_never().is_none());
+    close(&connection);
+    stream.set_nonblocking(false).unwrap();
+    stream.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
+    let lines: Vec<_> = BufReader::new(stream).lines().take(6).map(Result::unwrap).collect();
+    assert_eq!(lines, ["*1", "$4", "PING", "*1", "$4", "TIME"]);
 }
 
 #[test]
