@@ -74,7 +74,7 @@ impl Acquisition<'_> {
     }
 
     /// Whether a loop of such calls must leave gaps for other processes. A single attempt never waits.
-    /// A wait queue gives others their turn anyway.
+    /// A wait queue gives others their turn anyway, even those that poll.
     pub(super) fn counts_streaks(&self) -> bool {
         !self.client.has_wait_queue
             && self.request.key.kind != LockKind::Shared

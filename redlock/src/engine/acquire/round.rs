@@ -10,7 +10,7 @@ use super::{Acquired, Acquisition, NotAcquired, StepResult};
 use crate::engine::dispatch::Reservation;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::local_queue::{Contention, LockKind, Try};
+use crate::engine::hold::local_queue::{Contention, LockKind, Place, Try};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::fresh_owner;
@@ -121,6 +121,9 @@ impl<'a> Acquisition<'a> {
         let enqueued = self.take_place_for_holder(&lease);
         let mut guard =
             Box::new(LeaseGuard::new(Arc::clone(self.client), lease, &self.request.key, enqueued));
+        if self.has_met_others {
+            guard.busy_since = self.place.head().and_then(Place::busy_since);
+        }
         if self.counts_streaks() {
             guard.streak_began = Some(self.streak_began.unwrap_or_else(|| self.env().now()));
         }

@@ -16,7 +16,7 @@ use crate::engine::hold::work::DeferredEnd;
 use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, Outcome};
 use crate::protocol::spare::PermitUse;
-use crate::protocol::yielding::Streak;
+use crate::protocol::yielding::{BusyLock, Streak};
 use crate::protocol::{LostReason, yielding};
 
 /// Dropping it releases the lease in the background.
@@ -32,6 +32,8 @@ pub(crate) struct LeaseGuard {
     next_turn: NextTurn,
     /// The start of the [`Streak`] that this lease belongs to, if any.
     pub(crate) streak_began: Option<Instant>,
+    /// [`BusyLock::since`], if this lease directly follows that of another task.
+    pub(crate) busy_since: Option<Instant>,
 }
 
 /// The moment at which the next waiter of this process starts a round.
@@ -41,6 +43,8 @@ enum NextTurn {
     AfterRelease,
     /// Other processes have had their [time to acquire](yielding).
     AfterPause,
+    /// The gap of a [`BusyLock`] ends at this time.
+    AfterGap(Instant),
     /// The release is dispatched. The acquire follows it on the same connections.
     BehindRelease,
     /// The waiter was woken already.
@@ -79,6 +83,7 @@ impl LeaseGuard {
             enqueued,
             next_turn: NextTurn::AfterRelease,
             streak_began: None,
+            busy_since: None,
         }
     }
 
@@ -135,10 +140,34 @@ impl LeaseGuard {
     /// Decides whether the next local waiter pauses for other processes. A wait queue serves them in order, so a
     /// pause is then due only from time to time.
     fn turn_after_yield(&self) -> NextTurn {
+        if !self.client.has_wait_queue {
+            return NextTurn::AfterPause;
+        }
+        if self.key.kind == LockKind::Exclusive {
+            return self.pass_on_busy_lock();
+        }
+
         let last_pause = self.client.local_queues.last_pause(&self.key);
         let is_due = yielding::is_due(last_pause, self.round_trip(), self.client.driver.env.now());
 
-        if is_due || !self.client.has_wait_queue { NextTurn::AfterPause } else { NextTurn::BehindRelease }
+        if is_due { NextTurn::AfterPause } else { NextTurn::BehindRelease }
+    }
+
+    /// Decides whether a gap is due, and tells the next local waiter since when the lock is busy.
+    fn pass_on_busy_lock(&self) -> NextTurn {
+        let (granted_at, now) = self.lease().inspect(|machine, now| (machine.granted_at(), now));
+        let local_queues = &self.client.local_queues;
+
+        // Two tasks that meet once starve nobody.
+        let Some(since) = self.busy_since else {
+            local_queues.set_busy_since(&self.key, granted_at);
+            return NextTurn::BehindRelease;
+        };
+
+        let busy = BusyLock { since, granted_at, round_trip: self.round_trip() };
+        let gap_end = busy.gap_end(self.client.settings.acquire_interval, now);
+        local_queues.set_busy_since(&self.key, gap_end.unwrap_or(since));
+        gap_end.map_or(NextTurn::BehindRelease, NextTurn::AfterGap)
     }
 
     /// Offers a new lease to the waiters in this process. It is released if none of them needs it.
@@ -240,6 +269,7 @@ impl Drop for LeaseGuard {
         let yield_until = match self.next_turn {
             NextTurn::Begun => return,
             NextTurn::AfterRelease | NextTurn::BehindRelease => None,
+            NextTurn::AfterGap(end) => Some(end),
             NextTurn::AfterPause => {
                 Some(env.now().saturating_add(yielding::pause(self.round_trip(), env.jitter())))
             }

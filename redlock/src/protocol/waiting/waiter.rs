@@ -103,6 +103,9 @@ enum Queueing {
     Suspended,
     /// There is no queue, or no quorum can notify. A waiter that polls would hold up all behind it.
     Off,
+    /// No quorum can notify, and the waiter is starving. Its next poll carries the ticket, so that the holder's process
+    /// cannot take the lock again. `is_first`: the latest poll did so too, and has met no earlier ticket.
+    Starving { is_first: bool },
 }
 
 /// The latest evidence about the chosen slot.
@@ -179,7 +182,12 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Whether the next round takes part in the wait queue. A single attempt does not.
     pub(crate) fn carries_ticket(&self) -> bool {
-        self.queueing == Queueing::On && self.policy.attempts != Attempts::Single
+        match self.queueing {
+            Queueing::On => self.policy.attempts != Attempts::Single,
+            // The queue must not refuse a free lock to the last attempt.
+            Queueing::Starving { .. } => !self.is_last_attempt(),
+            Queueing::Suspended | Queueing::Off => false,
+        }
     }
 
     /// Makes the waiter poll after its first failure, as if it had lost after a notification.
@@ -261,10 +269,23 @@ impl<O: Copy + Eq> Waiter<O> {
         self.polling.record(round.votes, round.ended);
         self.rivalry = self.rivalry.after_failure(round.votes);
 
-        if self.queueing != Queueing::Off {
-            self.queueing =
-                if failure == RoundFailure::Unreachable { Queueing::Suspended } else { Queueing::On };
+        self.queueing = match self.queueing {
+            Queueing::Off | Queueing::Starving { .. } => self.queueing_after_poll(failure, round.ended),
+            _ if failure == RoundFailure::Unreachable => Queueing::Suspended,
+            _ => Queueing::On,
+        };
+    }
+
+    /// Decides whether the next poll carries the ticket.
+    fn queueing_after_poll(&self, failure: RoundFailure, now: Instant) -> Queueing {
+        // A poller does not wait behind other tickets. In a queue of pollers, the lock would be idle before each turn.
+        let can_reserve =
+            self.policy.entry_lifetime.is_some() && matches!(failure, RoundFailure::Held { .. });
+        if !can_reserve || !self.polling.is_starving(self.policy.poll_interval, now) {
+            return Queueing::Off;
         }
+
+        Queueing::Starving { is_first: self.carries_ticket() }
     }
 
     /// Makes the next round ask for this slot without the ticket.
@@ -280,8 +301,8 @@ impl<O: Copy + Eq> Waiter<O> {
         }
         let Prospect::Blocked(failure) = self.prospect else { return Step::GiveUp };
 
-        if !self.carries_ticket() {
-            return self.wait_without_ticket(failure, now, random);
+        if self.queueing != Queueing::On {
+            return self.wait_without_turn(failure, now, random);
         }
 
         match self.policy.refresh_interval() {
@@ -291,7 +312,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     /// Watches the lock if a notification can help, and sleeps otherwise.
-    fn wait_without_ticket(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
+    fn wait_without_turn(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
         let pause = self.next_poll_pause(failure, now, random);
         let poll_at = now.saturating_add(pause);
 
@@ -312,7 +333,15 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Draws the pause before the next poll. In a crowd it grows with the duration of a round.
     fn next_poll_pause(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Duration {
-        let pause = self.backoff.pause(failure, random);
+        let mut pause = self.backoff.pause(failure, random);
+
+        // The first waiter polls at the full rate, and those that its ticket has refused leave it time for one poll.
+        if self.queueing == (Queueing::Starving { is_first: true }) {
+            return pause;
+        }
+        if failure == RoundFailure::Queued && self.policy.refresh_interval().is_some() {
+            pause = self.policy.poll_interval.saturating_add(self.last_round);
+        }
 
         // Overloaded nodes may drop all waiters from the queue at once. Their polls must not add to the load.
         // Without a queue, the polls of a crowd would split most votes.
@@ -442,7 +471,7 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::Sleep { until: now.saturating_add(pause) }
     }
 
-    /// Whether the caller has a ticket of its own, and asks only to take its turn or to keep it.
+    /// Whether the next round carries a ticket that the caller shares with nobody.
     fn waits_in_queue(&self) -> bool {
         self.carries_ticket() && self.policy.attempts == Attempts::Unlimited
     }

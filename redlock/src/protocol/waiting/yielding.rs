@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use crate::id::Instant;
 
-/// Beside a wait queue, pauses take at most this part of the time.
+/// Beside a wait queue, the pauses of a semaphore take at most this part of the time.
 const PART_OF_TIME: u32 = 10;
 /// The shortest [`Streak`] that ends with a gap.
 const MIN_STREAK: Duration = Duration::from_secs(1);
+/// Beside a wait queue, the tasks of a process keep a lock for about this long without a gap.
+const MAX_BUSY_TIME: Duration = Duration::from_millis(1_750);
 /// A streak lasts at least this many times as long as its gap.
 const STREAK_PER_GAP: u32 = 25;
 /// The longest gap, however long the poll interval is.
@@ -27,10 +29,40 @@ pub(crate) fn pause(round_trip: Duration, random: u64) -> Duration {
     MIN_PAUSE + jitter + 2 * round_trip.min(MAX_ROUND_TRIP)
 }
 
-/// Whether a release on nodes with a wait queue is followed by a pause. The previous one has ended at `last`.
+/// Whether the release of a permit on nodes with a wait queue is followed by a pause. The previous one has ended at `last`.
+///
+/// These pauses are frequent, because no waiter of a semaphore can queue on a Cluster.
 pub(crate) fn is_due(last: Option<Instant>, round_trip: Duration, now: Instant) -> bool {
     let cost = round_trip.saturating_add(pause(round_trip, 0));
     last.is_none_or(|last| cost <= now.saturating_since(last) / PART_OF_TIME)
+}
+
+/// A lock that passes from task to task of one process, through nodes with a wait queue.
+///
+/// Only other libraries and single attempts depend on its gaps. So a gap is rare, and long enough for a whole poll.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct BusyLock {
+    /// The end of the latest gap, or the grant to the first of the tasks.
+    pub(crate) since: Instant,
+    /// The grant of the lease that ends now.
+    pub(crate) granted_at: Instant,
+    pub(crate) round_trip: Duration,
+}
+
+impl BusyLock {
+    /// The end of the gap after a release that is sent now, if one is due.
+    pub(crate) fn gap_end(self, poll_interval: Duration, now: Instant) -> Option<Instant> {
+        // A rival ends its round, undoes it, and sleeps.
+        let gap = poll_interval.saturating_add(self.round_trip.saturating_mul(2)).min(MAX_GAP);
+
+        // The next lease will probably last as long as this one.
+        let next_release = now.saturating_add(now.saturating_since(self.granted_at));
+        if next_release.saturating_since(self.since) < MAX_BUSY_TIME.max(gap * STREAK_PER_GAP) {
+            return None;
+        }
+
+        Some(now.saturating_add(gap))
+    }
 }
 
 /// Holds of one name that follow each other too closely for a rival without a wait queue, as in a worker's loop.

@@ -143,6 +143,48 @@ fn worker_loop_lets_a_rival_in() {
     }
 }
 
+#[track_caller]
+fn assert_visitor_is_served_within_2_s(workload: &Workload) {
+    let figures = measure(workload, 3_000)[1];
+    assert!(figures.failed == 0 && figures.longest_wait < 2 * SECOND, "{figures:?} in {workload:?}");
+}
+
+#[test]
+fn waiter_without_notifications_is_served_beside_a_worker_loop() {
+    for (kind, hold, visitor) in [
+        (Kind::Lock, SHORT_HOLD, workloads::visitor(Kind::Lock, Wait::Unlimited)),
+        (Kind::Lock, 400 * MS, workloads::visitor(Kind::Lock, Wait::Unlimited)),
+        (Kind::Lock, 400 * MS, workloads::visitor(Kind::Lock, Wait::Retries(200))),
+        (Kind::Lock, 400 * MS, workloads::visitor(Kind::Reader, Wait::Unlimited)),
+        (Kind::Permits(1), 400 * MS, workloads::visitor(Kind::Permits(1), Wait::Unlimited)),
+    ] {
+        let worker = Group { awaits_release: false, ..Group::new(kind, 1, 1, hold) };
+        assert_visitor_is_served_within_2_s(&Workload {
+            store: Store::NoNotifications,
+            ..on_redis(NEAR, [worker, visitor])
+        });
+    }
+}
+
+#[test]
+fn foreign_poller_is_served_beside_a_busy_client() {
+    for (tasks, hold, awaits_release) in [(4, SHORT_HOLD, true), (2, LONG_HOLD, true), (2, 700 * MS, false)] {
+        let busy = Group { awaits_release, ..Group::new(Kind::Lock, 1, tasks, hold) };
+        let poller = workloads::visitor(Kind::Lock, Wait::Polls(20 * MS));
+        assert_visitor_is_served_within_2_s(&on_redis(NEAR, [busy, poller]));
+    }
+}
+
+#[test]
+fn tasks_that_meet_once_leave_no_gap() {
+    for hold in [LONG_HOLD, 5 * SECOND] {
+        let workload = on_redis(FAR, [Group { calls: 1, ..Group::new(Kind::Lock, 1, 2, hold) }]);
+        // The second task waits for the round and the hold of the first, and for its own round.
+        let figures = measure(&workload, 200)[0];
+        assert!(figures.longest_wait < hold + FAR * 5 / 2, "{figures:?}");
+    }
+}
+
 #[test]
 fn gaps_cost_a_lone_worker_few_turns() {
     for round_trip in [NEAR, FAR] {

@@ -19,6 +19,8 @@ pub(super) struct Handoff {
     offered: Vec<Box<LeaseGuard>>,
     /// Until then other processes may start a round first.
     yield_until: Option<Instant>,
+    /// Since then, the lock has passed between tasks of this process without a gap.
+    busy_since: Option<Instant>,
     /// The latest release by a holder from this queue.
     released_at: Instant,
     /// The entries of the head in the wait queue of the nodes.
@@ -110,6 +112,16 @@ impl LocalQueues {
         let mut state = self.state();
         let queue = state.queue_of(key)?;
         state.queues[queue].handoff()?.yield_until
+    }
+
+    /// Leaves this time to the next head. Its guard then carries it, because the queue ends with its last waiter.
+    pub(crate) fn set_busy_since(&self, key: &LockKey, since: Instant) {
+        let mut state = self.state();
+        if let Some(queue) = state.queue_of(key)
+            && let Some(handoff) = state.queues[queue].handoff()
+        {
+            handoff.busy_since = Some(since);
+        }
     }
 
     /// The lease of this name that this process holds, if that is known.
@@ -233,6 +245,11 @@ impl Place<'_> {
             let offered = queue.handoff().map_or(0, |handoff| handoff.offered.len());
             queue.order.len().saturating_sub(offered + 1)
         })
+    }
+
+    /// The time that the previous holder has [left](LocalQueues::set_busy_since).
+    pub(crate) fn busy_since(&self) -> Option<Instant> {
+        self.with_queue(|queue| queue.handoff()?.busy_since)
     }
 
     pub(crate) fn contention(&self) -> Contention {

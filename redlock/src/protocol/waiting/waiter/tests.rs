@@ -121,6 +121,41 @@ fn the_round_after_an_outage_carries_no_ticket() {
     assert!(waiter.carries_ticket());
 }
 
+/// A waiter that has left the queue, because no quorum can notify it.
+fn poller(max_retries: Option<u32>) -> Waiter<char> {
+    let mut waiter = begin(3, 1, max_retries);
+    fail(&mut waiter, "aa.", 0);
+    waiter.on_turn(Turn::Unwatchable, 0, at(1), RANDOM);
+    waiter
+}
+
+#[test]
+fn poller_behind_a_long_hold_takes_a_ticket_once_it_is_passed() {
+    let mut waiter = poller(None);
+    for seconds in 1..10 {
+        fail(&mut waiter, "aa.", seconds * 1_000);
+        assert!(!waiter.carries_ticket());
+    }
+
+    for (replies, carries_ticket) in [("bb.", true), ("<<.", false), ("bb.", true), ("b!!", false)] {
+        fail(&mut waiter, replies, 10_000);
+        assert_eq!(waiter.carries_ticket(), carries_ticket, "{replies}");
+    }
+}
+
+#[test]
+fn poller_among_brief_holds_takes_a_ticket_after_a_second_except_for_its_last_attempt() {
+    let mut waiter = poller(Some(1));
+    for (replies, millis, carries_ticket) in [("bb.", 10, false), ("cc.", 1_009, false), ("dd.", 1_010, true)]
+    {
+        fail(&mut waiter, replies, millis);
+        assert_eq!(waiter.carries_ticket(), carries_ticket, "{replies}");
+    }
+
+    waiter.begin_attempt(|_| false, RANDOM);
+    assert!(!waiter.carries_ticket());
+}
+
 #[test]
 fn only_a_waiter_without_any_entry_overflows() {
     use NodeTurn::{Clear, Full, MovedUp, Silent};

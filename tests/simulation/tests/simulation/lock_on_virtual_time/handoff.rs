@@ -155,7 +155,7 @@ async fn take_turns(world: &World, client: &Client, turns: u32) {
 
 #[test]
 fn next_acquire_follows_the_release_only_with_a_wait_queue() {
-    for (has_queue, round_trips) in [(true, 1.2..1.5), (false, 3.2..3.4)] {
+    for (has_queue, round_trips) in [(true, 1.1..1.2), (false, 3.2..3.4)] {
         let world = World::new(3);
         let client = distant(&world, |builder| builder.wait_queue(has_queue));
         let began = world.sim.now();
