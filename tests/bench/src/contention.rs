@@ -52,7 +52,7 @@ pub struct Effort {
 }
 
 const NODES: usize = 5;
-/// The hold time of processes that always want the lock.
+/// The sleep of processes that always want the lock. Tokio's timer rounds it up, so a hold lasts about 2 ms.
 pub(super) const HOLD: Duration = Duration::from_millis(1);
 /// In pairs: the table compares the first of each pair with the second.
 const STRATEGIES: [(Strategy, &str); 4] = [
@@ -202,7 +202,7 @@ impl<'a> Stage<'a> {
             sides[index].second.push(stats::share(&waits, 1.0) / 1e3);
             Ok(())
         })?;
-        let what = format!("{count} processes always want it, for {HOLD:?}");
+        let what = format!("{count} processes always want it, for 2ms");
         compare(table, &what, ["turns/s", "longest wait, ms"], &sides, 0);
         compare(table, &what, ["commands a turn and node", "CPU us a turn and node"], &costs, 0);
         Ok(())

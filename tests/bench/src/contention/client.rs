@@ -3,6 +3,7 @@
 //! Each message is a line of JSON. The process connects before it reports ready, so its start is not measured.
 
 use std::cell::Cell;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,6 +102,8 @@ pub(crate) enum Order {
 pub(crate) struct Account {
     /// From the order until a task held the lock.
     pub(crate) waits_micros: Vec<u64>,
+    /// The start and the end of each hold of [`Order::Always`], on the clock of `at`.
+    pub(crate) holds: Vec<Range<u64>>,
     /// The rounds of each acquisition that needed any.
     pub(super) rounds: Vec<u64>,
     /// When it was acquired, the release began, or the last cycle ended: nanoseconds of the machine's clock.
@@ -162,7 +165,10 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
                     let (held, took) = client.acquire(&name).await?;
                     account.waits_micros.push(since(started));
                     account.rounds.extend(took);
+
+                    let acquired_at = Instant::now().as_nanos();
                     tokio::time::sleep(Duration::from_micros(hold_micros)).await;
+                    account.holds.push(acquired_at..Instant::now().as_nanos());
                     held.release().await?;
                 }
                 account.at = Instant::now().as_nanos();
