@@ -209,11 +209,6 @@ impl Cell {
 
     /// The time after the event. A leader that cannot renew any more is stopped within it.
     pub(crate) fn observation_time(self) -> Duration {
-        if self.event.slows_disk() {
-            // Sessions are counted when the new client has asked for all held names, and has left.
-            return Duration::from_secs(12);
-        }
-
         Duration::from_secs(if self.is_long() { 30 } else { 9 })
     }
 
@@ -227,8 +222,13 @@ impl Cell {
         self.event == Event::Created || !self.layout.is_ensemble()
     }
 
-    /// A new client cannot know that an empty ensemble has had locks, so it would get them.
     pub(crate) fn new_client_asks_for_held_names(self) -> bool {
+        // The check for two holders would keep a handle of that client, and so its session.
+        if self.layout == Layout::ZooKeeper && self.event.slows_disk() {
+            return false;
+        }
+
+        // A new client cannot know that an empty ensemble has had locks, so it would get them.
         self.event != Event::Emptied || !self.layout.is_ensemble()
     }
 
