@@ -106,6 +106,7 @@
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | | |
+//! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |

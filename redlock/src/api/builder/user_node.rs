@@ -18,8 +18,8 @@ use crate::node::{
 pub(super) struct UserNode {
     node: Arc<dyn Node>,
     env: Arc<dyn Env>,
-    // These never change, so only the start of the client calls the node for them.
     address: Arc<str>,
+    // The values at the start, which stand in after a panic.
     abilities: Abilities,
     can_revoke: bool,
     has_queue: bool,
@@ -179,23 +179,23 @@ impl NodeWrapper for UserNode {
     }
 
     fn abilities(&self) -> Abilities {
-        self.abilities
+        catch_panic(|| self.node.abilities()).unwrap_or(self.abilities)
     }
 
     fn can_revoke(&self) -> bool {
-        self.can_revoke
+        catch_panic(|| self.node.can_revoke()).unwrap_or(self.can_revoke)
     }
 
     fn has_queue(&self) -> bool {
-        self.has_queue
+        catch_panic(|| self.node.has_queue()).unwrap_or(self.has_queue)
     }
 
     fn can_share(&self) -> bool {
-        self.can_share
+        catch_panic(|| self.node.can_share()).unwrap_or(self.can_share)
     }
 
     fn has_periods(&self) -> bool {
-        self.has_periods
+        catch_panic(|| self.node.has_periods()).unwrap_or(self.has_periods)
     }
 }
 
