@@ -36,7 +36,7 @@ spec:
               image: registry.example.com/reports:1.0.0
               command: ["redlock", "run", "--once-per", "20h", "--retry-failed", "--max-time", "2h", "--stop-timeout", "5s"]
               args:
-                # A run that is not due succeeds, and logs why it was skipped.
+                # A run that is not due, or whose lock stays held, succeeds, and logs why it was skipped.
                 - --conflict-exit-code=0
                 - --verbose
                 # The job outwaits a short outage of the nodes.

@@ -23,7 +23,7 @@ impl Forming {
             return Failure::new(NodeErrorKind::NotReady, detail);
         }
 
-        Failure::new(NodeErrorKind::Unsupported, detail).about(&format!("unchanged for {MAX_FORMING:?}"))
+        Failure::new(NodeErrorKind::Unsupported, detail).about(&format!("still unfinished after {MAX_FORMING:?}"))
     }
 
     pub(crate) fn end(&mut self) {
