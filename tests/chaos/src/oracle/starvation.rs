@@ -11,9 +11,7 @@ const STARVED_SHARE: u64 = 5;
 
 pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {
     let Workload::Program(program) = &run.workload else {
-        let (from, to) = violation.span;
-        return violation.rule == Rule::Liveness
-            && starvation_of_proxies(indexed, from, to) > (to - from) / 2;
+        return violation.rule == Rule::Liveness && were_proxies_starved(run, indexed, violation.span);
     };
 
     match violation.rule {
@@ -22,6 +20,13 @@ pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Viol
         Rule::OncePerPeriod => delayed_first_start(program, indexed, violation),
         _ => false,
     }
+}
+
+fn were_proxies_starved(run: &Run, indexed: &IndexedHistory<'_>, (from, to): (u64, u64)) -> bool {
+    // The span of a client that never exited is empty. That client waited until the end of the run.
+    let end = if from == to { run.ended_at.unwrap_or(to) } else { to };
+
+    starvation_of_proxies(indexed, from, end) > end.saturating_sub(from) / 2
 }
 
 /// The time that the proxies of the built-in clients waited for a CPU. Every node seems slow meanwhile.

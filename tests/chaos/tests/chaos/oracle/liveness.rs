@@ -163,3 +163,14 @@ fn slow_wait_names_starved_proxies() {
 
     assert!(starved_until(1_100).warnings.is_empty());
 }
+
+#[test]
+fn starved_proxies_explain_a_missing_exit() {
+    let mut forge = Forge::new(1);
+    forge.run.ended_at = Some(1_000 * MILLI);
+    forge.run(100, RunEvent::FaultsRepaired);
+    forge.assert_breaks(Rule::Liveness);
+
+    forge.run(900, RunEvent::ProxiesStarved { from: 100 * MILLI });
+    assert_eq!(forge.verdict().outcome(), Outcome::Inconclusive);
+}
