@@ -23,7 +23,8 @@ impl Forming {
             return Failure::new(NodeErrorKind::NotReady, detail);
         }
 
-        Failure::new(NodeErrorKind::Unsupported, detail).about(&format!("still unfinished after {MAX_FORMING:?}"))
+        Failure::new(NodeErrorKind::Unsupported, detail)
+            .about(&format!("still unfinished after {MAX_FORMING:?}"))
     }
 
     pub(crate) fn end(&mut self) {
