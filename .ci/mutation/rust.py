@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that the unit tests catch each small change of redlock/src/protocol/safety.
 
-Run it with `.ci/run mutation`. docs/testing.md describes the method.
+Run it with `.ci/run mutation`. .ci/mutation/README.md describes the method.
 """
 
 import argparse

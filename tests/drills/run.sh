@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds the client against each version of the library, and runs the drills. docs/testing.md describes them.
+# Builds the client against each version of the library, and runs the drills. tests/drills/README.md describes them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . .ci/common

@@ -17,7 +17,7 @@
 //! | `invariants/` | judge each event; `ledger.rs` calls them |
 //! | `situations.rs` | counts the cases that a set of runs must reach |
 //!
-//! docs/testing.md lists the limits. Groups share their servers, under different prefixes.
+//! tests/simulation/README.md lists the limits. Groups share their servers, under different prefixes.
 //!
 //! To add a feature:
 //!

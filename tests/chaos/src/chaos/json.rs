@@ -1,4 +1,4 @@
-//! The result of a run as JSON. `docs/chaos.md` describes the fields.
+//! The result of a run as JSON. `tests/chaos/README.md` describes the fields.
 
 use std::collections::BTreeMap;
 

@@ -10,6 +10,18 @@ use std::path::{Path, PathBuf};
 use redlock::config::{Config, ConfigError, ConfigErrorKind};
 use redlock_testkit::markdown::{self, code};
 
+/// The pages outside `docs/`.
+const OTHER_PAGES: [&str; 8] = [
+    "README.md",
+    "CHANGELOG.md",
+    "CONTRIBUTING.md",
+    ".ci/mutation/README.md",
+    "redlock/README.md",
+    "tests/chaos/README.md",
+    "tests/drills/README.md",
+    "tests/simulation/README.md",
+];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
@@ -26,7 +38,7 @@ fn prose(path: &Path) -> String {
 fn pages() -> Vec<PathBuf> {
     let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
     let docs = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
-    let others = ["README.md", "CHANGELOG.md", "redlock/README.md"].map(|page| root().join(page));
+    let others = OTHER_PAGES.map(|page| root().join(page));
     docs.chain(others).collect()
 }
 
