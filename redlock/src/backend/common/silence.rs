@@ -3,6 +3,10 @@
 //! A slow server is silent for a while too. So a connection with a long TTL may stay silent for longer, unless a new
 //! connection gets a reply or is refused. That test is repeated. Meanwhile, an acquire with a shorter TTL fails as if
 //! the connection were closed, so its caller waits for the node as after a disconnect.
+//!
+//! A connection counts as silent if requests get no reply for `nodeTimeout`, and at least a second. The client tests it
+//! with one new connection at a time. If those hang too, the old connection stays for up to 10 s, depending on the TTL,
+//! so that late replies can still renew a lock.
 
 use std::pin::Pin;
 use std::sync::Mutex;

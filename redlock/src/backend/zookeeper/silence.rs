@@ -1,4 +1,7 @@
 //! Tells a slow member from a dead connection. The test is `srvr`, because a session would be a write to the slow disk.
+//!
+//! A client stays with a member that has a backlog, and leaves a frozen one after about 1.5 s. Its locks move with their
+//! next renewals, so it can have two connections for one TTL.
 
 use std::sync::Mutex;
 use std::time::Duration;

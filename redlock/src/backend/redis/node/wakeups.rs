@@ -5,7 +5,7 @@
 //! which says whether the lock is free and requests the next notification. `echo.lua` does that, so that each reply
 //! has a call id.
 //!
-//! The connection is opened for the first waiter, and closed when nobody has waited for a while. While it opens,
+//! The connection is opened for the first waiter, and closed when nobody has waited for 5 to 10 s. While it opens,
 //! watches [poll](early_reads).
 
 mod early_reads;

@@ -6,6 +6,9 @@
 //!    and otherwise the permissions. Then the process id is read again.
 //!
 //! A command is sent when it is first polled, so each `join` is a pipeline in the order of its arguments.
+//!
+//! The first lock thus takes three round trips after the TCP and TLS handshakes, and less than 10 KB to each node.
+//! Missing scripts, a reconnect, a Cluster or a server without ids can add round trips.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};

@@ -2,6 +2,8 @@
 //!
 //! That costs a server as much as a hundred rounds, so only the first client does it. The ACL rule has no
 //! `SCRIPT EXISTS`. Instead, that client loads a *receipt* last: an empty script that lists the hashes of all others.
+//! A later client calls the receipt, and loads nothing if the server knows it. A server without ids gets the scripts at
+//! each connection.
 
 use std::sync::Arc;
 

@@ -1,4 +1,10 @@
 //! Polls a key on the connection for votes, while the one for wake-ups opens. That takes six round trips or more.
+//!
+//! A waiter reads its key once in each round trip, so it has the lock two to three round trips after a release. Behind
+//! Sentinel, the check of each grant adds one.
+//!
+//! These reads are limited, so a client with many waiters or a slow handshake may still wait for the new connection.
+//! A reader also does if another reader has followed the writer between two reads.
 
 use std::future::pending;
 
