@@ -11,11 +11,12 @@ use redlock::config::{Config, ConfigError, ConfigErrorKind};
 use redlock_testkit::markdown::{self, code};
 
 /// The pages outside `docs/`.
-const OTHER_PAGES: [&str; 8] = [
+const OTHER_PAGES: [&str; 9] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     ".ci/mutation/README.md",
+    "examples/README.md",
     "redlock/README.md",
     "tests/chaos/README.md",
     "tests/drills/README.md",
@@ -93,6 +94,17 @@ fn every_file_that_is_named_exists() {
         missing.extend(gone.map(|path| format!("{}: {path}", page.display())));
     }
     assert!(missing.is_empty(), "{}", missing.join("\n"));
+}
+
+#[test]
+fn every_example_is_listed() {
+    let page = read(&root().join("examples/README.md"));
+
+    for entry in fs::read_dir(root().join("examples/src/bin")).unwrap() {
+        let path = entry.unwrap().path();
+        let name = path.file_stem().unwrap().to_str().unwrap();
+        assert!(page.contains(&format!("| [`{name}`](")), "examples/README.md has no row for {name}");
+    }
 }
 
 /// The page of the configuration.
