@@ -1,6 +1,6 @@
 //! Follows a run during its faults: records them, shows the evidence, and ends them early.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::error::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ pub(super) struct RunMonitor<'a> {
     /// The handovers that a result still needs. A program without reports needs faults instead.
     missing_evidence: Cell<usize>,
     last_progress: Cell<Instant>,
-    printed_violations: Cell<usize>,
+    printed_violations: RefCell<Vec<Violation>>,
     /// Empty if the run has a fixed length.
     estimate: OnceCell<Estimate>,
 }
@@ -42,7 +42,7 @@ impl<'a> RunMonitor<'a> {
             late_overlaps: Cell::new(0),
             missing_evidence: Cell::new(usize::MAX),
             last_progress: Cell::new(Instant::now()),
-            printed_violations: Cell::new(0),
+            printed_violations: RefCell::default(),
             estimate: OnceCell::new(),
         }
     }
@@ -111,12 +111,17 @@ impl<'a> RunMonitor<'a> {
     }
 
     fn print_new(&self, violations: &[&Violation]) {
-        for violation in violations.iter().take(MAX_PRINTED).skip(self.printed_violations.get()) {
-            self.session.progress.note(&format!("violation: {}", violation.detail));
-        }
+        // A later report can withdraw a violation, or reveal an earlier one. So positions identify none.
+        let mut printed = self.printed_violations.borrow_mut();
 
-        // A later report can withdraw a violation, so the number can also fall.
-        self.printed_violations.set(violations.len());
+        for &violation in violations.iter().take(MAX_PRINTED) {
+            if printed.iter().any(|known| known.rule == violation.rule && known.holds == violation.holds) {
+                continue;
+            }
+
+            self.session.progress.note(&format!("violation: {}", violation.provisional_detail()));
+            printed.push(violation.clone());
+        }
     }
 
     fn count_evidence(&self, verdict: &Verdict) {

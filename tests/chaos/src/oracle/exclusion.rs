@@ -12,6 +12,7 @@
 //! killed holder.
 
 use super::indexed::{Hold, IndexedHistory, LEAD, holder};
+use super::verdict::OVERLAP_LABEL;
 use super::{Rule, Violation};
 use crate::history::nanos;
 use crate::text::between;
@@ -106,7 +107,7 @@ fn describe(indexed: &IndexedHistory<'_>, earlier: Claim<'_, '_>, second: &Hold<
 
     let overlap_end = first.certain_until.min(second.certain_until);
     if overlap_end > second.acquired_at {
-        text += &format!(" (overlap: {})", between(second.acquired_at, overlap_end));
+        text += &format!(" ({OVERLAP_LABEL} {})", between(second.acquired_at, overlap_end));
     }
 
     text

@@ -191,6 +191,16 @@ pub struct Violation {
     pub holds: Vec<(usize, HoldId)>,
 }
 
+/// Precedes the length of an overlap in [`Violation::detail`].
+pub(super) const OVERLAP_LABEL: &str = "overlap:";
+
+impl Violation {
+    /// The description during a run, when an overlap may still grow.
+    pub fn provisional_detail(&self) -> String {
+        self.detail.replace(&format!(" ({OVERLAP_LABEL} "), &format!(" ({OVERLAP_LABEL} at least "))
+    }
+}
+
 /// A requirement on a history. [`Rule::description`] states it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "snake_case")]

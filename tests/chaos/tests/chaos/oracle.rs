@@ -26,6 +26,7 @@ fn two_holders_at_a_time_are_found() {
         forge.assert_breaks(Rule::MutualExclusion),
         "two holders of a: client 1 (token 2) acquired it while client 0 (token 1) held it (overlap: 5.0 ms)"
     );
+    assert!(forge.verdict().violations[0].provisional_detail().ends_with("(overlap: at least 5.0 ms)"));
 }
 
 #[test]
