@@ -291,12 +291,12 @@ impl<'t> Expiry<'_, 't> {
 
         let renewal = self.renewals.iter().find(|round| !self.has_majority(round))?;
         let text = format!(
-            "client {} worked on for {} after {}, although {} expired at {}",
+            "{} expired at {}, but client {} worked on for {} after {}",
+            self.holder.key,
+            self.trace.timeline.time(self.expired_at),
             self.holder.hold.client,
             elapsed(renewal[0].sent, self.holder.hold.ended)?,
-            self.describe_failed_renewal(renewal),
-            self.holder.key,
-            self.trace.timeline.time(self.expired_at)
+            self.describe_failed_renewal(renewal)
         );
         Some(Finding::new(CauseKind::FailedRenewal, text, renewal.iter().copied()))
     }
@@ -304,16 +304,16 @@ impl<'t> Expiry<'_, 't> {
     fn describe_failed_renewal(&self, renewal: &[&'t Access<'t>]) -> String {
         let sent = renewal[0].sent;
         let voters = self.holder.voters;
-        let reach = match applied(renewal).len() {
-            0 => "no node".to_owned(),
-            renewed => format!("only {renewed} of {voters} nodes"),
+        let result = match applied(renewal).len() {
+            0 => "failed".to_owned(),
+            renewed => format!("succeeded on only {renewed} of {voters} nodes"),
         };
 
         // A reply after a quarter of the TTL is too late for most clients.
         let timeout = sent.saturating_add(self.ttl / 4);
         let others = Votes::count(self.trace, renewal, voters, timeout).others();
 
-        format!("its renewal at {} had succeeded on {reach} ({others})", self.trace.timeline.time(sent))
+        format!("its renewal at {} had {result} ({others})", self.trace.timeline.time(sent))
     }
 
     fn no_renewal(&self) -> Finding {

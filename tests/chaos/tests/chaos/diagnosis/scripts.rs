@@ -24,7 +24,7 @@ fn renewed_twice(command: &str, first: &str, second: &str) -> Fixture {
 #[test]
 fn a_working_owner_check_is_not_blamed() {
     for (success, refusal) in CONVENTIONS.into_iter().chain([("1 1 1", "2 2 2")]) {
-        renewed_twice(RENEW, success, refusal).expect(CauseKind::FailedRenewal, "on no node (3 refused)");
+        renewed_twice(RENEW, success, refusal).expect(CauseKind::FailedRenewal, "had failed (3 refused)");
     }
 }
 
