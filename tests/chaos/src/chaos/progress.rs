@@ -1,16 +1,19 @@
 //! Shows the progress of a run on stderr: a bar on a terminal, otherwise a line for each phase and fault.
 
 use std::io::{self, Write as _};
-use std::time::{Duration, Instant};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use redlock::Instant;
 
-use crate::history::RunEvent;
+use crate::history::{History, RunEvent};
 use crate::text::{count, option_value};
 
 pub(super) struct Progress {
     bar: ProgressBar,
-    started: Instant,
+    /// Empty during the set-up, whose lines have no time.
+    started: OnceLock<Instant>,
 }
 
 impl Progress {
@@ -18,7 +21,18 @@ impl Progress {
     pub(super) fn start(is_plain: bool) -> Self {
         let bar = if is_plain { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
         bar.enable_steady_tick(Duration::from_millis(100));
-        Self { bar, started: Instant::now() }
+        Self { bar, started: OnceLock::new() }
+    }
+
+    /// Counts the time from the first event, as the verdict and the report do.
+    pub(super) fn start_clock(&self, history: &History) {
+        let first = history.events.first().map(|event| Instant::from_nanos(event.at()));
+        self.started.get_or_init(|| first.unwrap_or_else(Instant::now));
+    }
+
+    fn timestamp(&self) -> String {
+        let Some(&started) = self.started.get() else { return String::new() };
+        format!("{:.1} s", Instant::now().saturating_since(started).as_secs_f64())
     }
 
     fn has_bar(&self) -> bool {
@@ -92,7 +106,7 @@ impl Progress {
         self.bar.set_message(text.to_owned());
         if !self.has_bar() {
             // A closed stderr must not end the run.
-            let _ = writeln!(io::stderr(), "{:7.1} s  {text}", self.started.elapsed().as_secs_f64());
+            let _ = writeln!(io::stderr(), "{:>9}  {text}", self.timestamp());
         }
     }
 }

@@ -173,6 +173,8 @@ impl<'a> Session<'a> {
 
     /// Injects a random schedule into the built-in clients, repairs all faults, and returns them.
     pub(super) fn inject_schedule(&self, clients: &dyn Clients) -> Result<Vec<Injection>> {
+        self.progress.start_clock(&clients.history()?);
+
         let monitor = RunMonitor::new(self, clients);
         self.announce_fixed_length();
 
@@ -194,6 +196,8 @@ impl<'a> Session<'a> {
 
     /// Injects the faults into a program, and repairs them all.
     pub(super) fn inject_checklist(&self, clients: &dyn Clients) -> Result<()> {
+        self.progress.start_clock(&clients.history()?);
+
         let monitor = RunMonitor::new(self, clients);
         let course = self.options.course();
         if course == Course::Complete {
