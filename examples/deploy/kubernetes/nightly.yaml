@@ -36,10 +36,10 @@ spec:
               image: registry.example.com/reports:1.0.0
               command: ["redlock", "run", "--once-per", "20h", "--retry-failed", "--max-time", "2h", "--stop-timeout", "5s"]
               args:
-                # A run that is not due, or whose lock stays held, succeeds, and logs why it was skipped.
+                # A run is skipped if it is not due, or if its lock stays held. It then succeeds, and logs the reason.
                 - --conflict-exit-code=0
                 - --verbose
-                # The job outwaits a short outage of the nodes.
+                # The job waits through a short outage of the nodes.
                 - --wait=10m
                 - nightly
                 - --

@@ -62,6 +62,8 @@ impl<'a> RunMonitor<'a> {
 
     pub(super) fn on_tick(&self, progress: Progress) {
         self.session.progress.advance(progress.elapsed);
+
+        // The rest of an overdue run is unknown, so this guesses a quarter more.
         if self.estimate.get().is_some_and(|estimate| estimate.is_exceeded(progress.elapsed)) {
             self.expect_length(progress.elapsed * 5 / 4);
         }
@@ -106,8 +108,12 @@ impl<'a> RunMonitor<'a> {
         self.session.progress.evidence(handovers, violations.len());
         self.print_new(&violations);
 
+        if fail_fast && !violations.is_empty() {
+            return Ok(true);
+        }
+
         let has_enough = until_handovers.is_some_and(|enough| handovers >= enough);
-        Ok(fail_fast && !violations.is_empty() || has_enough && verdict.missing_evidence.is_none())
+        Ok(has_enough && verdict.missing_evidence.is_none())
     }
 
     fn print_new(&self, violations: &[&Violation]) {
@@ -172,8 +178,8 @@ impl Monitor for RunMonitor<'_> {
     }
 }
 
-/// The violations of an unfinished run, in the order of time. Events that are not written yet may still
-/// excuse the others.
+/// The violations that already count in an unfinished run, in the order of time. Events that are not written
+/// yet may still excuse those of other rules.
 pub(super) fn final_violations<'v>(options: &Options, verdict: &'v Verdict) -> Vec<&'v Violation> {
     let mut violations: Vec<_> = verdict.violations.iter().collect();
     violations.retain(|violation| match violation.rule {

@@ -21,7 +21,7 @@ const REPEAT_TTLS: u32 = 14;
 /// The most graceful stops in a row.
 const STOPS: usize = 5;
 /// The most kinds of reads that get a stall.
-const CHECKS: usize = 4;
+const MAX_STALLED_CHECKS: usize = 4;
 /// The pace of fewer handovers says too little about the rest of the run.
 const PACE_HANDOVERS: usize = 2;
 
@@ -320,7 +320,7 @@ impl<'a> Checklist<'a> {
         }
     }
 
-    /// A short or an old hold may end by itself before its lock expires.
+    /// Waits for a hold that is likely to outlast its TTL. A short or an old one may end by itself before that.
     fn wait_for_young_long_hold(&mut self) {
         let ttl = self.plan.ttl;
         let young = ttl / 8..ttl * 2 / 3;
@@ -341,7 +341,7 @@ impl<'a> Checklist<'a> {
             return Ok(());
         }
 
-        for check in self.player.steps.checks().into_iter().take(CHECKS) {
+        for check in self.player.steps.checks().into_iter().take(MAX_STALLED_CHECKS) {
             self.wait_for_hold()?;
 
             let trial = Trial::Kind(FaultKind::Stall);

@@ -348,6 +348,8 @@ impl State {
         self.clients[message.client].nodes[message.node].last_read.as_ref()
     }
 
+    /// Matches the reply to a check if that predicts a write, and otherwise the write itself.
+    ///
     /// A stall at the reply is better, because the client may also read its clock before the write.
     fn matches_check(&self, id: CheckId, message: &Message) -> Option<Role> {
         if self.checks.predicts_write(id) {
