@@ -8,13 +8,15 @@ metadata:
 spec:
   schedule: "0 3 * * *"
   timeZone: Etc/UTC
-  # The period of a late start must end before the next night. So this deadline, --wait and --once-per add up to less than a day.
+  # The period of a late start must end before the next night. So both deadlines and --once-per add up to less than a day.
   startingDeadlineSeconds: 3600
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
       # A pod that is killed has used its period. A second pod would skip the work, and the Job would count as complete.
       backoffLimit: 0
+      # Without this, a pod that cannot start would never fail, and would block all later nights. It exceeds --wait plus --max-time.
+      activeDeadlineSeconds: 9000
       template:
         metadata:
           labels:
