@@ -1,4 +1,4 @@
-//! Runs every Rust block of `docs/guide.md`, `docs/migrating.md`, `docs/choosing.md` and `README.md`.
+//! Runs every Rust block of `docs/guide.md`, `docs/elections.md`, `docs/migrating.md`, `docs/choosing.md` and `README.md`.
 
 use redlock_testkit::markdown;
 
@@ -23,7 +23,6 @@ const SOURCES: &str = concat!(
     include_str!("guide/on_memcached.rs"),
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
-    include_str!("guide/shards.rs"),
     include_str!("guide/spawned_work.rs"),
     include_str!("guide/without_server.rs"),
     include_str!("guide/readme.rs"),
@@ -35,6 +34,7 @@ fn every_rust_block_is_code_under_test() {
     let sources = unindented(SOURCES);
     for page in [
         include_str!("../../../docs/guide.md"),
+        include_str!("../../../docs/elections.md"),
         include_str!("../../../docs/migrating.md"),
         include_str!("../../../docs/choosing.md"),
         include_str!("../../../README.md"),

@@ -1,4 +1,4 @@
-//! `redlock man`: manual pages, generated from the texts of `--help`.
+//! `redlock man`: manual pages, generated from the texts of `--help` and the sections in `man/details`.
 
 mod codes;
 mod json;

@@ -1,4 +1,4 @@
-//! The rule for signals. The table in docs/signals.md states it for users. No I/O.
+//! The rule for signals. The table in `commands/man/details/run.roff` states it for users. No I/O.
 
 use rustix::process::Signal;
 

@@ -1,4 +1,4 @@
-//! The guide's rule for the clean-up of a leader, with its numbers.
+//! The rule of `docs/elections.md` for the clean-up of a leader, with its numbers.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;

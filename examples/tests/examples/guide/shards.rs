@@ -1,4 +1,17 @@
 //! The recipe that spreads shards over replicas, on a real server.
+//!
+//! Number the replicas from 0, for example by the ordinal of a StatefulSet. Each shard then has a home replica, which
+//! campaigns with a higher priority. Any other leader is a substitute, and resigns after `substitute_time`. The
+//! recipe needs the crate `futures`.
+//!
+//! * A replica that starts gets its shards within `substitute_time`. One that has lost them in an outage has no
+//!   priority, so each other replica may take a turn first.
+//! * While a replica is down, the work of its shards is cancelled and restarted at that interval. One substitute may
+//!   get all of them.
+//! * Choose about five minutes. Below two minutes, the changes can raise the alert `RedlockLeaderFlaps`.
+//! * Priorities need Redis or Valkey nodes. Wrong or repeated replica numbers spoil the balance, but never give a
+//!   shard two leaders.
+//! * Each election adds about 20 series to the metrics of each replica.
 
 use std::future::pending;
 use std::sync::{Arc, Mutex};

@@ -28,6 +28,7 @@ pub(super) fn of_redlock(redlock: &Command) -> io::Result<String> {
         }
     }
     page += ".TE\n";
+    page += UNWRITTEN_OUTPUT;
 
     page += ENVIRONMENT;
 
@@ -61,6 +62,7 @@ pub(super) fn of_subcommand(command: &Command) -> io::Result<String> {
     }
 
     page += &notes(&codes::notes(command));
+    page += details(command.get_name());
     page += &json::section(command.get_name());
 
     page += ".SH \"EXIT STATUS\"\n.TS\nl lx.\n";
@@ -85,6 +87,26 @@ fn beginning(man: &Man) -> io::Result<String> {
     })?;
     Ok(HAS_TABLES.to_owned() + &sections)
 }
+
+/// The sections on rare cases, which would make `--help` too long.
+fn details(subcommand: &str) -> &'static str {
+    match subcommand {
+        "doctor" => include_str!("details/doctor.roff"),
+        "elect" => include_str!("details/elect.roff"),
+        "init" => include_str!("details/init.roff"),
+        "nodes" => include_str!("details/nodes.roff"),
+        "revoke" => include_str!("details/revoke.roff"),
+        "run" => include_str!("details/run.roff"),
+        "status" => include_str!("details/status.roff"),
+        "wait" => include_str!("details/wait.roff"),
+        _ => "",
+    }
+}
+
+const UNWRITTEN_OUTPUT: &str = ".PP
+Every subcommand exits with 1 instead of 0 if its output cannot be written, for example to a full disk.
+A closed pipe is no error.
+";
 
 const ENVIRONMENT: &str = ".SH ENVIRONMENT
 .TP

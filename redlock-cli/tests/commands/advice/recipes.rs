@@ -11,7 +11,7 @@ use rustix::process::Signal;
 
 use crate::support::{Process, Sandbox, client, eventually, finish, fleet, on};
 
-const GUIDE: &str = include_str!("../../../../docs/guide.md");
+const ELECTIONS: &str = include_str!("../../../../docs/elections.md");
 const COMMANDS: &str = include_str!("../../../../docs/commands.md");
 
 /// The line of a page that contains `part`. Its last word names a program, which gets this script.
@@ -51,10 +51,10 @@ fn one_runs_one_waits_and_the_rest_skip() {
     second.finish().exits(0);
 }
 
-/// Starts the guide's leader, with a clean-up in a child process.
+/// Starts the manual's leader, with a clean-up in a child process.
 fn leader(seconds: u32, fleet: &RedisFleet, sandbox: &Sandbox) -> Process {
     let script = format!("trap 'sleep {seconds} && echo cleaned; exit 0' TERM; echo leads; read go");
-    let mut leader = Process::start(recipe(GUIDE, "--grace", &script, fleet, sandbox));
+    let mut leader = Process::start(recipe(ELECTIONS, "--grace", &script, fleet, sandbox));
     assert_eq!(leader.line(), "leads");
     leader
 }
@@ -78,7 +78,7 @@ fn short_clean_up_gets_no_warning() {
 #[test]
 #[ignore = "second tier: needs real time"]
 fn clean_up_of_the_guide_ends_in_a_shutdown() {
-    assert!(GUIDE.contains("a clean-up of 6 s"));
+    assert!(ELECTIONS.contains("a clean-up of 6 s"));
     assert_cleans_up_in_a_shutdown(6);
 }
 

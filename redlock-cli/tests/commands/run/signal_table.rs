@@ -1,14 +1,14 @@
-//! The table of signals in the manual, cell by cell.
+//! The table of signals in the manual page of `run`, cell by cell.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::sync::LazyLock;
 
-use redlock_testkit::markdown::{self, code};
+use redlock_testkit::markdown::code;
 use rustix::process::Signal;
 
 use crate::processes::{children, hold, is_suspended, keeper, send};
-use crate::support::{Process, Sandbox, eventually, finish, wrapped};
+use crate::support::{Process, Sandbox, eventually, finish, redlock, wrapped};
 
 /// A service that prints each signal, and exits with 7 when its stdin is closed.
 const SERVICE: &str = "
@@ -171,10 +171,20 @@ impl Case<'_> {
     }
 }
 
+/// The table of signals, with one row in each line. Bold words are in backticks.
+fn table_of_the_manual_page() -> String {
+    let page = finish(redlock(["man", "run"])).exits(0).stdout;
+    let page = page.replace("T{\n", "").replace("\nT}", "");
+    let (_, rest) = page.split_once("signal|sent to|standby|leader|stopping leader\n").unwrap();
+    let (table, _) = rest.split_once(".TE\n").unwrap();
+
+    table.replace("\\fB", "`").replace("\\fR", "`").replace("\\-", "-")
+}
+
 /// Checks at most this many pairs of a signal and a subcommand in each row.
 fn check_table(setting: Setting, per_row: usize) {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/signals.md")).unwrap();
-    let rows = markdown::table(&page, "| signal | sent to | standby | leader | stopping leader |");
+    let table = table_of_the_manual_page();
+    let rows: Vec<Vec<&str>> = table.lines().map(|row| row.split('|').collect()).collect();
     assert!(rows.len() >= 7, "{rows:?}");
     let held = Sandbox::new();
     let _holder = hold(&held);

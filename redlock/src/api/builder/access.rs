@@ -41,6 +41,10 @@ impl LocksBuilder {
     /// As [`password`](LocksBuilder::password), from a file with one line. The file is read for each new
     /// connection, so the password can change while the program runs. While the file is missing or empty, or
     /// a read takes over a second, the last password is used.
+    ///
+    /// A client that is starting refuses a missing, empty or invalid file. If a server changes its password first,
+    /// waiters treat the refused login as an outage for 10 s, and as an error after that. Holders retry until their
+    /// lock expires.
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.login.password = Some(Password::File(PasswordFile::new(path)));
         self
@@ -55,6 +59,10 @@ impl LocksBuilder {
     ///
     /// The provider runs on a helper thread, within the library's tokio runtime. If it blocks, only logins wait.
     /// A task that it spawns shares the thread that renews the locks, and must not block.
+    ///
+    /// Connections to Redis log in again when half of a token's time has passed, and after `NOAUTH`. A refused token
+    /// leaves the earlier login in place. While the provider fails, a running client of ZooKeeper uses its last
+    /// credentials, and logs no error.
     ///
     /// ```no_run
     /// # async fn sign_token(_: &str) -> std::io::Result<String> { Ok(String::new()) }

@@ -84,6 +84,11 @@ impl Election {
     ///
     /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
     /// back. See [`Health`].
+    ///
+    /// It fails after [`keep_running`](Election::keep_running) or [`run`](Election::run) has panicked, failed or been
+    /// dropped, until the election runs again. It fails permanently after a background task of the library has
+    /// panicked. A candidate that leaves on purpose stays healthy: by `retire()`, `set_eligible(false)` or
+    /// `ControlFlow::Break`. In each case, `why_cannot_win()` has the reason.
     pub fn health(&self) -> Health {
         if self.is_forked() {
             return Health::CannotWin;
