@@ -296,6 +296,22 @@ impl Lock {
     /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
     ///
     /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
+    ///
+    /// # Special cases
+    /// | case | result |
+    /// |---|---|
+    /// | The job is cancelled or revoked, or its client dies just before it | The period is used up, until a reset |
+    /// | No quorum replies | An error, never a skip |
+    /// | Nodes restart empty | Each skipped attempt copies the record to them, even in quarantine; `redlock wait` does not. If all lose it between two attempts, the job is due. Persistence prevents that for restarts |
+    /// | A node misses that a period was reset or given back | The job is due as long as one replying node has recorded it |
+    /// | Clocks differ or are set | The period follows the median clock of the nodes, and is as exact as they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks count |
+    /// | The machine of a directory reboots | The record stays, unless the directory is in memory, as that of `--local` usually is |
+    /// | Callers give different periods | The period of the last start counts |
+    /// | `acquire_all`, `acquire_each` | All periods start, or none. Each guard gives back its own |
+    /// | Groups change | The record is read and written in both groups. Keep `LockGroups::changing` for one whole period |
+    /// | `hold_at_least` | Applies to a run, not to a skip. A reset waits for it, and so does the retry of a failed job |
+    /// | Shared locks, semaphores, elections | They have no periods. A reader keeps the job out like any holder |
+    /// | Metrics | A skip counts as an acquisition, because it holds the lock for a moment |
     #[doc(alias = "throttle")]
     pub fn once_per(self, period: Duration) -> Self {
         self.with(|lock| lock.once_per = Some(period))

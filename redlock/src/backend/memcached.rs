@@ -79,11 +79,16 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// seconds longer than its TTL, however often it was renewed. After a renewal whose reply was lost, the next one can
 /// add three more seconds, once. A revocation rounds the end up again, so it takes up to a TTL and 8 s.
 ///
+/// If the server's clock falls behind, a lock can stay for its TTL and 8 s. If that clock skips a second, a lock can
+/// end one round trip before its TTL. So keep round trips below the drift allowance, 1 % of the TTL. The server's
+/// expiry dates end in January 2038.
+///
 /// # Fencing tokens without the restart guard
 /// A lost counter starts again from the time. The server's clock is too coarse for that, so tokens follow the
 /// client's wall clock, and a new counter starts one second ahead of it. Tokens rise across a restart or a flush if
 /// the clocks of all clients and of the server's machine differ by less than a second, and those of the clients by
 /// less than the age of the lost counter. A wall clock that is more than 4 s from the server's time is ignored.
+/// So with a wrong client clock, a token still exceeds all that are 12 s older. No clock may be set back.
 ///
 /// # What memcached cannot do
 /// memcached is a cache and may forget. This is what that costs, and what to do about it:

@@ -12,6 +12,18 @@
 //! evidence names the [`Gap`] in its protection.
 //!
 //! The type parameter `A` is the address of a server.
+//!
+//! # The cost of a failing replica
+//! Each renewal waits until every replica has it, for up to a sixth of its TTL and at most 1 s. Other calls do not
+//! wait for it. A takeover delay or a minimum hold time counts towards that TTL.
+//!
+//! | the replica | effect |
+//! |---|---|
+//! | hangs | Renewals wait as above. Leaders keep running, because locks with a TTL below 19 s are renewed earlier, up to twice as often |
+//! | stops | Grants wait until the sentinels have replied, because a proxy can refuse connections to a promoted replica too. If a sentinel hangs, that takes a sixth of the TTL and at most 1 s |
+//! | vanishes without refusing connections | Grants wait once, for one node timeout. With a node timeout above 2 s, grants with a TTL above 40 s fail for the rest of that time |
+//! | vanishes, while a sentinel is silent or denies `+sentinel\|replicas` | Grants wait for 1 s. They stop for up to 10 s if the replica's address still accepts connections, as behind a proxy |
+//! | is detached by hand | That looks like a failover, and stops grants for up to 60 s |
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has sentinels"))]
 
 pub(crate) mod claims;

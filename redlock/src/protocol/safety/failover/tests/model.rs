@@ -323,7 +323,10 @@ fn explore(protections: &Protections) -> Result<BTreeSet<Limit>, Vec<Event>> {
 fn every_order_is_safe_or_refused_or_a_stated_limit() {
     let limits = explore(&Protections::default()).expect("an unprotected renewal counts after these events");
 
-    let manual = include_str!("../../../../../docs/sentinel.md");
+    let manual = concat!(
+        include_str!("../../../../../docs/sentinel.md"),
+        include_str!("../../../../../docs/protocol.md"),
+    );
     for (limit, quote) in QUOTES {
         assert!(limits.contains(&limit), "no order needs {limit:?}");
         assert!(manual.contains(quote), "the manual does not state {limit:?}");
