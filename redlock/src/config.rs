@@ -17,13 +17,35 @@
 //! # Ok::<(), redlock::config::ConfigError>(())
 //! ```
 //!
+//! # Details of the syntax
+//! * The units of a duration are ns, us (or µs), ms, s, m, h and d. `"30S"` and `"1 hour 30 min"` work too. `M` is
+//!   refused, because it could mean months.
+//! * White space around an address, number or keyword is ignored. Passwords, prefixes and lock names are used exactly
+//!   as given.
+//! * The file and each file that it names may have at most 4 MiB.
+//! * Some settings that *due* accepts silently are errors here: a duration that does not parse, a certificate without
+//!   its key, a pause of zero.
+//! * `host:port` does not inherit the database of the first URL, so such a list is refused.
+//! * After an `etcd://` or `zookeeper://` URL in `REDLOCK_NODES`, a part without a scheme is another member of that
+//!   ensemble.
+//! * `REDLOCK_MAX_EXPIRATION` lowers a longer `expiration` to its value.
+//! * `REDLOCK_TRUST_AOF` is `true`, `yes`, `on` or `1`, or their opposites. Other stores than Redis ignore it.
+//! * `REDLOCK_USERNAME` needs a password, and URLs without a login. `REDLOCK_CA_FILE` needs URLs that ask for TLS.
+//! * An empty variable is an error, except for those two and `REDLOCK_PASSWORD_FILE`. These three are ignored with a
+//!   warning if their conditions are not met.
+//! * A variable that is not read, such as `REDLOCK_PREFIX` or `REDLOCK_TTL`, only causes a warning.
+//! * If `REDLOCK_CA_FILE`, `caFile`, `certFile` or another node asks for TLS, a server without TLS must reply in
+//!   plain text before it gets its password. That holds for every store and for sentinels. A list without any TLS
+//!   sends the password at once.
+//! * A program that names the file itself can pass a password from elsewhere with a [`Reader`].
+//!
 //! The rest of this page is `docs/configuration.md`.
 //!
+//! [checks]: crate::preflight
 //! [choosing]: ../backend/file/index.html
 //! [planned failover]: ../backend/redis/struct.RedisConfig.html#method.sentinel
 //! [persistence]: ../struct.LocksBuilder.html#method.trust_aof
 //! [sentinels]: ../backend/redis/struct.RedisConfig.html#method.sentinel
-//! [slow server]: ../struct.LocksBuilder.html#method.node_timeout
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]

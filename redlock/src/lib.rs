@@ -166,7 +166,8 @@
 //! and are not repeated for every attempt. Every acquisition is a DEBUG span.
 //!
 //! The subscriber gets these events, and those of the stores' clients, on the thread `redlock-log`. Calls wait up to
-//! 200 ms for each of their lines, the notice of a loss 5 ms, and the exit of the process 1 s.
+//! 200 ms for each of their lines, the notice of a loss 5 ms, and the exit of the process 1 s. Up to 20,000 lines
+//! wait for the subscriber, and DEBUG is dropped first. A line that has waited has the time at which it was written.
 //!
 //! That thread enters the caller's innermost span for each line, which `FmtSpan::ACTIVE` shows. A per-layer filter on an
 //! outer span does not apply there. Under `cargo test`, `with_test_writer` shows the lines with the test that started
@@ -184,7 +185,8 @@
 //! that is installed later receives nothing. **The recorder must not block.**
 //!
 //! Owner tokens, passwords and URLs never appear. Names of locks appear only in events and spans, never in
-//! metrics. The manual lists all [events, spans and metrics][monitoring].
+//! metrics. The manual lists the [metrics, warnings and errors][monitoring]. The other events and the spans are
+//! [below](#info-and-debug-events).
 //!
 //! # Platforms
 //! The library is tested on Linux. It is also written for Windows and macOS, but nothing has run on macOS.
@@ -205,6 +207,8 @@
 //! [platforms]: ../../../docs/platforms.md
 //! [providers]: ../../../docs/configuration.md#tls-providers
 //! [shared-locks]: ../../../docs/shared-locks.md
+//!
+#![doc = include_str!("telemetry/events.md")]
 #![deny(missing_docs)]
 // Marks each item on docs.rs with the cargo feature that it needs.
 #![cfg_attr(docsrs, feature(doc_cfg))]

@@ -88,7 +88,7 @@ pub(crate) fn rules() -> Vec<[String; 3]> {
 
 #[test]
 fn alarms_use_real_metrics_and_are_documented() {
-    let rows: BTreeMap<String, String> = page::table("monitoring.md", "| alert |")
+    let rows: BTreeMap<String, String> = page::table("runbook.md", "| alert |")
         .into_iter()
         .map(|row| (row[0].clone(), row[1].clone()))
         .collect();

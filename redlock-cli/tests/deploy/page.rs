@@ -36,14 +36,23 @@ fn variants(file: &str, name: &str) -> BTreeSet<String> {
     names.map(|line| line.split(['(', ' ', ',']).next().unwrap().to_owned()).collect()
 }
 
+/// The first column of a table in the runbook.
+fn runbook_names(head: &str) -> BTreeSet<String> {
+    table("runbook.md", head).into_iter().map(|row| row[0].clone()).collect()
+}
+
 #[test]
-fn each_loss_and_each_failure_to_acquire_has_a_row() {
-    for (head, file, name) in [
-        ("| reason (`LostReason`) |", "protocol/lost.rs", "LostReason"),
-        ("| error (`AcquireError`) |", "api/error.rs", "AcquireError"),
-    ] {
-        let rows: BTreeSet<String> =
-            table("runbook.md", head).into_iter().map(|row| row[0].clone()).collect();
-        assert_eq!(rows, variants(file, name));
-    }
+fn each_loss_has_a_row() {
+    assert_eq!(runbook_names("| reason (`LostReason`) |"), variants("protocol/lost.rs", "LostReason"));
+}
+
+/// The runbook has the errors for operators, and the reference those for programmers.
+#[test]
+fn each_failure_to_acquire_has_a_row() {
+    let reference = read(&root().join("redlock/src/api/error.rs")).replace("/// ", "");
+    let mut names = runbook_names("| error (`AcquireError`) |");
+    names
+        .extend(markdown::table(&reference, "| error | exit code").iter().map(|row| row[0].replace('`', "")));
+
+    assert_eq!(names, variants("api/error.rs", "AcquireError"));
 }

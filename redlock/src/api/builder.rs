@@ -72,6 +72,23 @@ pub(crate) use node_config::backend_of;
 /// | [Initialising nodes](#initialising-nodes) | [`init`](Self::init) |
 /// | [Inspecting nodes](#inspecting-nodes) | [`inspector`](Self::inspector), [`view`](Self::view) |
 /// | [Changing nodes](#changing-nodes) | [`change_nodes`](Self::change_nodes) |
+///
+/// # Durations that conflict
+/// Each warning or error below names both settings, and what works instead. The library logs the warning "settings
+/// conflict" once for each kind and `Locks`. `redlock run` and `redlock elect` print it without `--log` too.
+///
+/// | settings | result | what works |
+/// |---|---|---|
+/// | `stop_margin` above half of the TTL | Warning. From about two thirds of the TTL it would stop a healthy leader, so the work gets only half of the TTL to stop | A TTL of twice the margin |
+/// | `at_risk` with a margin from about two thirds of the TTL | Warning. It completes although renewals succeed | A TTL of twice the margin |
+/// | `renewLimit` with an election | Warning. Each leadership ends after the limit | `Lock::renew_at_most` or `--max-time` for single locks |
+/// | A TTL above 30 s, with `maxExpiration` read from the nodes | Warning. The lock is valid for only 30 s after each renewal | `--max-ttl` on every client |
+/// | Behind Sentinel, a leader with a TTL below 4 s, and a `takeoverDelay` above half of it | Warning. A replica that hangs can stop the leader | A TTL of 4 s, or a shorter delay |
+/// | `hold_at_least` above `once_per` | Warning. The job cannot start when it is due | `once_per` alone |
+/// | The TTL plus `takeoverDelay`, or `hold_at_least`, above `maxExpiration` | Error | Shorter times, or a greater `maxExpiration` |
+/// | `--grace` above about 40 % of the TTL | Error | The TTL that the error names |
+///
+/// With a `driftFactor` above about 0.1, a margin needs a TTL of three times its length.
 #[derive(Clone)]
 #[must_use = "nothing is connected until it is built"]
 pub struct LocksBuilder {
@@ -329,6 +346,11 @@ impl LocksBuilder {
     /// The default is a twentieth of the TTL, but at least 50 ms and at most 500 ms. If a kind of node needs
     /// several [steps](crate::node::Abilities::steps) for a request, the default is multiplied by the largest
     /// number of steps, up to a quarter of the TTL.
+    ///
+    /// That factor is 3 for memcached, and 4 for etcd and ZooKeeper.
+    ///
+    /// A connection that is silent for the value that you set, and at least 1 s, is replaced. A server that is only
+    /// slow gets longer.
     pub fn node_timeout(mut self, timeout: Duration) -> Self {
         self.settings.node_timeout = Some(timeout);
         self

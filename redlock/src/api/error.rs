@@ -210,6 +210,24 @@ impl fmt::Display for Holders<'_> {
 }
 
 /// A lock was not acquired. Nothing is held, and anything that the attempts left on nodes is being released.
+///
+/// # Errors of the call itself
+/// The manual's runbook covers the errors that concern an operator. These concern the program:
+///
+/// | error | exit code of `redlock run` | what has happened | what to do |
+/// |---|---|---|---|
+/// | `InvalidPeriod` | 64 | The period is not 10 ms to 365 days | Correct the call |
+/// | `PeriodNotExclusive` | 64 | A shared lock has a period | Take the lock exclusively |
+/// | `PeriodUnsupported` | - | A custom node keeps no period records | Implement `Node::period`, or use a built-in store |
+/// | `EndsWithHolder` | 78 | ZooKeeper cannot keep others out after the holder has gone | Use another store for this lock |
+/// | `SharingUnsupported` | 64 | A node cannot store shared locks | Use only Redis or Valkey nodes, or take the lock exclusively |
+/// | `InvalidPermits` | - | A semaphore has no permits, or more than 64 | Correct the program |
+/// | `InvalidTtl` | 78 | The TTL is out of range | The error names the range |
+/// | `InvalidName` | 64 | The name is empty or too long, or begins with `#redlock:slot:` | Use another name |
+/// | `ShutDown` | - | `shutdown` was called in this process, or its default was replaced | Nothing, if the program was ending |
+/// | `NoDefault` | - | `redlock::lock` was called before `set_default` | Correct the program |
+/// | `DuplicateName` | - | `acquire_each` got one lock twice, as in a transfer from an account to itself. Or a call got one name from two `Locks` with the same nodes | Name each lock once |
+/// | `Forked` | - | A child process uses `Locks` of its parent | Build `Locks` after the fork |
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcquireError {

@@ -104,6 +104,8 @@ impl LocksBuilder {
     /// ZooKeeper. The steps are the TCP connect, the TLS handshake, the login and each part of the set-up.
     /// The DNS lookup and a [credentials provider](LocksBuilder::credentials_provider) get three times as
     /// long.
+    ///
+    /// After a timeout, loading the scripts gets up to 16 times as long.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = Some(timeout);
         self

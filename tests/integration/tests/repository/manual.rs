@@ -163,17 +163,21 @@ const TABLES: [&str; 7] = [
 ];
 
 #[test]
-fn every_key_is_described() {
+fn every_key_is_described_once() {
     let page = configuration();
-    let (_, settings) = page.split_once("\n## All settings\n").unwrap();
-    let (overview, details) = settings.split_once("\n## ").unwrap();
+    let common = markdown::table(&page, "| file key |").into_iter().map(|row| row[0]);
+    let single = markdown::table(&page, "| table | file key |").into_iter().map(|row| row[1]);
+    let described: Vec<&str> = common.chain(single).flat_map(code).collect();
+
     for table in TABLES {
         // The error lists the keys that there are.
         let error = load(&format!("{table}no_such_key_at_all = 1\n")).unwrap_err().to_string();
         let (_, keys) = error.split_once("expected one of ").unwrap_or_else(|| panic!("{error}"));
         for key in keys.split(", ") {
-            assert!(code(overview).any(|code| code == key), "not in the overview: {table}{key}");
-            assert!(code(details).any(|code| code == key), "not described: {table}{key}");
+            // The addresses have another meaning in each of four stores.
+            let expected = if key == "addrs" { 4 } else { 1 };
+            let rows = described.iter().filter(|name| **name == key).count();
+            assert_eq!(rows, expected, "the rows of {table}{key}");
         }
     }
 }

@@ -31,6 +31,7 @@ const TOPICS: &[(&str, &str)] = &[
 
 /// The pages that alert rules cite for metrics or alerts, each with a link that leads on to them.
 const FORWARDS: &[(&str, &str)] = &[
+    ("monitoring.md", "runbook.md#alerts"),
     ("operations.md", "monitoring.md"),
     ("operations.md", "runbook.md"),
     ("runbook.md", "monitoring.md#alerts"),
@@ -88,12 +89,13 @@ fn cited_pages_begin_with_links_to_moved_topics() {
 
 #[test]
 fn released_alerts_lead_to_advice() {
-    let page = read_page("monitoring.md");
+    let page = read_page("runbook.md");
     let rows = markdown::table(&page, "| alert |");
 
     for alert in ALERTS {
         let row = rows.iter().find(|row| row[0].trim_matches('`') == *alert);
         let advice = row.and_then(|row| row.last());
-        assert!(advice.is_some_and(|cell| cell.contains(".md#")), "{alert} has no link to a section");
+        let has_link = advice.is_some_and(|cell| cell.contains("](#") || cell.contains(".md#"));
+        assert!(has_link, "{alert} has no link to a section");
     }
 }

@@ -1,4 +1,4 @@
-//! The log in `docs/monitoring.md` is the output of real servers.
+//! The log in `redlock/src/telemetry/events.md` is the output of real servers.
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;

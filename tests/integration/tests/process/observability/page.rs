@@ -1,10 +1,11 @@
-//! Reads the tables of `docs/monitoring.md`.
+//! Reads the tables of `docs/monitoring.md`, and of the reference's part on events.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use redlock_testkit::markdown::table;
 
 const PAGE: &str = include_str!("../../../../../docs/monitoring.md");
+const REFERENCE: &str = include_str!("../../../../../redlock/src/telemetry/events.md");
 
 /// A row of the table of metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +40,7 @@ pub(crate) fn metrics() -> BTreeMap<String, MetricRow> {
 }
 
 pub(crate) fn events() -> BTreeSet<EventRow> {
-    let rows = table(PAGE, "| level |").into_iter();
+    let rows = table(PAGE, "| level |").into_iter().chain(table(REFERENCE, "| level |"));
     rows.map(|row| EventRow {
         level: plain(row[0]),
         target: plain(row[1]),
@@ -50,7 +51,7 @@ pub(crate) fn events() -> BTreeSet<EventRow> {
 }
 
 pub(crate) fn spans() -> BTreeSet<EventRow> {
-    let rows = table(PAGE, "| span |").into_iter();
+    let rows = table(REFERENCE, "| span |").into_iter();
     rows.map(|row| EventRow {
         level: plain(row[1]),
         target: plain(row[2]),
@@ -62,7 +63,7 @@ pub(crate) fn spans() -> BTreeSet<EventRow> {
 
 /// The example of a log.
 pub(crate) fn example() -> &'static str {
-    let (_, rest) = PAGE.split_once("```text\n").unwrap();
+    let (_, rest) = REFERENCE.split_once("```text\n").unwrap();
     rest.split_once("\n```").unwrap().0
 }
 
