@@ -20,8 +20,8 @@
 //! # }
 //! ```
 //!
-//! This page is the reference. The [guide] has recipes by task: handling a lost lock, web services, elections and
-//! tests. Other pages cover [migrating], [choosing a store][choosing], [configuration] and [operations].
+//! This page is the reference. The [guide] has recipes by task: handling a lost lock, web services and tests.
+//! Other pages cover [elections], [migrating], [choosing a store][choosing], [configuration] and [operations].
 //!
 //! **A new Redis grants no locks for 30 s,** because it may have forgotten one. For tests and development, call
 //! [`.init()`](LocksBuilder::init) instead of `.build()`: it states that nobody holds a lock, so the nodes
@@ -50,7 +50,7 @@
 //! * **All clients need the same nodes and the same prefix.** Clients of other libraries can share locks, but
 //!   lack these safeguards.
 //! * **Only Redis serves waiting processes in order** ([`LocksBuilder::wait_queue`]). Waiters of one [`Locks`]
-//!   are served in order on every store.
+//!   are served in order on every store, unless they limit their attempts with [`Lock::retries`].
 //! * **A dead holder blocks others until its TTL has passed.** memcached adds up to 3 s, and etcd 2 s. ZooKeeper waits
 //!   for the holder's session, 54 s by default. While a majority of the nodes is unreachable, nobody gets a lock.
 //!
@@ -124,8 +124,8 @@
 //! A [work token](Working) defers each of these releases until its work has ended.
 //!
 //! When the process exits, its background work ends too. A lock that was not released by then expires with
-//! its TTL. To wait for releases, call [`Locks::shutdown`], or let the last drop wait
-//! ([`LocksBuilder::linger`]).
+//! its TTL, or on ZooKeeper with its session. To wait for releases, call [`Locks::shutdown`], or let the last drop
+//! wait ([`LocksBuilder::linger`]).
 //!
 //! # Errors
 //! | error | when | what is still held |
@@ -189,14 +189,23 @@
 //! [below](#info-and-debug-events).
 //!
 //! # Platforms
-//! The library is tested on Linux. It is also written for Windows and macOS, but nothing has run on macOS.
+//! The library is tested on Linux. It is also written for Windows and macOS, but only compiled for them.
 //! A directory, Unix sockets and `testing::servers` do not exist on Windows. The manual says
 //! [what is tested on each][platforms]. Other systems do not compile, because the library needs a clock that counts
 //! the time a machine sleeps. Rust 1.88 or later; raising that is not a breaking change.
 //!
+//! | | Linux | macOS | Windows |
+//! |---|---|---|---|
+//! | clock | `CLOCK_BOOTTIME` | `CLOCK_MONOTONIC` | `QueryPerformanceCounter` |
+//! | a timer that expired during sleep fires | at once | within about 50 ms | within about 50 ms |
+//!
+//! The clock of Windows counts standby, hibernation and connected standby, according to Microsoft's
+//! [Acquiring high-resolution time stamps](https://learn.microsoft.com/windows/win32/sysinfo/acquiring-high-resolution-time-stamps).
+//!
 //! [audit guide]: ../../../redlock/src/protocol/safety.rs
 //! [choosing]: ../../../docs/choosing.md
 //! [configuration]: ../../../docs/configuration.md
+//! [elections]: ../../../docs/elections.md
 //! [features]: ../../../docs/configuration.md#cargo-features
 //! [fencing]: ../../../docs/fencing.md
 //! [guarantees]: ../../../docs/guarantees.md

@@ -114,6 +114,9 @@ pub type Watch = NodeFuture<()>;
 ///   refused with [`NodeErrorKind::Overloaded`] and [`Effect::None`].
 ///
 /// The trait is dyn-safe. Requests and replies may get new fields.
+///
+/// With hooks to pause, restart and empty the store, the conformance suite checks more. Throw that store away
+/// afterwards.
 pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// The name of this node for people: its address without credentials. The nodes of a quorum must have
     /// different addresses. It never changes, and is the same for all clients of a store. `Debug` shows no secret either.

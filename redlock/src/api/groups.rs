@@ -45,6 +45,9 @@ pub use source::LockSource;
 /// All clients must use the same group names, and the same nodes and prefix for each group. Build all groups
 /// with the same settings. A configuration file describes one [`Locks`], so use one file for each group.
 ///
+/// To keep related names in one group, lock them under a common name. More groups on the same cores are slower,
+/// because batches shrink.
+///
 /// # Which group a name belongs to
 /// The one with the highest score (rendezvous hashing). The order in which groups are given does not matter,
 /// but their names do: choose names that can stay. The hash is the same in every version of this library:

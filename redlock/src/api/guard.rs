@@ -487,6 +487,9 @@ impl LockGuard {
     /// On stores whose locks [end with their holder](crate::node::Abilities::outlives_holder), the connection stays
     /// open until the expiry, even if the `Locks` is dropped. If the process exits earlier, the store decides.
     /// ZooKeeper then keeps the lock until the session times out, which is after the validity.
+    ///
+    /// memcached and etcd count whole seconds, so the lock stays up to 3 s longer there. That also applies to
+    /// [`hold_at_least`](crate::Lock::hold_at_least).
     pub fn let_expire(mut self) {
         for (ownership, hold) in self.leases.drain(..).zip(&self.held.holds) {
             // A lease that was handed over belongs to its next holder.

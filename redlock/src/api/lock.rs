@@ -347,6 +347,24 @@ impl Lock {
     ///
     /// All nodes must be Redis or memory nodes. Otherwise acquiring fails at once with
     /// [`AcquireError::SharingUnsupported`](crate::AcquireError::SharingUnsupported).
+    ///
+    /// # Many readers
+    /// Each request of a reader rewrites the entries of all readers. Redis stores 200 bytes of a reader's
+    /// description, host and process id included. Readers beyond the limit can notice a free entry 0.5 s late, or
+    /// later on slow nodes. A process keeps its share of the entries while it has readers waiting.
+    ///
+    /// # With other features
+    /// | feature | behaviour |
+    /// |---|---|
+    /// | writers in the same process | Readers wait on the nodes, like another process. There is no handoff to or from a reader |
+    /// | `hold_at_least`, `takeover_delay` | The entry counts as a reader until it expires |
+    /// | `acquire_all`, `acquire_each` | Modes can be mixed. For one name in both modes, `acquire_all` takes it exclusively, and `acquire_each` fails |
+    /// | groups, a change of the node set | As for a writer. While a name moves, a reader holds it in both groups |
+    /// | an election on the same name | The leader is a writer. Candidates wait for readers, and observers see no leader meanwhile |
+    /// | semaphores, `--slots` | Permits cannot be shared. A semaphore and a lock of the same name are independent |
+    /// | `once_per`, `--once-per` | Refused |
+    /// | `status`, `list`, `LockView::readers` | Show each reader that has a quorum. `holder` is the oldest one |
+    /// | `revoke` | Revokes all current readers, and waits for the last. New readers can join, unless a writer is waiting |
     pub fn shared(self) -> Self {
         self.with(|lock| lock.kind = LockKind::Shared)
     }

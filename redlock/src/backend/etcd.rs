@@ -140,7 +140,7 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// # Wake-ups
 /// Waiters are notified when the key of the lock is deleted, also when its lease ends. All of them share one
 /// watch stream. It is opened for the first waiter and closed some seconds after the last. It also works
-/// through `etcd grpc-proxy`.
+/// through `etcd grpc-proxy`. But holders can lose their locks if a member behind that proxy freezes.
 pub struct EtcdNode {
     address: Arc<str>,
     shared: Arc<EtcdState>,

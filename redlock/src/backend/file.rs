@@ -29,6 +29,17 @@
 //! Files get the permissions of the directory. A directory that the node creates is for its user alone. For
 //! several users, create it beforehand for a group of theirs: `install -d -m 2770 -g GROUP /run/lock/orders`.
 //! Files of root also get the directory's owner. Symbolic links in the directory are refused.
+//!
+//! Each held lock and each period needs a block and an inode. systemd clears `/tmp` and `/var/tmp` after 10 or 30
+//! days without use.
+//!
+//! # On macOS
+//! * **A reboot frees all locks.** The directory stores the id of the boot (`kern.bootsessionuuid`).
+//! * **Network file systems are refused:** every mount that is not local, FUSE, and shared folders of virtual
+//!   machines.
+//! * **Names must differ in more than case** on a volume that ignores case, which is the default. The second name
+//!   gets an error.
+//! * Each clean-up also lists names that it does not check.
 
 mod carry;
 mod clock_folder;

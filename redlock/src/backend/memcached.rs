@@ -56,7 +56,9 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// One memcached, or several over which locks are spread, as a node.
 ///
 /// The server must be version 1.6 or later, with CAS values (no `-C`). Before 1.6.13 a release needs free
-/// memory. ElastiCache Serverless is always refused, and memcached's built-in proxy with the restart guard:
+/// memory, so a full server keeps the lock for its TTL.
+///
+/// ElastiCache Serverless is always refused, and memcached's built-in proxy with the restart guard:
 /// both hide when the servers behind them restart. An address whose connections reach several servers in turn, as
 /// that of a load balancer does, is refused with [`NodeErrorKind::Foreign`].
 ///

@@ -141,6 +141,9 @@ use state::ZooKeeperState;
 /// 100,000 names), so short-lived clients clean up too. The highest removed value is kept, so that new counters
 /// begin above it whatever the clocks say. An acquire that overlaps a removal reads its counter again.
 ///
+/// A clean-up can delay a client's start. A prefix with too many names is not listed, so clients then remove only
+/// their own.
+///
 /// # Drop
 /// Dropping the last handle closes the session, which frees its locks at once. A process that exits may be faster, so
 /// [`Locks::shutdown`](crate::Locks::shutdown) closes a session without locks, and waits up to 250 ms for that.

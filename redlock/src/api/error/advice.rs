@@ -27,6 +27,10 @@ impl AcquireError {
     /// Whether this process asked for more locks than it could acquire in time, so that the call ran out of time
     /// while it waited for its turn to ask. No node is at fault. Such an error is also
     /// [unavailable](AcquireError::is_unavailable).
+    ///
+    /// `try_acquire` waits for capacity for up to a second, or two node timeouts if that is longer. `retries(n)`
+    /// waits that long for each attempt. Queries wait without a limit. Equal calls of `look`, `leader` or `readiness`
+    /// share requests, as do the observers of an election.
     pub fn is_overloaded(&self) -> bool {
         matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
     }

@@ -2,6 +2,13 @@
 //!
 //! A waiter behind a local holder sends and watches nothing, even with handoff off. It continues when that
 //! holder releases or loses the lock, so a leaked guard blocks it no longer than the lock lasts.
+//!
+//! If calls with a wait limit arrive faster than a lock can serve them, the first in the queue is always close to its
+//! limit. It then passes its turn to the first caller that has time for a round, also if the runtime runs woken tasks
+//! late. So the lock stays in use, and only the excess calls fail, at their limits.
+//!
+//! A caller keeps its place for at least half of its limit, divided by the number of names that it still needs. A
+//! caller without a limit is never passed.
 
 use std::sync::Arc;
 

@@ -2,6 +2,8 @@
 //!
 //! A free slot is spare if the wait queue of the nodes will not reach it before the caller is done.
 //! The head is the first waiter of this process, and its followers are the local waiters behind it.
+//!
+//! The head also asks for its followers, so a process can take several permits in one turn.
 
 use std::sync::Arc;
 use std::time::Duration;

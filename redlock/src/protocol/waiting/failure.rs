@@ -1,4 +1,8 @@
 //! Classifies a failed round of acquire: a holder, earlier waiters, a split vote, or too few nodes.
+//!
+//! A failed round in which no owner has a quorum is a *split vote*. `try_acquire` and the last attempt of
+//! `retries(n)` repeat such a round several times, so that one of the rivals wins. They report "busy" earlier on
+//! evidence of a holder.
 
 use std::time::Duration;
 

@@ -3,6 +3,12 @@
 //! Each node has an outbox and a window. A call or a renewal starts when a quorum of nodes has capacity. A slower node
 //! skips the requests that expire in its outbox, and a later renewal restores the lock there. A skipped request is
 //! a missing vote, so nothing here can grant a lock.
+//!
+//! A round that fails because of skipped requests counts as no attempt.
+//!
+//! **Limit:** within one node timeout, a node must reply to the first window of each busy client. That is 32 requests
+//! for a near node, and up to 200 for one that is 80 ms away. A process that saturates the nodes delays all others by
+//! about an eighth of its node timeout.
 
 mod outbox;
 #[cfg(test)]

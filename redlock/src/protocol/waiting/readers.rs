@@ -1,4 +1,11 @@
 //! Decides how many readers of one process request a name from the nodes at a time.
+//!
+//! The wait queue orders readers and writers:
+//!
+//! * A writer that queues waits only for earlier readers. Overlapping readers can starve any other writer.
+//! * A reader waits only for earlier writers and their handoffs, if both queue and there are at most 128 readers.
+//!   Further readers of its process follow a round trip later, so a writer can pass them.
+//! * A reader that does not queue yields to every queued writer, and for 2 s to a dead one.
 
 use std::time::Duration;
 

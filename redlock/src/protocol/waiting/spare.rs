@@ -3,6 +3,13 @@
 //! The wait queue serves one waiter at a time, so alone it would leave many permits idle. A free slot is *spare* if the
 //! queue will not get to it before the caller has given it back. The queue uses the lowest free slots, and at least one
 //! is always left to it. So none of its waiters starves.
+//!
+//! The caller's last hold is the estimate for its next one. Two limits remain:
+//!
+//! * Only one new client enters a contended semaphore in three round trips. With 16 permits and a round trip of 40
+//!   ms, processes that each make one call reach a quarter to a half of the ideal rate.
+//! * The first waiter's slot stays idle until that waiter asks. Far from the nodes, calls with few retries thus fail
+//!   more often than with `waitQueue = false`.
 
 use std::time::Duration;
 

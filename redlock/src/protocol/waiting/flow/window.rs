@@ -12,7 +12,7 @@
 //! A delay that varies would need a drain after each fast reply. So the window serves the recent *peak* of the round
 //! trips, which no fast reply lowers. A queue grows with each request, while jitter and other routes make the delay
 //! jump. So only a jump beside a window with capacity is a peak. The start of a drain forgets it, because the node is
-//! saturated then.
+//! saturated then. While a peak lasts, a real overload is noticed later.
 
 use super::Sent;
 use crate::id::Instant;

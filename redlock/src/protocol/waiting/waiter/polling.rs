@@ -2,6 +2,14 @@
 //!
 //! A failed round occupies each node that has granted, until its release arrives there. Many pollers so keep each other
 //! from a quorum. They also keep a holder's renewals from restoring its key on a node that lacks it.
+//!
+//! So a crowd polls slowly, with pauses of up to 2 s. A caller with retries counts such a pause as the attempts that
+//! it replaces. Standbys only read while a leader lasts, but callers with retries keep asking.
+//!
+//! A waiter that no quorum can notify leaves the queue, and polls. Its polls carry a ticket again if the lock goes to
+//! others meanwhile: at once if a hold has lasted five polls, and otherwise after 50 times `acquireInterval`, which
+//! is 1 s. The ticket keeps the holder's process from taking the lock again before the next poll. So beside one busy
+//! process, the waiter is served after about two long holds.
 
 use std::time::Duration;
 

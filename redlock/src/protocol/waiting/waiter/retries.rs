@@ -3,6 +3,14 @@
 //! Such a caller keeps the times of its attempts. If its turn comes in between, it makes another round of the current
 //! attempt. A free lock must not be reported as busy. So the last attempt repeats split rounds, and passes a wait
 //! queue that leaves the lock unused.
+//!
+//! The callers with `retries(n)` of one process share a ticket, and have no order among themselves.
+//!
+//! The entry of a dead waiter can outlast all retries. The lock counts as unused after two of the caller's round
+//! trips, and at least 20 ms. So the last attempt can pass a live waiter too, in two cases:
+//!
+//! * The waiter is much further from the nodes, such as 80 ms against the caller's 2 ms.
+//! * Fencing is off, and a whole hold falls into that time. Only the fencing counter would show it.
 
 use std::time::Duration;
 

@@ -1,6 +1,9 @@
 //! Chooses the slot of a semaphore that a round asks for.
 //!
 //! Each round asks for one free slot. Asking for all of them would split the votes.
+//!
+//! If the first slot is taken, the client reads all slots, and asks for a free one. A waiter watches all slots, so a
+//! semaphore has at most 64.
 
 use super::{Prospect, Step, Waiter};
 use crate::id::Instant;

@@ -42,10 +42,10 @@ fn row_of(store: &Store) -> Vec<String> {
 
 fn survival_text(survival: Option<Survival>) -> &'static str {
     match survival {
-        Some(Survival::Kept) => "kept",
-        Some(Survival::Guarded) => "guarded",
-        Some(Survival::Restored) => "restored",
-        Some(Survival::Lost) => "lost",
+        Some(Survival::Kept) => "no: the lock is kept",
+        Some(Survival::Guarded) => "no: quarantine",
+        Some(Survival::Restored) => "**possible**; the lock can survive",
+        Some(Survival::Lost) => "**possible**; the lock is lost",
         None => NOT_APPLICABLE,
     }
 }
