@@ -50,9 +50,9 @@ fn each_loss_has_a_row() {
 #[test]
 fn each_failure_to_acquire_has_a_row() {
     let reference = read(&root().join("redlock/src/api/error.rs")).replace("/// ", "");
+    let reference_rows = markdown::table(&reference, "| error | exit code");
     let mut names = runbook_names("| error (`AcquireError`) |");
-    names
-        .extend(markdown::table(&reference, "| error | exit code").iter().map(|row| row[0].replace('`', "")));
+    names.extend(reference_rows.iter().map(|row| row[0].replace('`', "")));
 
     assert_eq!(names, variants("api/error.rs", "AcquireError"));
 }

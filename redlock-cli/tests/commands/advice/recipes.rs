@@ -77,14 +77,14 @@ fn short_clean_up_gets_no_warning() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn clean_up_of_the_guide_ends_in_a_shutdown() {
+fn clean_up_of_the_manual_ends_in_a_shutdown() {
     assert!(ELECTIONS.contains("a clean-up of 6 s"));
     assert_cleans_up_in_a_shutdown(6);
 }
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn clean_up_of_the_guide_ends_in_an_outage() {
+fn clean_up_of_the_manual_ends_in_an_outage() {
     let fleet = fleet(1);
     let sandbox = Sandbox::new();
     let mut leader = leader(6, &fleet, &sandbox);

@@ -95,6 +95,9 @@ impl LocksBuilder {
 
     /// Uses TLS with these files for all servers that have no files of their own, whatever the scheme of
     /// their URL. Unix sockets are exempt. Needs the cargo feature `tls`, or [another for TLS](crate#tls).
+    ///
+    /// While a file is missing, empty or invalid, a running client uses its last valid content. A client that is
+    /// starting refuses such a file.
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);
         self
