@@ -6,8 +6,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 
 use super::credentials::Provider;
+use super::failure::io_cause;
 use super::small_file;
 use crate::env::lock;
+use crate::node::Cause;
 
 /// The longest password in a file, in bytes. Tokens have a few thousand.
 const MAX_PASSWORD_BYTES: usize = 64 << 10;
@@ -80,6 +82,7 @@ pub(crate) struct PasswordFile {
 pub(crate) struct UnusableFile {
     /// Repeats nothing of the content.
     pub(crate) reason: String,
+    pub(crate) cause: Cause,
 }
 
 impl PasswordFile {
@@ -109,9 +112,9 @@ impl PasswordFile {
             Ok(None) => "expected one line with the password".to_owned(),
             // The error would show a byte of the password.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => "expected text in UTF-8".to_owned(),
-            Err(error) => error.to_string(),
+            Err(error) => return Err(UnusableFile { reason: error.to_string(), cause: io_cause(error) }),
         };
-        Err(UnusableFile { reason })
+        Err(UnusableFile { reason, cause: Cause::Other })
     }
 }
 

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use super::{Dialer, LOOKUP_FACTOR};
 use crate::backend::common::credentials::{Credentials, ProviderThreads};
-use crate::backend::common::failure::{Failure, lack_of_descriptors};
+use crate::backend::common::failure::Failure;
 use crate::backend::common::helper_threads::HelperThreads;
-use crate::backend::common::login::{Login, Password, PasswordFile};
+use crate::backend::common::login::{Login, Password, PasswordFile, UnusableFile};
 use crate::backend::common::task::until;
 #[cfg(feature = "_tls")]
 use crate::backend::common::tls::LoadedTls;
@@ -62,6 +62,13 @@ fn local(timeout: Failure) -> Failure {
     timeout.with_cause(Cause::Local)
 }
 
+/// The failure for a password file without a fallback. A lack of descriptors passes, so it is no wrong setting.
+fn unusable_password(file: &PasswordFile, unusable: &UnusableFile) -> Failure {
+    let kind = if unusable.cause == Cause::Local { NodeErrorKind::NotReady } else { NodeErrorKind::Denied };
+    let detail = format!("cannot use the password file {}: {}", file.path.display(), unusable.reason);
+    Failure::new(kind, detail).with_cause(unusable.cause)
+}
+
 impl Dialer {
     /// The current credentials for the server at `address`. `None`: no login is configured.
     pub(crate) async fn credentials(
@@ -92,35 +99,34 @@ impl Dialer {
 
     /// Reads the file, and falls back on its last valid content.
     async fn read_password(&self, file: &PasswordFile) -> Result<String, Failure> {
-        let path = file.path.display();
+        let Some(earlier) = file.last() else { return self.read_first_password(file).await };
+
         let reading = file.clone();
         let read = move || reading.read().map_err(|unusable| unusable.reason);
-
-        let result = if file.last().is_some() {
-            self.reread(&self.threads.password, read).await
-        } else {
-            let cancelled =
-                || Failure::new(NodeErrorKind::NotReady, "the read of the password file was cancelled");
-            let first_read =
-                async { self.threads.password.run(&*self.env, read).await.ok_or_else(cancelled) };
-            self.step_or(LOOKUP_FACTOR, "the read of the password file", first_read, local).await?
-        };
-
-        let reason = match result {
+        match self.reread(&self.threads.password, read).await {
             Ok(password) => {
                 lock(&self.rotation).password_problem = None;
-                return Ok(password);
+                Ok(password)
             }
-            Err(reason) => reason,
-        };
-        if let Some(password) = file.last() {
-            lock(&self.rotation).password_problem = Some(format!("{path}: {reason}"));
-            return Ok(password);
+            Err(reason) => {
+                lock(&self.rotation).password_problem = Some(format!("{}: {reason}", file.path.display()));
+                Ok(earlier)
+            }
         }
+    }
 
-        let is_transient = lack_of_descriptors(&reason).is_some();
-        let kind = if is_transient { NodeErrorKind::NotReady } else { NodeErrorKind::Denied };
-        Err(Failure::new(kind, format!("cannot use the password file {path}: {reason}")))
+    /// Reads a file that has had no valid content yet.
+    async fn read_first_password(&self, file: &PasswordFile) -> Result<String, Failure> {
+        let reading = file.clone();
+        let cancelled =
+            || Failure::new(NodeErrorKind::NotReady, "the read of the password file was cancelled");
+        let read = async {
+            self.threads.password.run(&*self.env, move || reading.read()).await.ok_or_else(cancelled)
+        };
+        let result = self.step_or(LOOKUP_FACTOR, "the read of the password file", read, local).await?;
+
+        // Another node may have read the file meanwhile.
+        result.or_else(|unusable| file.last().ok_or_else(|| unusable_password(file, &unusable)))
     }
 
     /// The current certificates. `None`: TLS is not configured.

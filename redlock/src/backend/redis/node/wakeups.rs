@@ -401,7 +401,16 @@ fn nobody_waits() -> Failure {
 
 fn watch_error(node: &Arc<str>, why: &Failure) -> NodeError {
     let detail = format!("cannot tell when a lock becomes free: {}", why.detail);
-    NodeError::without_effect(node, why.kind, detail)
+    NodeError::without_effect(node, why.kind, detail).with_cause(why.cause)
+}
+
+#[test]
+fn watch_error_keeps_its_cause() {
+    use crate::node::Cause;
+
+    let failure = Failure::new(NodeErrorKind::Unreachable, "connection refused, no route to host");
+    let error = watch_error(&"node".into(), &failure.with_cause(Cause::MemberRefused));
+    assert_eq!(error.cause, Cause::MemberRefused);
 }
 
 async fn enable_tracking(client: &Client, config: &RedisConfig) -> Result<(), Failure> {

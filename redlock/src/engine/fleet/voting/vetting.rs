@@ -188,10 +188,10 @@ pub(crate) fn conclude(
 
     // Without a reply, the lack of a refusal proves nothing.
     for finding in report.findings() {
-        if let FindingKind::Unreachable { error: cause } = &finding.kind {
-            let error =
-                NodeError::without_effect(&address.into(), NodeErrorKind::NotReady, cause.detail.clone());
-            return CheckState::Away(error);
+        if let FindingKind::Unreachable { error } = &finding.kind {
+            let away =
+                NodeError::without_effect(&address.into(), NodeErrorKind::NotReady, error.detail.clone());
+            return CheckState::Away(away.with_cause(error.cause));
         }
     }
 

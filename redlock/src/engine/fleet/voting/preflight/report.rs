@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{ExaminedNode, Finding, FindingKind, RestartCost, RestartEffect, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
 use crate::id::Incarnation;
-use crate::node::{NodeError, NodeErrorKind};
+use crate::node::{Effect, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
 
@@ -49,7 +49,7 @@ impl Report {
                 obstacles.push(Obstacle { node: Arc::clone(address), kind });
             }
             for reason in &examination.absent_members {
-                let error = NodeError::without_effect(address, NodeErrorKind::NotReady, reason.clone());
+                let error = NodeError::new(address, NodeErrorKind::NotReady, Effect::None, reason.clone());
                 absent_members.push(error);
             }
         }
