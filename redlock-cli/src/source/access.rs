@@ -51,8 +51,10 @@ impl Source {
             Ok(reader) => Ok(reader),
             // This is no error yet, because each node may have its own password.
             Err(error) => {
-                // The path may be a password in the wrong variable.
-                log::warn(error.to_string().replacen(error.origin(), PASSWORD_FILE, 1));
+                // The path may be a password in the wrong variable. So the message is shown only without it.
+                let message = error.to_string();
+                let problem = message.strip_prefix(error.origin()).unwrap_or(": the file cannot be used");
+                log::warn(format!("{PASSWORD_FILE}{problem}"));
                 Ok(Reader::new())
             }
         }
