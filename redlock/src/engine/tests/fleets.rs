@@ -133,6 +133,22 @@ fn excluded_server_gets_no_roster() {
 }
 
 #[test]
+fn server_with_other_settings_gets_no_roster() {
+    let fleet = Fleet::new(3);
+    let other = NodeSetConfig { quorum: 3, ..fleet.marker(0).charter };
+    fleet.mark(0, other, Mark::Raise { floor: 0 });
+    fleet.set_roster(0, "");
+    fleet.set_roster(1, "");
+
+    fleet.time.advance(TTL);
+    fleet.inspect();
+
+    assert_eq!(fleet.marker(0).charter, other);
+    assert_eq!(fleet.roster(0), None);
+    assert!(fleet.roster(1).is_some(), "a member gets it");
+}
+
+#[test]
 fn server_that_returns_to_its_address_gets_a_quarantine() {
     let fleet = Fleet::new(3);
     fleet.server(0).store = 3;
