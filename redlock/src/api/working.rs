@@ -53,6 +53,11 @@ impl Held {
         let work = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
         self.keep_until_stopped();
 
+        // A loss between these two steps has released the keys.
+        if !self.is_valid() {
+            return None;
+        }
+
         Some(Working { name: self.name().clone(), _work: work })
     }
 

@@ -1,7 +1,7 @@
 //! Keeps a hold while work runs that nobody can cancel.
 //!
-//! All tokens of a hold share one [`Work`]. A guard that ends before them leaves its lease there. The lease is renewed
-//! as before, and the last token ends the hold in the guard's place.
+//! All tokens of a hold share one [`Work`]. A guard that ends before them leaves its lease there. The lease is still
+//! renewed, and the last token ends the hold in the guard's place.
 
 use std::sync::Mutex;
 

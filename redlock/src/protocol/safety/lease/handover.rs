@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{LeaseMachine, Outcome, Renewal, State, Terms};
+use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
 use crate::id::{FencingToken, Instant};
 
 /// Handoffs end this long after the grant. By then a round trip matters little, and other processes have waited
@@ -74,6 +74,9 @@ impl LeaseMachine {
         if protections.handoff_token() {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
+
+        // The work of this hold has stopped, so the keys need not outlast a loss of the next one.
+        self.removal = Removal::Release;
 
         self.former.push(self.session.valid_until());
         self.await_holder(now);

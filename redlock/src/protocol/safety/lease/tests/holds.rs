@@ -383,3 +383,14 @@ fn keys_that_await_the_stop_outlast_a_loss_but_not_the_guard() {
     apply(&mut lease, Event::Drop, VALID);
     assert!(lease.session().is_closing());
 }
+
+#[test]
+fn keys_await_the_stop_only_until_a_handover() {
+    for (millis, outcome, is_released) in [(5, Outcome::Done, true), (100, Outcome::Yield, false)] {
+        let mut lease = after(PLAIN, &[(Event::Deliver, 0), (Event::KeepUntilStopped, 0)]);
+        assert_eq!(apply(&mut lease, Event::Offer { hold: 0 }, millis), outcome);
+
+        apply(&mut lease, Event::Lose(LostReason::Missing), millis);
+        assert_eq!(lease.session().is_closing(), is_released);
+    }
+}
