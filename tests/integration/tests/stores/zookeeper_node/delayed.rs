@@ -42,7 +42,8 @@ impl Delayed {
 
     /// The same for another path.
     pub(super) fn at(ensemble: &ZooKeeperEnsemble, operation: u8, path: &'static str) -> Self {
-        let (server, (report, held)) = (ensemble.addresses().remove(0), mpsc::channel());
+        let server = ensemble.addresses().remove(0);
+        let (report, held) = mpsc::channel();
         let address = fake_server(move |client| {
             let _ =
                 TcpStream::connect(server).map(|server| forward(client, server, operation, path, &report));
@@ -74,7 +75,8 @@ impl Delayed {
     /// Runs `work`, and calls `disturb` before each such transaction. Returns the result of `work`.
     pub(super) fn disturbed<T: Send>(&self, work: impl FnOnce() -> T + Send, mut disturb: impl FnMut()) -> T {
         thread::scope(|scope| {
-            let (work, mut count) = (scope.spawn(work), 0);
+            let work = scope.spawn(work);
+            let mut count = 0;
             eventually("the work has ended", || {
                 count += self.held.try_iter().map(|_barrier| disturb()).count();
                 work.is_finished()
@@ -97,7 +99,8 @@ fn forward(
     path: &str,
     report: &Sender<Sender<()>>,
 ) -> io::Result<()> {
-    let (mut replies, mut to_client) = (server.try_clone()?, client.try_clone()?);
+    let mut replies = server.try_clone()?;
+    let mut to_client = client.try_clone()?;
     thread::spawn(move || io::copy(&mut replies, &mut to_client).and(to_client.shutdown(Shutdown::Both)));
     // An operation has a type, a flag, the error -1 and a path.
     let header = [0, 0, 0, operation, 0, 255, 255, 255, 255, 0, 0, 0, u8::try_from(path.len()).unwrap()];
