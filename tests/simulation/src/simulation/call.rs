@@ -16,6 +16,8 @@ pub(crate) struct Call {
     pub(crate) ended: Option<Instant>,
     /// The end of the period in which the caller did not poll the call.
     pub(crate) stalled_until: Option<Instant>,
+    /// The time of a shutdown, or of the retirement of a candidate with work tokens, by the client's clock.
+    pub(crate) step_down_at: Option<Instant>,
     /// The caller cancels the call when it is woken next, even if the lock is offered to it.
     pub(crate) cancels_on_wake: bool,
     /// The number of locks that the caller has got from this call.
@@ -84,6 +86,7 @@ pub(crate) struct Request {
     pub(crate) once_per: Option<Duration>,
     pub(crate) takeover_delay: Duration,
     pub(crate) priority: u64,
+    pub(crate) grace: Option<Duration>,
 }
 
 impl Request {
@@ -100,6 +103,7 @@ impl Request {
             once_per: None,
             takeover_delay: Duration::ZERO,
             priority: 0,
+            grace: None,
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use redlock::env::Env as _;
 use redlock::node::QueuePlace;
 use redlock::{Instant, LockName, LockState, LostReason};
 
@@ -222,7 +223,7 @@ pub(super) fn unintended_loss<'a>(scene: &'a Scene, event: &Event<'_>) -> Option
 
     let is_intended = (reason == LostReason::RenewLimit && scene.request_of(hold).renew_limit.is_some())
         || (reason == LostReason::Stalled && hold.is_stalled())
-        || (reason == LostReason::Stalled && hold.has_token && scene.calls[hold.call].ended.is_some())
+        || (reason == LostReason::Stalled && has_outlasted_grace(scene, hold))
         || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty())
         || scene.processes[hold.process].phase == Phase::Closed;
     if is_intended {
@@ -230,6 +231,15 @@ pub(super) fn unintended_loss<'a>(scene: &'a Scene, event: &Event<'_>) -> Option
     }
 
     Some((hold, reason))
+}
+
+/// Whether a work token has kept a leadership beyond its call and its grace.
+fn has_outlasted_grace(scene: &Scene, hold: &Hold) -> bool {
+    let call = &scene.calls[hold.call];
+    let Some(grace) = scene.request_of(hold).grace else { return false };
+    let Some(step_down_at) = call.step_down_at else { return false };
+
+    hold.has_token && call.ended.is_some() && hold.env.now() >= step_down_at + grace
 }
 
 /// A lock is not lost while a quorum of the nodes that granted it is healthy.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use redlock::Instant;
+use redlock::env::Env as _;
 
 use super::Scene;
 use crate::simulation::call::{Action, Call, Request, Target};
@@ -114,22 +115,41 @@ impl Scene {
 
     /// Adds a call, and returns its number.
     pub(crate) fn begin(&mut self, process: usize, action: Action) -> usize {
-        let state = &mut self.processes[process];
         if action == Action::Shutdown {
-            state.phase = state.phase.max(Phase::Closing);
+            self.on_shutdown(process);
         }
+
         self.open_calls.push(self.calls.len());
         self.calls.push(Call {
             process,
-            client: state.client,
+            client: self.processes[process].client,
             action,
             began: self.now,
             ended: None,
             stalled_until: None,
+            step_down_at: None,
             cancels_on_wake: false,
             holds: 0,
         });
         self.calls.len() - 1
+    }
+
+    fn on_shutdown(&mut self, process: usize) {
+        let state = &mut self.processes[process];
+        state.phase = state.phase.max(Phase::Closing);
+
+        // A work token can outlast its call, so calls that have ended count too.
+        for call in 0..self.calls.len() {
+            if self.calls[call].process == process {
+                self.request_step_down(call);
+            }
+        }
+    }
+
+    /// Starts the grace of this call's leader, unless it has begun.
+    pub(crate) fn request_step_down(&mut self, call: usize) {
+        let call = &mut self.calls[call];
+        call.step_down_at.get_or_insert(self.envs[call.client].now());
     }
 
     pub(super) fn on_end(&mut self, number: usize) {

@@ -91,6 +91,10 @@ impl Caller<'_> {
         time.into_iter().for_each(|time| self.world.ledger.tell(&Event::Promised { call: self.call, time }));
     }
 
+    pub(super) fn record_retirement(&self) {
+        self.world.ledger.now().scene.request_step_down(self.call);
+    }
+
     /// Reports the result. Only the first one counts.
     pub(crate) fn end(&self, result: &CallResult) {
         let mut state = self.world.ledger.now();

@@ -45,13 +45,15 @@ impl Process {
             .wait_at_most(wait)
             .takeover_delay(takeover_delay)
             .stop_margin(ttl / dice.one_of(&[2, 4, 8]));
-        if dice.coin() {
-            election = election.grace(self.world.millis(500));
+        let grace = dice.coin().then(|| self.world.millis(500));
+        if let Some(grace) = grace {
+            election = election.grace(grace);
         }
         let has_heartbeats = !has_tokens && self.world.sometimes(Feature::Heartbeats, 2);
         let timeout = has_heartbeats.then(|| Duration::from_millis(dice.one_of(&[5, 30, 200])));
         election = timeout.into_iter().fold(election, Election::heartbeat_timeout);
-        let request = Request { method, takeover_delay, priority, ..Request::new(target.clone(), ttl, wait) };
+        let request =
+            Request { method, takeover_delay, priority, grace, ..Request::new(target.clone(), ttl, wait) };
         let caller = self.begin(Action::Acquire(request));
         let result = match method {
             Method::Run if has_tokens => Box::pin(self.lead_with_tokens(&caller, &target, &election)).await,

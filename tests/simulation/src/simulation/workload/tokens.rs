@@ -69,6 +69,7 @@ impl Process {
 
         let retire = async {
             self.rest(self.world.millis(2_000)).await;
+            caller.record_retirement();
             election.retire();
             self.rest(Duration::from_secs(20)).await;
             self.world
