@@ -169,6 +169,7 @@ impl RedisNode {
             ttls: Ttls::default(),
             is_new: true.into(),
             has_failed: false.into(),
+            turn: tokio::sync::Mutex::new(()),
             connectivity: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });

@@ -81,7 +81,7 @@ fn add_once<T: PartialEq>(list: &mut Vec<T>, item: T) {
     }
 }
 
-fn is_among(member: &Endpoint, resolved: &[SocketAddr]) -> bool {
+pub(super) fn is_among(member: &Endpoint, resolved: &[SocketAddr]) -> bool {
     let Ok(ip) = member.host.parse::<IpAddr>() else { return false };
     resolved.contains(&SocketAddr::new(ip, member.port))
 }

@@ -179,7 +179,7 @@ fn resolve(state: &ClusterState, seed: usize) -> BoxFuture<'_, (usize, Query)> {
 
 fn send(state: &ClusterState, seed: usize, addresses: Vec<SocketAddr>) -> BoxFuture<'_, (usize, Query)> {
     Box::pin(async move {
-        let reply = state.read_slots_at(&state.seeds[seed], addresses).await;
+        let reply = state.read_slots_in_turn(&state.seeds[seed], addresses).await;
         (seed, reply.map_or_else(Query::Failed, Query::Replied))
     })
 }

@@ -3,15 +3,16 @@
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use tokio::sync::{Notify, watch};
+use tokio::sync::{MutexGuard, Notify, watch};
 
 use super::map::{Slots, View};
-use super::members::Members;
+use super::members::{Members, is_among};
 use super::replacement::Known;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::quarantine::Quarantine;
+use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::topology_query::TopologyQueries;
@@ -62,6 +63,21 @@ impl ClusterState {
         self.read_slots_at(member, addresses).await
     }
 
+    /// As [`read_slots_at`](Self::read_slots_at), but not during a reconnect to the same server.
+    pub(super) async fn read_slots_in_turn(
+        &self,
+        seed: &Endpoint,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Slots, Failure> {
+        let master = self.masters().into_iter().find(|master| is_down_at(master, seed, &addresses));
+        let _turn = match &master {
+            Some(master) => Some(take_turn(master).await?),
+            None => None,
+        };
+
+        self.read_slots_at(seed, addresses).await
+    }
+
     /// As [`read_slots`](Self::read_slots), for a name that is resolved already.
     pub(super) async fn read_slots_at(
         &self,
@@ -73,5 +89,25 @@ impl ClusterState {
             self.queries.send_to(&config, &self.dialer, addresses, "CLUSTER", None, vec!["SLOTS".into()]);
         let (_, frame) = query.await?;
         Slots::read(&frame, member)
+    }
+}
+
+/// Whether this master is down, and the seed leads to no other server.
+fn is_down_at(master: &RedisNode, seed: &Endpoint, addresses: &[SocketAddr]) -> bool {
+    let server = master.server();
+    let is_seed = server == *seed || (addresses.len() == 1 && is_among(&server, addresses));
+    is_seed && master.state.connectivity.now().is_down()
+}
+
+/// Waits for a running reconnect. Fails if that has timed out, because a second timeout would delay a failover.
+async fn take_turn(master: &RedisNode) -> Result<MutexGuard<'_, ()>, Failure> {
+    if let Ok(turn) = master.state.turn.try_lock() {
+        return Ok(turn);
+    }
+
+    let turn = master.state.turn.lock().await;
+    match &*master.state.connectivity.now() {
+        ConnectionState::Disconnected(failure) if !failure.cause.is_reaction() => Err(failure.clone()),
+        _ => Ok(turn),
     }
 }

@@ -1,7 +1,8 @@
 use super::seeds::{Seeds, Verdict};
 use super::*;
+use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::redis::tests::server::*;
-use crate::node::FindingKind;
+use crate::node::{Cause, FindingKind};
 
 /// Makes the member report a Cluster of these masters, with equal shares of the slots.
 fn report(member: &FakeRedis, masters: &[&FakeRedis]) {
@@ -193,4 +194,43 @@ async fn new_process_is_in_quarantine_only_if_its_cluster_is_new() {
 
     env.advance(left);
     assert_eq!(examine_as_new().await.unwrap().quarantine, None);
+}
+
+#[tokio::test]
+async fn frozen_master_gets_no_query_beside_a_reconnect() {
+    let member = single().await;
+    let node = start(&[&member], ManualEnv::new());
+    Arc::clone(&node).probe().await.unwrap();
+    let master = node.state.masters().remove(0);
+
+    member.state().is_stalled = true;
+    member.state().connections = 0;
+    master.session().unwrap().connection.close(Failure::new(NodeErrorKind::Unreachable, "closed"));
+    eventually(|| member.state().connections > 0).await;
+
+    let mut seeds = Seeds::new(&node.state);
+    assert!(within(&*node.state.env, SECOND / 10, seeds.compare()).await.is_none());
+    assert_eq!(member.state().connections, 1);
+
+    member.state().is_stalled = false;
+    assert!(matches!(in_time(seeds.next_verdict()).await, Some(Verdict::Slots(_))));
+    eventually(|| master.session().is_ok()).await;
+}
+
+#[tokio::test]
+async fn query_shares_only_the_timeout_of_a_reconnect() {
+    for (cause, expected) in [(Cause::Silent, Some(Cause::Silent)), (Cause::CannotServe, None)] {
+        let member = single().await;
+        let node = start(&[&member], ManualEnv::new());
+        Arc::clone(&node).probe().await.unwrap();
+        let master = node.state.masters().remove(0);
+
+        let reconnect = master.state.turn.lock().await;
+        let failure = Failure::new(NodeErrorKind::Unreachable, "failed").with_cause(cause);
+        master.state.connectivity.set(ConnectionState::Disconnected(failure));
+
+        let query = node.state.read_slots_in_turn(&member.address, vec![socket_address(&member.address)]);
+        let (result, ()) = futures::future::join(query, async { drop(reconnect) }).await;
+        assert_eq!(result.err().map(|failure| failure.cause), expected);
+    }
 }

@@ -80,6 +80,8 @@ struct Connected {
 }
 
 async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connected, Failure> {
+    let _turn = state.turn.lock().await;
+
     let credentials = login::credentials(&state.dialer, config).await?;
     let opened = connection::open(config, &state.dialer).await;
     let (connection, reader) = opened.map_err(|failure| explain_failed_open(failure, config))?;

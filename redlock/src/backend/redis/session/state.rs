@@ -41,6 +41,8 @@ pub(crate) struct NodeState {
     pub(crate) is_new: AtomicBool,
     /// The latest attempt to connect has failed.
     pub(crate) has_failed: AtomicBool,
+    /// Locked during each attempt to connect. While the server is down, a Cluster's query of slots locks it too.
+    pub(crate) turn: tokio::sync::Mutex<()>,
     pub(crate) connectivity: Connectivity<Session>,
     pub(crate) telemetry: telemetry::Link,
 }

@@ -47,6 +47,8 @@ pub(crate) struct State {
     pub(crate) next_error: Option<&'static str>,
     /// The code that the next script with a call id returns.
     pub(crate) next_code: i64,
+    /// The number of connections so far.
+    pub(crate) connections: usize,
     pub(crate) commands: Vec<Vec<String>>,
 }
 
@@ -226,6 +228,8 @@ impl State {
 }
 
 async fn serve(state: Arc<Mutex<State>>, mut stream: BufReader<TcpStream>) -> Option<()> {
+    lock(&state).connections += 1;
+
     loop {
         let mut arguments = Vec::new();
         for _ in 0..read_length(&mut stream).await? {
