@@ -53,6 +53,8 @@ pub struct Group {
     pub has_new_clients: bool,
     /// The time from the wake-up of a task to its next poll.
     pub lag: Duration,
+    /// The clients' `acquireInterval`, unless it is the default.
+    pub acquire_interval: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -98,6 +100,7 @@ impl Group {
             awaits_release: true,
             has_new_clients: false,
             lag: Duration::ZERO,
+            acquire_interval: None,
         }
     }
 

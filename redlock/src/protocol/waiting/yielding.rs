@@ -13,6 +13,8 @@ const PART_OF_TIME: u32 = 10;
 const MIN_STREAK: Duration = Duration::from_secs(1);
 /// Beside a wait queue, the tasks of a process keep a lock for about this long without a gap.
 const MAX_BUSY_TIME: Duration = Duration::from_millis(1_750);
+/// Distant nodes lengthen the gap. The time without one is then this multiple of the added length.
+const BUSY_TIME_PER_DELAY: u32 = 32;
 /// A streak lasts at least this many times as long as its gap.
 const STREAK_PER_GAP: u32 = 25;
 /// The longest gap, however long the poll interval is.
@@ -53,11 +55,12 @@ impl BusyLock {
     /// The end of the gap after a release that is sent now, if one is due.
     pub(crate) fn gap_end(self, poll_interval: Duration, now: Instant) -> Option<Instant> {
         // A rival ends its round, undoes it, and sleeps.
-        let gap = poll_interval.saturating_add(self.round_trip.saturating_mul(2)).min(MAX_GAP);
+        let delay = self.round_trip.saturating_mul(2).min(MAX_GAP);
+        let gap = poll_interval.saturating_add(delay).min(MAX_GAP);
 
         // The next lease will probably last as long as this one.
         let next_release = now.saturating_add(now.saturating_since(self.granted_at));
-        if next_release.saturating_since(self.since) < MAX_BUSY_TIME.max(gap * STREAK_PER_GAP) {
+        if next_release.saturating_since(self.since) < MAX_BUSY_TIME.max(delay * BUSY_TIME_PER_DELAY) {
             return None;
         }
 

@@ -69,8 +69,12 @@ impl Workload {
 
     /// The settings of a client, without its nodes.
     fn builder(&self, group: &Group) -> LocksBuilder {
-        let builder =
+        let mut builder =
             Locks::builder().wait_queue(matches!(self.store, Store::Redis | Store::NoNotifications));
+        if let Some(interval) = group.acquire_interval {
+            builder = builder.acquire_interval(interval);
+        }
+
         match group.wait {
             Wait::Unlimited => builder,
             Wait::AtMost(limit) => builder.wait_at_most(limit),

@@ -176,6 +176,15 @@ fn foreign_poller_is_served_beside_a_busy_client() {
 }
 
 #[test]
+fn slow_foreign_poller_is_served_with_a_matching_acquire_interval() {
+    for pause in [100 * MS, 200 * MS] {
+        let busy = Group { acquire_interval: Some(pause), ..Group::new(Kind::Lock, 1, 4, LONG_HOLD) };
+        let poller = workloads::visitor(Kind::Lock, Wait::Polls(pause));
+        assert_visitor_is_served_within_2_s(&on_redis(NEAR, [busy, poller]));
+    }
+}
+
+#[test]
 fn tasks_that_meet_once_leave_no_gap() {
     for hold in [LONG_HOLD, 5 * SECOND] {
         let workload = on_redis(FAR, [Group { calls: 1, ..Group::new(Kind::Lock, 1, 2, hold) }]);
