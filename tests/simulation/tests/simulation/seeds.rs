@@ -92,7 +92,9 @@ fn floods_keep_all_invariants() {
 #[test]
 fn work_tokens_keep_all_invariants() {
     let mut missing = BTreeSet::from(["a holder takes a work token", "a leader takes a work token"]);
-    for seed in simulation::seeds_with("mixed", &["WorkTokens", "Elect"]).take(30) {
+
+    // This seed is quick, and has both situations. The others stand in if the workload changes.
+    for seed in [167].into_iter().chain(simulation::seeds_with("mixed", &["WorkTokens", "Elect"]).take(30)) {
         let run = simulation::run(seed, Protections::default());
         assert_eq!(run.outcome.complaint(), None);
 
