@@ -14,7 +14,7 @@ use std::time::Duration;
 pub use measure::Testbed;
 
 /// Groups of callers that compete on three nodes.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Workload {
     pub store: Store,
     pub round_trip: Duration,
@@ -35,7 +35,7 @@ pub enum Store {
 }
 
 /// Callers that behave alike.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Group {
     pub kind: Kind,
     pub clients: u32,

@@ -1,4 +1,6 @@
 //! Rates and waits under contention, beside an ideal FIFO server.
+//!
+//! The bounds of workloads that `workload_table` measures anyway are in its module `bounds`.
 
 use redlock_simulation::contention::workloads::{self, FAR, LONG_HOLD, NEAR, SHORT_HOLD, on_redis};
 use redlock_simulation::contention::{Figures, Group, Kind, Store, Wait, Workload};
@@ -30,41 +32,8 @@ fn contended_lock_is_nearly_always_in_use() {
 }
 
 #[test]
-fn rivals_for_many_names_make_about_four_turns_a_second() {
-    // The hold and three round trips allow 42 turns. With 64 names, a client's first turn exceeds its window, and
-    // later releases fall into the round that refreshes the next waiter's entry.
-    for (count, turns) in [(8, 40), (64, 38)] {
-        let figures = workloads::contended_names(count).measure(10 * SECOND, 1)[0];
-        assert!(figures.turns >= turns, "{figures:?} with {count} names");
-    }
-}
-
-#[test]
-fn tasks_of_few_clients_use_most_permits() {
-    assert_reaches_percent_of_ideal(&workloads::permits_for_tasks(), 150, 60);
-}
-
-#[test]
 fn many_clients_use_most_permits() {
     assert_reaches_percent_of_ideal(&workloads::permits_for_clients(), 300, 60);
-}
-
-#[test]
-fn scarce_permits_are_mostly_in_use() {
-    assert_reaches_percent_of_ideal(&workloads::scarce_permits(), 300, 60);
-}
-
-#[test]
-fn load_for_half_of_the_permits_is_served() {
-    let figures = measure(&workloads::half_used_permits(), 200)[0];
-    assert!(figures.turns > 150 && figures.failed == 0, "{figures:?}");
-}
-
-#[test]
-fn long_holders_of_permits_take_turns() {
-    let workload = workloads::long_held_permits();
-    let figures = measure(&workload, 2_000)[0];
-    assert!(figures.longest_wait < workload.groups[0].hold * 5 / 4, "{figures:?}");
 }
 
 #[test]
@@ -93,20 +62,8 @@ fn ten_retries_always_win_beside_a_busy_client() {
 }
 
 #[test]
-fn retries_starve_no_queued_waiter() {
-    for (kind, tasks) in [(Kind::Lock, 1), (Kind::Lock, 3), (Kind::Permits(2), 2)] {
-        assert_visitor_is_always_served(&workloads::waiter_beside_retries(kind, tasks), 200);
-    }
-}
-
-#[test]
-fn last_attempts_starve_no_queued_waiter() {
-    for kind in [Kind::Lock, Kind::Permits(2)] {
-        let mut workload = workloads::waiter_beside_retries(kind, 1);
-        workload.groups[0].clients = 8;
-        workload.groups[0].wait = Wait::Retries(1);
-        assert_visitor_is_always_served(&workload, 175);
-    }
+fn retries_of_several_tasks_starve_no_queued_waiter() {
+    assert_visitor_is_always_served(&workloads::waiter_beside_retries(Kind::Lock, 3), 200);
 }
 
 #[test]
@@ -116,15 +73,6 @@ fn loops_on_enough_permits_seldom_inspect_them() {
         // One inspection takes 16 requests.
         let figures = measure(&workload, 200)[0];
         assert!(figures.messages < 12 * figures.turns, "{figures:?} in {workload:?}");
-    }
-}
-
-#[test]
-fn twelve_polling_clients_keep_the_rate_of_one() {
-    let alone = measure(&workloads::on_memcached(1), 600)[0];
-    for workload in [workloads::on_memcached(12), workloads::retries_on_memcached()] {
-        let together = measure(&workload, 600)[0];
-        assert!(together.turns * 10 >= alone.turns * 9, "{together:?} against {alone:?}");
     }
 }
 

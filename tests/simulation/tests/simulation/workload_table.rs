@@ -4,6 +4,7 @@
 //! exactly. `REWRITE_TABLE=1` records them again, so that `git diff` shows every change. `TABLE_SEED=2` shows
 //! how far chance alone moves a row.
 
+mod bounds;
 mod record;
 
 use std::time::Duration;
@@ -96,7 +97,11 @@ fn permits_get_no_worse() {
         (5, workloads::permits_for_new_clients()),
         (8, far(Group::new(Permits(4), 4, 2, LONG_HOLD).lag(5 * MS))),
     ];
-    check("permits", &workloads);
+    let runs = check("permits", &workloads);
+
+    bounds::permits_are_mostly_in_use(&runs);
+    bounds::load_for_half_of_the_permits_is_served(&runs);
+    bounds::long_holders_of_permits_take_turns(&runs);
 }
 
 #[test]
@@ -128,7 +133,10 @@ fn waiters_beside_retries_get_no_worse() {
         (10, with_rival(far(Group::new(Permits(4), 8, 1, LONG_HOLD).retries(3)), waiter(Permits(4)))),
         (36, with_rival(workloads::retries_for_spare_permits(), waiter(Permits(4)))),
     ];
-    check("waiters_beside_retries", &workloads);
+    let runs = check("waiters_beside_retries", &workloads);
+
+    bounds::retries_starve_no_queued_waiter(&runs);
+    bounds::last_attempts_starve_no_queued_waiter(&runs);
 }
 
 #[test]
@@ -157,7 +165,9 @@ fn many_names_get_no_worse() {
         (7, worker_loop(Names(16), Lock)),
         (7, worker_loop(Names(17), Lock)),
     ];
-    check("many_names", &workloads);
+    let runs = check("many_names", &workloads);
+
+    bounds::rivals_for_many_names_make_about_four_turns_a_second(&runs);
 }
 
 #[test]
@@ -205,5 +215,7 @@ fn stores_without_a_queue_get_no_worse() {
         (20, workloads::retries_on_memcached()),
         (10, on(Store::Memcached, far(Group::new(Permits(4), 4, 2, LONG_HOLD)))),
     ];
-    check("without_a_queue", &workloads);
+    let runs = check("without_a_queue", &workloads);
+
+    bounds::twelve_polling_clients_keep_the_rate_of_one(&runs);
 }

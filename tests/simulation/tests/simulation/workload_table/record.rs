@@ -15,11 +15,19 @@ struct Row {
     figures: Figures,
 }
 
+/// One workload, and the figures of each of its groups.
+pub(super) struct Run {
+    pub(super) workload: Workload,
+    pub(super) duration: Duration,
+    pub(super) figures: Vec<Figures>,
+}
+
 /// Runs each workload for its number of seconds, and fails if a row is clearly worse than in the section's file.
-pub(super) fn check(section: &str, workloads: &[(u64, Workload)]) {
+pub(super) fn check(section: &str, workloads: &[(u64, Workload)]) -> Vec<Run> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/simulation/workload_table");
     let path = folder.join(format!("{section}.txt"));
-    let rows: Vec<_> = workloads.iter().flat_map(|(seconds, workload)| measure(workload, *seconds)).collect();
+    let runs: Vec<_> = workloads.iter().map(|(seconds, workload)| measure(workload, *seconds)).collect();
+    let rows: Vec<_> = runs.iter().flat_map(rows_of).collect();
 
     if crate::number("REWRITE_TABLE") == Some(1) {
         let lines: String = rows.iter().map(Row::to_line).collect();
@@ -37,17 +45,21 @@ pub(super) fn check(section: &str, workloads: &[(u64, Workload)]) {
         }
     }
     assert!(report.is_empty(), "{report}These rows are clearly worse. {HOW_TO_REWRITE}");
+    runs
 }
 
-fn measure(workload: &Workload, seconds: u64) -> Vec<Row> {
+fn measure(workload: &Workload, seconds: u64) -> Run {
     let seed = crate::number("TABLE_SEED").unwrap_or(1);
-    let figures = workload.measure(Duration::from_secs(seconds), seed);
+    let duration = Duration::from_secs(seconds);
+    Run { workload: workload.clone(), duration, figures: workload.measure(duration, seed) }
+}
 
+fn rows_of(Run { workload, duration, figures }: &Run) -> Vec<Row> {
     let mut rows = Vec::new();
     for (index, group) in workload.groups.iter().enumerate() {
         let calls = workload.label(index);
         let label = format!(
-            "{calls}; {} x {} tasks hold {:?}; for {seconds}s",
+            "{calls}; {} x {} tasks hold {:?}; for {duration:?}",
             group.clients, group.tasks, group.hold
         );
         rows.push(Row { label, figures: figures[index] });
