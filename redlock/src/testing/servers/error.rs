@@ -76,9 +76,9 @@ pub(super) fn eventually(
     server: &str,
     mut holds: impl FnMut() -> Result<bool, ServerError>,
 ) -> Result<(), ServerError> {
-    let deadline = Instant::now() + TIMEOUT;
+    let started = Instant::now();
     while !holds()? {
-        if Instant::now() >= deadline {
+        if started.elapsed() >= TIMEOUT {
             let server = format!("redis on {server}");
             return Err(ServerError::Io {
                 server,
@@ -86,7 +86,9 @@ pub(super) fn eventually(
                 source: io::ErrorKind::TimedOut.into(),
             });
         }
-        thread::sleep(Duration::from_millis(5));
+
+        // Each check opens connections, and a cluster or a sentinel needs seconds.
+        thread::sleep((started.elapsed() / 10).clamp(Duration::from_millis(5), Duration::from_millis(50)));
     }
     Ok(())
 }

@@ -17,6 +17,10 @@ const FLAGS: &[&str] = &[
     "-XX:TieredStopAtLevel=1",
     "-XX:+UseSerialGC",
     "-XX:-UsePerfData",
+    // Verifying ZooKeeper's classes slows each start down. A later Java may lack the option.
+    "-XX:+IgnoreUnrecognizedVMOptions",
+    "-XX:+UnlockDiagnosticVMOptions",
+    "-XX:-BytecodeVerificationRemote",
     "-Dzookeeper.forceSync=no",
     "-Dzookeeper.preAllocSize=64",
     "-Dzookeeper.jmx.log4j.disable=true",
