@@ -88,20 +88,35 @@ fn renewal_triggers_no_attempt_by_waiters() {
     let fleet = RedisFleet::start(3).unwrap();
     let holder = connect(&fleet);
     let rival = client(&fleet);
-    let held = block_on(holder.lock("a").ttl(Duration::from_secs(1)).acquire()).unwrap();
+    let held = block_on(holder.lock("a").acquire()).unwrap();
+    eventually("each server has the lock", || fleet.iter().all(|server| !lock_keys(server).is_empty()));
 
-    let await_prolonged_keys = |count| {
-        fleet.iter().for_each(reset_calls);
-        eventually("it was renewed", || fleet.iter().all(|server| calls(server, "pexpire") >= count));
+    // The test asks for each renewal, because a stall would end a TTL that is short enough to wait for.
+    let renew = || {
+        // A renewal within the same millisecond would not change the key.
+        thread::sleep(Duration::from_millis(20));
+        block_on(held.extend()).unwrap();
+    };
+    let await_calls = |command, count| {
+        eventually(command, || fleet.iter().all(|server| calls(server, command) >= count));
     };
     let attempts = || fleet.iter().map(|server| calls(server, "set")).sum::<u64>();
 
-    // The first renewal may store the counter. Each later one prolongs two keys, and runs no `SET`.
-    await_prolonged_keys(1);
+    // The first renewal may store the counter. Later ones run no `SET`.
+    fleet.iter().for_each(reset_calls);
+    renew();
+    await_calls("pexpire", 1);
 
+    fleet.iter().for_each(reset_calls);
     let waiter = waiter(&client(&fleet));
     eventually_watched(&fleet);
-    await_prolonged_keys(10);
+
+    fleet.iter().for_each(reset_calls);
+    for renewals in 1..=5 {
+        renew();
+        // The renewal reads the TTL, and the notified waiter reads it again.
+        await_calls("pttl", 2 * renewals);
+    }
     assert_eq!(attempts(), 0);
 
     // An attempt would have shown.
