@@ -146,9 +146,16 @@ impl Client {
         let elapsed = self.env.now().saturating_since(sent);
         let has_stalled = (request.ttl.get()..EVENT_TIMEOUT).contains(&elapsed);
         if reply.is_err() && has_stalled {
+            let request = AcquireRequest { ttl: self.ttl_after_stall(request.ttl), ..request };
             return self.reply("an acquire", self.node().acquire(request)).await;
         }
         reply
+    }
+
+    /// A TTL that a slow store can still grant. A check still sees its end within [`EVENT_TIMEOUT`].
+    fn ttl_after_stall(&self, ttl: Ttl) -> Ttl {
+        let longest = self.node.abilities().longest_ttl.unwrap_or(Ttl::MAX);
+        Ttl::new((EVENT_TIMEOUT / 2).min(longest).max(ttl.get())).unwrap_or(ttl)
     }
 
     pub(super) fn extension(&self, claim: &Claim, ttl: Ttl) -> ExtendRequest {
