@@ -13,7 +13,7 @@ use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
 use redlock::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
 use redlock::env::{Env, RandomError};
 use redlock::node::Node;
-use redlock::testing::conformance::{self, Subject};
+use redlock::testing::conformance::{self, Outcome, Subject};
 use redlock::testing::real_env;
 use redlock::testing::servers::{
     EtcdEnsemble, MemcachedServer, RedisCluster, RedisServer, ZooKeeperEnsemble,
@@ -71,8 +71,32 @@ impl Env for WithoutTokio {
     }
 }
 
+/// Requires that no check fails. Returns the names of those that apply to the store.
+fn pass_side_by_side(subject: &Subject) -> Vec<&'static str> {
+    let report = conformance::run(subject);
+    println!("{report}");
+    report.assert_ok();
+
+    let passed = report.entries().iter().filter(|entry| *entry.outcome() == Outcome::Ok);
+    passed.map(|entry| entry.check().name()).collect()
+}
+
+/// As [`pass_side_by_side`], with one check at a time.
+fn pass_in_turn(subject: &Subject) -> Vec<&'static str> {
+    let mut passed = Vec::new();
+    for check in conformance::suite() {
+        let outcome = check.run(subject);
+        assert!(!outcome.is_failed(), "{}: {outcome:?}", check.name());
+        if outcome == Outcome::Ok {
+            passed.push(check.name());
+        }
+    }
+    passed
+}
+
 /// Checks that the nodes from `open` keep the contract, and break it if any of these safeguards is off.
 fn keeps_the_contract(
+    pass: fn(&Subject) -> Vec<&'static str>,
     safeguards: &[(&str, &str)],
     open: impl Fn(&str, Arc<dyn Env>, Protections) -> Arc<dyn Node> + Send + Sync + 'static,
     hooked: impl Fn(Subject) -> Subject,
@@ -85,13 +109,9 @@ fn keeps_the_contract(
             open(namespace, Arc::clone(&of_nodes), protections)
         }))
     };
-    let report = conformance::run(&subject(Protections::default()));
-    println!("{report}");
-    report.assert_ok();
+    let revokes = pass(&subject(Protections::default())).contains(&OF_REVOCATIONS.1);
+
     let suite = conformance::suite();
-    let revokes = report.entries().iter().any(|entry| {
-        entry.check().name() == OF_REVOCATIONS.1 && *entry.outcome() == conformance::Outcome::Ok
-    });
     for (safeguard, missed) in safeguards.iter().chain(revokes.then_some(&OF_REVOCATIONS)) {
         let check = suite.iter().find(|check| check.name() == *missed).unwrap();
         let outcome = check.run(&subject(Protections::without(safeguard).unwrap()));
@@ -103,6 +123,7 @@ fn redis(redis: RedisKind, restart_guard: bool) {
     let server = Arc::new(redis.options().start().unwrap());
     let url = server.admin_url();
     keeps_the_contract(
+        pass_side_by_side,
         if restart_guard { &SAFEGUARDS } else { &OF_DEADLINES },
         move |namespace, env, protections| {
             let config = redis_config(&url).prefix(namespace).restart_guard(restart_guard);
@@ -136,6 +157,7 @@ fn a_redis_with_only_batched_requests() {
     let server = RedisServer::start().unwrap();
     let (url, starved) = (server.admin_url(), Mutex::new(Vec::new()));
     keeps_the_contract(
+        pass_side_by_side,
         &SAFEGUARDS[..6],
         move |namespace, env, protections| {
             let config = redis_config(&url).prefix(namespace);
@@ -160,6 +182,7 @@ fn a_cluster() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let addresses = cluster.addresses();
     keeps_the_contract(
+        pass_side_by_side,
         &SAFEGUARDS[..6],
         move |namespace, env, protections| {
             let config =
@@ -175,6 +198,7 @@ fn memcached(restart_guard: bool) {
     let url = server.url();
     let (own, marker) = (&SAFEGUARDS[..4], &SAFEGUARDS[6..]);
     keeps_the_contract(
+        pass_side_by_side,
         if restart_guard { marker } else { own },
         move |namespace, env, protections| {
             let config = MemcachedConfig::from_url(&url).unwrap().connect_timeout(CONNECT_TIMEOUT);
@@ -203,13 +227,15 @@ fn a_memcached_with_a_marker() {
 
 #[test]
 fn an_etcd() {
-    // With fsync, a busy disk delays the concurrent checks beyond their timeouts. A killed process loses no write.
+    // With fsync, a busy disk delays the checks beyond their timeouts. A killed process loses no write.
     let ensemble = Arc::new(EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap());
     let url = ensemble.url();
     keeps_the_contract(
+        // etcd refuses to read a lease if the writes of other checks are not applied within a second.
+        pass_in_turn,
         &SAFEGUARDS[..4],
         move |namespace, env, protections| {
-            // This also limits a request, which waits behind those of all other checks.
+            // This also limits a request.
             let config = EtcdConfig::from_url(&url).unwrap().connect_timeout(LIMIT).prefix(namespace);
             EtcdNode::start(config, env, protections).unwrap()
         },
@@ -227,6 +253,7 @@ fn a_zookeeper() {
     let ensemble = Arc::new(ZooKeeperEnsemble::start(1).unwrap());
     let url = ensemble.url();
     keeps_the_contract(
+        pass_side_by_side,
         &SAFEGUARDS[..3],
         move |namespace, env, protections| {
             let config =
@@ -247,6 +274,7 @@ fn a_directory() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().to_owned();
     keeps_the_contract(
+        pass_side_by_side,
         &SAFEGUARDS[..6],
         move |namespace, env, protections| {
             FileNode::start(FileConfig::new(&path).prefix(namespace), env, protections).unwrap()
