@@ -13,6 +13,8 @@ const TOPICS: &[(&str, &str)] = &[
     // The alert rules and the dashboard.
     ("monitoring.md", "Metrics"),
     // The compose file, and the files for Redis, systemd and Kubernetes.
+    ("kubernetes.md", "A new password"),
+    ("kubernetes.md", "Adding or removing a node"),
     ("operations.md", "Persistence"),
     ("operations.md", "Setting up"),
     // The scenarios of `redlock-chaos`.
