@@ -1,10 +1,12 @@
 //! The recipes for blocking work, and for state that lasts across terms.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Barrier};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use redlock::{FencingToken, Locks};
+use futures::FutureExt as _;
+use redlock::{Election, FencingToken, Locks};
 use tokio::sync::{Mutex, oneshot};
 
 async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
@@ -41,6 +43,46 @@ async fn blocking_work_keeps_the_lock_after_a_hang_up() -> Result<()> {
 
     assert!(rival?.is_none());
     archive(&locks, || Ok(())).await
+}
+
+/// Asks its leader to stop during the second job.
+struct Store {
+    election: Election,
+    jobs: AtomicUsize,
+}
+
+impl Store {
+    fn compact(&self) -> Result<()> {
+        let earlier_jobs = self.jobs.fetch_add(1, Ordering::Relaxed);
+        if earlier_jobs == 1 {
+            self.election.retire();
+        }
+        Ok(())
+    }
+}
+
+async fn compact_while_leading(term: redlock::Term, store: Arc<Store>) -> Result<()> {
+    while term.stop_requested().now_or_never().is_none() {
+        let working = term.working().context("the leadership has ended")?;
+        let store = store.clone();
+        let job = tokio::task::spawn_blocking(move || {
+            let _working = working; // Keeps the leadership until this closure ends.
+            store.compact()
+        });
+        job.await??;
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn leader_starts_no_job_after_a_request_to_stop() -> Result<()> {
+    let locks = Locks::builder().memory().build().await?;
+    let election = locks.election("compactor").grace(Duration::from_secs(5));
+    let store = Arc::new(Store { election: election.clone(), jobs: AtomicUsize::new(0) });
+
+    election.keep_running(|term| compact_while_leading(term, store.clone())).await?;
+    assert_eq!(store.jobs.load(Ordering::Relaxed), 2);
+    Ok(())
 }
 
 #[derive(Default)]
