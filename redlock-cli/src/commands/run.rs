@@ -52,7 +52,7 @@ use crate::telemetry::{TelemetryArgs, warnings};
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine \
 can read the command line, so give passwords in a file or in the environment.
 
-The options of flock(1) have the same meaning here.
+An option that flock(1) also has means the same here.
 
 --local locks between the processes of one user. It stores its locks in /run/lock/redlock-UID, or in /var/tmp/redlock-UID if only \
 root may write to /run/lock. For several users, give --nodes file:///DIRECTORY with a directory that all of them may use.
@@ -82,7 +82,7 @@ pub(crate) struct Args {
     /// Without this option, redlock waits for the lock without a limit, but does not wait for nodes.
     #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Keep everybody else out for this time, however early the command ends: 30s, 5m; a plain number is seconds
+    /// Keep everybody else out for this time, however early the command ends: 10s, 30s; a plain number is seconds
     ///
     /// So a job that several machines start within a few seconds runs once. Unless --wait is given, redlock does not wait for the lock: whoever
     /// waits longer than this runs the job again. The longest time is maxExpiration (30 s by default). ZooKeeper cannot do this.
