@@ -157,7 +157,10 @@
 //! | `keeper/tree.rs`, `system` | The kill reaches every process | `run::outliving`, `run::hidden` |
 //! | `front.rs`, `exec.rs` | The command is killed if the keeper dies or hangs | `run::signals` |
 
-#[allow(dead_code, reason = "no backend needs all of it")]
+#[cfg_attr(
+    not(all(feature = "redis", feature = "etcd", feature = "zookeeper", feature = "file")),
+    allow(dead_code, reason = "no backend needs all of it")
+)]
 pub(crate) mod addresses;
 pub(crate) mod aof;
 #[cfg(feature = "memcached")]
@@ -172,7 +175,10 @@ pub(crate) mod period;
 pub(crate) mod process;
 pub(crate) mod query;
 pub(crate) mod quorum;
-#[allow(dead_code, reason = "no backend needs all of it")]
+#[cfg_attr(
+    not(all(feature = "redis", feature = "etcd", feature = "zookeeper", feature = "file")),
+    allow(dead_code, reason = "no backend needs all of it")
+)]
 pub(crate) mod replacement;
 pub(crate) mod restart;
 pub(crate) mod revoke;

@@ -146,6 +146,7 @@ mod tests {
 
         let evidence = history.complete(&[Missing, Missing, reply(None, 1)]);
         assert_eq!(evidence, [Store(Silent), Store(Silent), Store(Replying(2))]);
+        assert_eq!(group_by_store(&evidence), [vec![0, 1], vec![2]]);
 
         let evidence = history.complete(&[Missing, member(), reply(None, 1)]);
         assert_eq!(evidence, [Store(Replying(1)), Store(Replying(1)), Store(Replying(2))]);
@@ -158,6 +159,29 @@ mod tests {
 
         history.record(&[member(), member(), member()]);
         assert_eq!(history.recall(0, &[Missing, Missing, member()]), Some(Replying(2)));
+    }
+
+    #[test]
+    fn copy_stays_apart_while_it_is_silent() {
+        let mut history = after(&[member(), member(), reply(Some("x"), 1)]);
+
+        history.record(&[member(), member(), Missing]);
+        assert_eq!(history.recall(0, &[Missing, Missing, member()]), Some(Silent));
+    }
+
+    #[test]
+    fn copy_stays_apart_when_it_gains_a_member() {
+        let history = after(&[member(), Missing, reply(Some("x"), 1)]);
+
+        assert_eq!(history.recall(0, &[Missing, member(), member()]), Some(Silent));
+    }
+
+    #[test]
+    fn nothing_is_recalled_without_any_reply() {
+        let history = after(&[member(), member()]);
+
+        let replies: [Evidence<Reply>; 2] = [Missing, Missing];
+        assert_eq!(history.complete(&replies), [Missing, Missing]);
     }
 
     #[test]
