@@ -15,6 +15,8 @@ pub(crate) enum Cause {
     Refused,
     /// At least one member or address refuses connections. Others may run.
     MemberRefused,
+    /// The server has accepted the connection, and has reset it before the connect returned.
+    Reset,
     /// The name does not resolve, or the TCP connect has timed out.
     NoContact,
     /// The attempt has not left this process, which lacks descriptors or credentials.
@@ -111,7 +113,7 @@ impl Cause {
             Self::Local | Self::LoginRequired => 4,
             Self::Refused | Self::MemberRefused => 3,
             _ if self.doubts_scheme() => 2,
-            Self::NoContact | Self::Silent | Self::Other => 0,
+            Self::Reset | Self::NoContact | Self::Silent | Self::Other => 0,
             _ => 1,
         }
     }

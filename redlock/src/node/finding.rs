@@ -453,7 +453,7 @@ pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
         Cause::Refused | Cause::MemberRefused | Cause::NoContact | Cause::Other => {
             "start it, or check its address and the network"
         }
-        Cause::Silent => {
+        Cause::Silent | Cause::Reset => {
             "check whether the server is frozen or overloaded, and check its address and the network"
         }
         _ if cause.doubts_scheme() => SCHEME_ADVICE,

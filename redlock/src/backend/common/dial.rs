@@ -277,8 +277,15 @@ fn connect_failure(errors: &[io::Error]) -> Failure {
     reasons.dedup();
     let detail = reasons.join(", ");
 
-    let causes: Vec<_> = errors.iter().map(io_cause).collect();
+    let causes: Vec<_> = errors.iter().map(connect_cause).collect();
     Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::of_addresses(&causes))
+}
+
+fn connect_cause(error: &io::Error) -> Cause {
+    match error.kind() {
+        io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe => Cause::Reset,
+        _ => io_cause(error),
+    }
 }
 
 fn no_contact(failure: Failure) -> Failure {

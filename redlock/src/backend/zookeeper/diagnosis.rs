@@ -21,8 +21,14 @@ pub(super) struct Diagnosis {
 }
 
 impl From<Failure> for Diagnosis {
-    fn from(failure: Failure) -> Self {
-        Self { failure, may_be_full: false }
+    fn from(mut failure: Failure) -> Self {
+        // A full member resets each new connection. On a busy machine, that can happen before the connect returns.
+        let may_be_full = failure.cause == Cause::Reset;
+        if may_be_full {
+            failure.detail += &format!("; {LIMIT_QUESTION}");
+        }
+
+        Self { failure, may_be_full }
     }
 }
 
@@ -124,4 +130,37 @@ async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<Stream, Diagnosis> 
         return Err(Diagnosis { failure, may_be_full: was_closed });
     }
     Ok(Stream::Tcp(stream))
+}
+
+#[cfg(target_os = "linux")]
+#[cfg(test)]
+mod tests {
+    use std::net::{Shutdown, TcpListener};
+
+    use super::*;
+    use crate::backend::common::fixture::ManualEnv;
+
+    #[tokio::test]
+    async fn member_that_resets_during_the_connect_may_be_full() {
+        let dialer = Dialer::new(&Default::default(), Default::default(), &(ManualEnv::new() as _)).unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let member = Endpoint { host: "127.0.0.1".to_owned(), port: listener.local_addr().unwrap().port() };
+
+        // A reset after a shutdown is reported as a broken pipe.
+        for shuts_down in [false, true] {
+            let mut diagnosis = Box::pin(explain(&dialer, &member, ConnectError::Unexplained));
+            assert!(futures::poll!(&mut diagnosis).is_pending());
+
+            let (stream, _) = listener.accept().unwrap();
+            if shuts_down {
+                stream.shutdown(Shutdown::Write).unwrap();
+            }
+            stream.set_nonblocking(true).unwrap();
+            tokio::net::TcpStream::from_std(stream).unwrap().set_zero_linger().unwrap();
+
+            let Diagnosis { failure, may_be_full } = diagnosis.await;
+            assert!(may_be_full && failure.detail.contains(LIMIT_QUESTION), "{failure}");
+            assert_eq!(failure.cause, Cause::Reset);
+        }
+    }
 }
