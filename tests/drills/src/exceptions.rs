@@ -22,7 +22,7 @@ pub(crate) struct Price {
 pub(crate) const PRICES: &[Price] = &[Price {
     cells: &["zookeeper/member-frozen", "zookeeper/gateway"],
     releases: &["0.2.5"],
-    // The further half second costs locks with a TTL of 3 s, and cautious leaders. Other leaders have an absolute limit.
+    // The longer wait costs locks with a TTL of 3 s, and cautious leaders. Other leaders have an absolute limit.
     costs: &[
         (Figure::GrantsResume, 0.5),
         (Figure::LocksLost, 3.0),

@@ -11,13 +11,14 @@ use redlock::config::{Config, ConfigError, ConfigErrorKind};
 use redlock_testkit::markdown::{self, code};
 
 /// The pages outside `docs/`.
-const OTHER_PAGES: [&str; 9] = [
+const OTHER_PAGES: [&str; 10] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     ".ci/mutation/README.md",
     "examples/README.md",
     "redlock/README.md",
+    "tests/bench/README.md",
     "tests/chaos/README.md",
     "tests/drills/README.md",
     "tests/simulation/README.md",
