@@ -115,6 +115,8 @@ use state::ZooKeeperState;
 ///
 /// A member at its limit `maxClientCnxns` closes new connections. If no member grants the first session, the node
 /// keeps trying for [`connect_timeout`](ZooKeeperConfig::connect_timeout). Closed ports fail at once.
+/// Allow two connections for each client. A replaced session stays open for the TTL of its locks, and can otherwise
+/// take the last connection after a second failure.
 ///
 /// # Lost data
 /// A node that finds another `#redlock:id` than before refuses new locks for the longest TTL. Holders can restore

@@ -54,13 +54,14 @@ fn replaced_session_stays_open_while_a_holder_relies_on_it() {
 
 #[test]
 fn old_session_serves_if_it_has_the_last_connection() {
-    let server = ZooKeeperEnsemble::options().setting("maxClientCnxns", "1").start(1).unwrap();
-    let network = gateways(&[&server]);
-    let node = connected(config_at(&network.reached_at(0), "redlock"));
-    counter(acquire(&node, "a", 1, 50_000));
-
     // Chance decides whether the old session or a new one gets the connection.
+    // Each round starts anew, because a replaced session stays open and would need a second connection.
     for _ in 0..4 {
+        let server = ZooKeeperEnsemble::options().setting("maxClientCnxns", "1").start(1).unwrap();
+        let network = gateways(&[&server]);
+        let node = connected(config_at(&network.reached_at(0), "redlock"));
+        counter(acquire(&node, "a", 1, 50_000));
+
         network.proxy(0, 0).reset();
         eventually("the lock is extended", || is_granted(&extend(&node, "a", 1, 50_000)));
     }
