@@ -110,11 +110,6 @@ impl Fixture {
             return;
         }
 
-        // A lock that ends too early stays free. So earlier polls would only cost CPU time.
-        if self.tier == Tier::First {
-            thread::sleep(time_until(earliest).saturating_sub(Duration::from_secs(1)));
-        }
-
         let guard = lock.wait_at_most(time_until(latest) + LIMIT).acquire().unwrap();
         assert_not_before(earliest);
         self.assert_not_after(latest);
