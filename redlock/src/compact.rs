@@ -37,15 +37,26 @@ impl<F: Future> Future for Precompiled<F> {
 pub(crate) fn join_all<'a, T: Send + 'a>(
     futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
 ) -> BoxFuture<'a, Vec<T>> {
-    join_until(futures.into_iter().map(boxed).collect(), |_| false)
+    join_until(box_each(futures), |_| false)
 }
 
 /// As [`join_all`], but the first error drops the other futures.
 pub(crate) fn try_join_all<'a, T: Send + 'a, E: Send + 'a>(
     futures: impl IntoIterator<Item: Future<Output = Result<T, E>> + Send + 'a>,
 ) -> BoxFuture<'a, Result<Vec<T>, E>> {
-    let results = join_until(futures.into_iter().map(boxed).collect(), Result::is_err);
+    let results = join_until(box_each(futures), Result::is_err);
     Box::pin(async move { results.await.into_iter().collect() })
+}
+
+fn box_each<'a, T>(
+    futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
+) -> Vec<BoxFuture<'a, T>> {
+    let futures = futures.into_iter();
+    let mut boxes = Vec::with_capacity(futures.size_hint().0);
+    for future in futures {
+        boxes.push(boxed(future));
+    }
+    boxes
 }
 
 /// Returns the outputs so far, in order, once all are ready or one `is_final`.
@@ -62,7 +73,15 @@ fn join_until<'a, T: Send + 'a>(
             ));
         }
         run_until_error(tasks).await;
-        outputs.into_iter().flatten().collect()
+
+        // `flatten` and `collect` would compile to much more code.
+        let mut ready = Vec::with_capacity(outputs.len());
+        for output in &mut outputs {
+            if let Some(output) = output.take() {
+                ready.push(output);
+            }
+        }
+        ready
     })
 }
 

@@ -44,6 +44,10 @@ pub(super) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> 
         IS_LIBRARY_THREAD.set(true);
         work();
     };
+    spawn_thread(name, Box::new(work))
+}
+
+fn spawn_thread(name: &str, work: Box<dyn FnOnce() + Send>) -> io::Result<()> {
     std::thread::Builder::new().name(name.into()).stack_size(STACK_SIZE).spawn(work).map(drop)
 }
 
@@ -59,16 +63,15 @@ pub(crate) fn spawn_callback(env: &dyn Env, callback: Box<dyn FnOnce() + Send>) 
 
     // A failed start drops its closure, so the callback follows through a channel.
     let (sender, receiver) = oneshot::channel::<Box<dyn FnOnce() + Send>>();
-    let thread = std::thread::Builder::new().name("redlock-call".into()).stack_size(STACK_SIZE);
-    let started = thread.spawn(move || {
+    let work = Box::new(move || {
         let _context = runtime.enter();
         if let Ok(callback) = block_on(receiver) {
             callback();
         }
     });
 
-    match started {
-        Ok(_) => drop(sender.send(callback)),
+    match spawn_thread("redlock-call", work) {
+        Ok(()) => drop(sender.send(callback)),
         Err(_) => env.spawn_blocking(callback),
     }
 }

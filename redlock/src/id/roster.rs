@@ -27,7 +27,8 @@ pub(crate) struct Members {
 impl Members {
     /// The members of a list, which has one address for each.
     pub(crate) fn of<'a>(list: impl IntoIterator<Item = &'a str>) -> Self {
-        let addresses: BTreeSet<String> = list.into_iter().map(escape).collect();
+        let mut addresses = BTreeSet::new();
+        addresses.extend(list.into_iter().map(escape));
         Self { nodes: addresses.len(), addresses }
     }
 
@@ -208,7 +209,10 @@ fn parse_set(text: &str) -> Option<(u64, Members)> {
     let mut words = text.split(' ');
     let number = words.next()?.parse().ok()?;
     let nodes = words.next()?.parse().ok()?;
-    let addresses = words.map(str::to_owned).collect();
+
+    // `collect` would compile a sort.
+    let mut addresses = BTreeSet::new();
+    addresses.extend(words.map(str::to_owned));
 
     Some((number, Members { nodes, addresses }))
 }

@@ -135,6 +135,10 @@ struct Sample<T> {
     is_incomplete: bool,
 }
 
+impl<T> Sample<T> {
+    const EMPTY: Self = Self { replies: Vec::new(), is_incomplete: false };
+}
+
 /// Covers all addresses of the host name.
 async fn sample<'a, T: Send + 'a>(
     dialer: &Dialer,
@@ -143,14 +147,14 @@ async fn sample<'a, T: Send + 'a>(
 ) -> Sample<T> {
     let resolved = dialer.resolve(address).await.unwrap_or_default();
     let count = CONNECTIONS.div_ceil(resolved.len().max(1));
-    let queries: Vec<_> =
-        resolved.iter().map(|&target| identify_repeatedly(address, target, count, identify)).collect();
-    let by_target = join_all(queries).await;
+    let queries = resolved.iter().map(|&target| identify_repeatedly(address, target, count, identify));
 
-    Sample {
-        is_incomplete: by_target.iter().any(|stores| (1..count).contains(&stores.len())),
-        replies: by_target.into_iter().flatten().map(Evidence::Store).collect(),
+    let mut all = Sample::EMPTY;
+    for of_target in &mut join_all(queries).await {
+        all.replies.append(&mut of_target.replies);
+        all.is_incomplete |= of_target.is_incomplete;
     }
+    all
 }
 
 async fn identify_repeatedly<'a, T: Send + 'a>(
@@ -158,21 +162,23 @@ async fn identify_repeatedly<'a, T: Send + 'a>(
     target: SocketAddr,
     count: usize,
     identify: &Identify<'a, T>,
-) -> Vec<T> {
+) -> Sample<T> {
     // The first connection goes alone, so that its failure shows a dead server and not an overloaded one.
-    let Some(first) = identify(address, target).await else { return Vec::new() };
+    let Some(first) = identify(address, target).await else { return Sample::EMPTY };
 
     // A balancer that counts connections shows its other servers only to simultaneous ones.
-    let queries: Vec<_> = (1..count).map(|_| identify(address, target)).collect();
-    let mut stores = vec![first];
-    stores.extend(join_all(queries).await.into_iter().flatten());
+    let queries = (1..count).map(|_| identify(address, target));
+    let mut replies = vec![Evidence::Store(first)];
+    for store in join_all(queries).await.into_iter().flatten() {
+        replies.push(Evidence::Store(store));
+    }
 
     // So many logins at once can be too many, so the failed ones are repeated in turn.
-    while stores.len() < count {
+    while replies.len() < count {
         let Some(store) = identify(address, target).await else { break };
-        stores.push(store);
+        replies.push(Evidence::Store(store));
     }
-    stores
+    Sample { is_incomplete: replies.len() < count, replies }
 }
 
 fn unchecked(address: &Endpoint, replies: usize) -> FindingKind {

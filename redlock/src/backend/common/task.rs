@@ -18,9 +18,13 @@ pub(crate) struct Task {
 
 impl Task {
     pub(crate) fn start(env: &dyn Env, work: impl Future<Output = ()> + Send + 'static) -> Self {
+        Self::start_boxed(env, Box::pin(work))
+    }
+
+    fn start_boxed(env: &dyn Env, work: BoxFuture<'static, ()>) -> Self {
         let (stop, stopped) = oneshot::channel::<()>();
         env.spawn(Box::pin(async move {
-            select(stopped, std::pin::pin!(work)).await;
+            select(stopped, work).await;
         }));
         Self { _stop: stop }
     }

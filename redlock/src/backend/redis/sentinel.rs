@@ -35,7 +35,7 @@ use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
-use crate::compact::join_all;
+use crate::compact::{boxed, join_all};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 pub(super) use address_check::address_check;
@@ -64,22 +64,24 @@ pub(super) async fn find(state: &NodeState) -> Result<RedisConfig, Failure> {
 
 /// Watches the master at `current` and its replicas. Completes when most sentinels name another master, or when they
 /// contradict each other.
-pub(super) async fn watch(state: &NodeState, current: &RedisConfig) -> Failure {
-    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
-        return pending().await;
-    };
+pub(super) fn watch<'a>(state: &'a NodeState, current: &'a RedisConfig) -> BoxFuture<'a, Failure> {
+    Box::pin(async move {
+        let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
+            return pending().await;
+        };
 
-    let master = current.endpoint();
-    let successor = tokio::select! {
-        biased;
-        never = acks::request_on_demand(state, current) => match never {},
-        never = suspects::investigate(state, &master) => match never {},
-        successor = await_successor(state, master_name, sentinels, &master) => successor,
-        failure = Box::pin(agreement::until_contradicted(state, master_name, sentinels, &master)) => return failure,
-    };
+        let master = current.endpoint();
+        let successor = tokio::select! {
+            biased;
+            never = acks::request_on_demand(state, current) => match never {},
+            never = suspects::investigate(state, &master) => match never {},
+            successor = await_successor(state, master_name, sentinels, &master) => successor,
+            failure = boxed(agreement::until_contradicted(state, master_name, sentinels, &master)) => return failure,
+        };
 
-    let detail = format!("the sentinels name {successor} as the master, and no longer {master}");
-    Failure::new(NodeErrorKind::Unreachable, detail)
+        let detail = format!("the sentinels name {successor} as the master, and no longer {master}");
+        Failure::new(NodeErrorKind::Unreachable, detail)
+    })
 }
 
 /// Polls the sentinels in turn, until a majority names another master than `current`.
@@ -214,31 +216,33 @@ impl SentinelReply {
     }
 }
 
-async fn query_one(
-    state: &NodeState,
-    master_name: &str,
-    sentinel: &Endpoint,
+fn query_one<'a>(
+    state: &'a NodeState,
+    master_name: &'a str,
+    sentinel: &'a Endpoint,
     with_replicas: bool,
-) -> Result<SentinelReply, Failure> {
-    // The replicas come first. A sentinel that switches in between would name the old master, and omit the new one.
-    let list_replicas = with_replicas.then(|| vec!["replicas".into(), master_name.into()]);
-    let get_master = vec!["get-master-addr-by-name".into(), master_name.into()];
+) -> BoxFuture<'a, Result<SentinelReply, Failure>> {
+    Box::pin(async move {
+        // The replicas come first. A sentinel that switches in between would name the old master, and omit the new one.
+        let list_replicas = with_replicas.then(|| vec!["replicas".into(), master_name.into()]);
+        let get_master = vec!["get-master-addr-by-name".into(), master_name.into()];
 
-    let config = state.config.at_sentinel(sentinel);
-    let replies =
-        state.queries.send_after(&config, &state.dialer, "SENTINEL", list_replicas, get_master).await;
-    let (replicas, master) = replies.map_err(with_login_hint)?;
+        let config = state.config.at_sentinel(sentinel);
+        let replies =
+            state.queries.send_after(&config, &state.dialer, "SENTINEL", list_replicas, get_master).await;
+        let (replicas, master) = replies.map_err(with_login_hint)?;
 
-    let master = read(&master)?;
-    let denied = Risk::ListDenied(sentinel.clone());
-    if replicas.is_some() {
-        state.failover.warnings.resolve(|cause| *cause == denied);
-    } else if with_replicas && master.is_some() {
-        warn_until_resolved(state, denied);
-    }
+        let master = read(&master)?;
+        let denied = Risk::ListDenied(sentinel.clone());
+        if replicas.is_some() {
+            state.failover.warnings.resolve(|cause| *cause == denied);
+        } else if with_replicas && master.is_some() {
+            warn_until_resolved(state, denied);
+        }
 
-    let replicas = replicas.as_ref().map(MonitoredReplica::parse_all);
-    Ok(SentinelReply { master, replicas })
+        let replicas = replicas.as_ref().map(MonitoredReplica::parse_all);
+        Ok(SentinelReply { master, replicas })
+    })
 }
 
 /// Whether the sentinel has no master of another name. It may have got ours since its last reply.

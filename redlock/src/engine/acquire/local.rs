@@ -15,6 +15,7 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, select_all};
 
 use super::{Acquired, Acquisition, LocalPlace};
+use crate::compact::boxed;
 use crate::engine::deadline::{before, reached};
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::{Lease, RoundError};
@@ -60,7 +61,7 @@ impl Acquisition<'_> {
                 HeadView::Held(leases) => self.wait_for_holders(&head, &leases).await,
                 HeadView::Yield(_) if self.may_skip_pause(&head) => break,
                 HeadView::Yield(until) => {
-                    Box::pin(before(self.env(), Some(until), head.changed())).await;
+                    boxed(before(self.env(), Some(until), head.changed())).await;
                 }
                 HeadView::Free => break,
             }
@@ -196,7 +197,7 @@ impl Acquisition<'_> {
                 self.overflow_watches = None;
                 place.turn_within(self.request.budget(), env).await;
             } else {
-                Box::pin(before(env, pause_end, place.changed())).await;
+                boxed(before(env, pause_end, place.changed())).await;
             }
         }
     }

@@ -221,8 +221,10 @@ impl Driver {
 
     /// The reply of each node, for an error.
     pub(crate) fn report(&self, votes: impl IntoIterator<Item = NodeVote>) -> Vec<NodeReport> {
-        let votes: Vec<NodeVote> = votes.into_iter().collect();
+        self.report_votes(votes.into_iter().collect())
+    }
 
+    fn report_votes(&self, votes: Vec<NodeVote>) -> Vec<NodeReport> {
         // The end of one quarantine depends on the state of all nodes.
         let has_quarantine = votes.iter().any(NodeVote::is_quarantined);
         let snapshot = match &self.health {

@@ -21,6 +21,7 @@ use crate::backend::redis::session::{aof, script_loading};
 use crate::backend::redis::transport::connection::{self, Connection, Peer};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
+use crate::compact::boxed;
 use crate::env::lock;
 use crate::node::{Cause, NodeErrorKind};
 
@@ -28,9 +29,9 @@ use crate::node::{Cause, NodeErrorKind};
 pub(crate) async fn run(state: Arc<NodeState>) {
     let timeout = state.config.access.connect_timeout;
     let connection =
-        || async { state.dialer.on_failure(confirm_unmatched(|| Box::pin(connect_and_serve(&state))).await) };
+        || async { state.dialer.on_failure(confirm_unmatched(|| boxed(connect_and_serve(&state))).await) };
     let connected = keep_connected(&*state.env, timeout, &state.telemetry, &state.connectivity, connection);
-    join3(connected, sentinel::confirm_grants(&state), sentinel::follow_releases(&state)).await;
+    join3(connected, boxed(sentinel::confirm_grants(&state)), boxed(sentinel::follow_releases(&state))).await;
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.
@@ -173,7 +174,7 @@ async fn serve(
     connection: &Arc<Connection>,
     valid_for: Option<Duration>,
 ) -> Failure {
-    let mut unusable = Box::pin(until_unusable(state, config, connection, valid_for));
+    let mut unusable = boxed(until_unusable(state, config, connection, valid_for));
     loop {
         let request = match select(std::pin::pin!(connection.control.next()), &mut unusable).await {
             Either::Left((request, _)) => request,
@@ -209,7 +210,7 @@ async fn until_unusable(
         let _ = read_clock(state, connection).await;
         Ok(())
     };
-    let ping_anew = || reacts_anew(&state.dialer, config);
+    let ping_anew = || boxed(reacts_anew(&state.dialer, config));
     let silent = until_silent(
         &*state.env,
         &state.config.access,
@@ -225,7 +226,7 @@ async fn until_unusable(
         why = connection.ended() => why,
         why = silent => why,
         why = sentinel::watch(state, config) => why,
-        why = until_moved(state, config, connection) => why,
+        why = boxed(until_moved(state, config, connection)) => why,
         never = aof::keep_signed(state) => match never {},
         never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => match never {},
     }

@@ -31,7 +31,7 @@ use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::{Connection, Outcome};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
-use crate::compact::join_all;
+use crate::compact::{boxed, join_all};
 use crate::env::lock;
 use crate::id::{Instant, LockName};
 use crate::node::{NodeErrorKind, ShutdownHold};
@@ -99,7 +99,7 @@ pub(crate) async fn follow_releases(state: &NodeState) -> Infallible {
             continue;
         };
 
-        let is_stable = Box::pin(settle(state, &mut open)).await;
+        let is_stable = boxed(settle(state, &mut open)).await;
         if !is_stable {
             let age = state.env.now().saturating_since(oldest);
             sleep(&*state.env, (age / 4).clamp(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE)).await;

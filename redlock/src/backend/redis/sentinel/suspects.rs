@@ -18,7 +18,7 @@ use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
-use crate::compact::join_all;
+use crate::compact::{boxed, join_all};
 use crate::node::Cause;
 use crate::protocol::safety::failover::Gap;
 use crate::protocol::safety::failover::suspect::{Inquiry, SentinelReport};
@@ -36,7 +36,7 @@ pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> Infalli
         tokio::select! {
             biased;
             () = state.failover.inquiry_due.notified() => {}
-            () = Box::pin(run_round(state, master)) => {}
+            () = boxed(run_round(state, master)) => {}
         }
     }
 }

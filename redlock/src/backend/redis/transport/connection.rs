@@ -229,17 +229,19 @@ impl Connection {
     }
 
     /// Calls a script, and reacts to its reply.
-    pub(crate) async fn call_script(&self, call: ScriptCall) -> Outcome<ScriptReply> {
-        match self.call_numbered(call).await {
-            Outcome::Replied(frame) => {
-                let reply = ScriptReply::of_one(&frame);
-                self.handle(&reply);
-                Outcome::Replied(reply)
+    pub(crate) fn call_script(&self, call: ScriptCall) -> BoxFuture<'_, Outcome<ScriptReply>> {
+        Box::pin(async move {
+            match self.call_numbered(call).await {
+                Outcome::Replied(frame) => {
+                    let reply = ScriptReply::of_one(&frame);
+                    self.handle(&reply);
+                    Outcome::Replied(reply)
+                }
+                Outcome::NotSent(why) => Outcome::NotSent(why),
+                Outcome::Lost(why) => Outcome::Lost(why),
+                Outcome::GivenUp(waited) => Outcome::GivenUp(waited),
             }
-            Outcome::NotSent(why) => Outcome::NotSent(why),
-            Outcome::Lost(why) => Outcome::Lost(why),
-            Outcome::GivenUp(waited) => Outcome::GivenUp(waited),
-        }
+        })
     }
 
     /// Sends an operation behind all earlier requests, alone or in a batch.

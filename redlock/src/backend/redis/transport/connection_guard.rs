@@ -25,6 +25,9 @@ pub(crate) struct ConnectionGuard {
     _reader: Task,
 }
 
+/// Only the main connection of a node samples its clock.
+fn ignore_clock(_micros: u64, _sent: Instant) {}
+
 impl ConnectionGuard {
     pub(crate) fn start(
         dialer: &Dialer,
@@ -36,15 +39,17 @@ impl ConnectionGuard {
     }
 
     /// Opens a further connection to a server that is known to be a Redis, and logs in.
-    pub(crate) async fn open(
-        dialer: &Dialer,
-        config: &RedisConfig,
-        credentials: Option<&Credentials>,
-    ) -> Result<Self, Failure> {
-        let (connection, reader) = connection::open(config, dialer).await?;
-        let opened = Self::start(dialer, connection, reader, |_, _| ());
-        opened.log_in(dialer, credentials).await?;
-        Ok(opened)
+    pub(crate) fn open<'a>(
+        dialer: &'a Dialer,
+        config: &'a RedisConfig,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<Self, Failure>> {
+        Box::pin(async move {
+            let (connection, reader) = connection::open(config, dialer).await?;
+            let opened = Self::start(dialer, connection, reader, ignore_clock);
+            opened.log_in(dialer, credentials).await?;
+            Ok(opened)
+        })
     }
 
     /// Connects to one of the addresses of `server`, and logs in. Also returns the address that was reached.
@@ -57,7 +62,7 @@ impl ConnectionGuard {
         Box::pin(async move {
             let (stream, address) = dialer.open_at(server, addresses).await?;
             let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
-            let opened = Self::start(dialer, connection, reader, |_, _| ());
+            let opened = Self::start(dialer, connection, reader, ignore_clock);
 
             if let Err(failure) = opened.verify_protocol(dialer).await {
                 // A server that has never replied may need another scheme.

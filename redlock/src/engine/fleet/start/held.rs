@@ -33,7 +33,11 @@ pub(crate) async fn warn_of_held_locks(driver: &Driver) {
         .cloned()
         .collect();
     let lists = held_locks(&*driver.env, &used, driver.node_timeout).await;
-    let held: BTreeSet<_> = lists.into_iter().filter_map(Result::ok).flatten().collect();
+
+    let mut held = BTreeSet::new();
+    for names in lists.into_iter().filter_map(Result::ok) {
+        held.extend(names);
+    }
     if held.is_empty() {
         return;
     }
