@@ -106,7 +106,7 @@ impl NodeClock {
 
     /// Call this when another server with its own clock replies from now on. Deadlines in the time of the
     /// previous server are kept.
-    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "nobody else changes servers"))]
+    #[cfg_attr(not(any(test, feature = "redis")), expect(dead_code, reason = "nobody else changes servers"))]
     pub(crate) fn begin_anew(&mut self) {
         self.sample = None;
         self.latest = None;
@@ -114,7 +114,10 @@ impl NodeClock {
 
     /// The node's time when ours is `now`, in microseconds. It may be slightly too early. `None` before the
     /// first sample.
-    #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "nobody else has nodes of nodes"))]
+    #[cfg_attr(
+        not(any(test, feature = "redis")),
+        expect(dead_code, reason = "nobody else has nodes of nodes")
+    )]
     pub(crate) fn at(&self, now: Instant) -> Option<u64> {
         self.sample.map(|sample| shift(now, sample.offset))
     }
