@@ -30,8 +30,8 @@
 //! Draw a new kind of fault with `World::side_dice`, so that most seeds keep their runs. Give each fault that a seed
 //! has found a scripted test in `past_faults/`.
 //!
-//! `seeds/mutants.rs` keeps a failing seed for each safeguard, and one for `init --force`. If those tests get
-//! slow after a change, `./run-tests --quick mutants -- --nocapture` prints the new seeds.
+//! `known_seeds.rs` keeps a failing seed for each safeguard. If a change outdates one, `./run-tests --quick mutants`
+//! fails and names a new seed.
 
 mod address;
 mod call;
