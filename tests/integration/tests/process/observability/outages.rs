@@ -108,6 +108,10 @@ fn dead_master_of_sentinels_is_logged_once() {
         let group = steady_sentinels(RedisSentinels::start().unwrap());
         let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, group.sentinel_addresses()).unwrap();
         let master = group.master().unwrap();
+
+        // A replica that reconnects later than the client would get its own warning.
+        group.servers().skip(1).for_each(RedisServer::kill);
+
         assert_outage_is_logged_once(patient().redis(config), || master.kill(), || master.restart().unwrap());
     });
 }
