@@ -30,8 +30,11 @@ pub(super) fn a_node_lags(stage: &Stage) {
     let fleet = fleet(3);
     let links: Vec<_> = fleet.iter().map(|server| faulty(server, false)).collect();
     let builder = Locks::builder().restart_guard(false).ttl(support::LONG).node_timeout(support::LONG);
-    let locks = stage.build(links.iter().fold(builder, |builder, link| builder.node(link.clone())));
+
+    // If another node were still connecting or unchecked, the first round would wait for the hung one.
+    let locks = stage.init(links.iter().fold(builder, |builder, link| builder.node(link.clone())));
     links[0].hang();
+
     let (node, lock) = (locks.nodes()[0].address(), locks.lock(stage.name("often")));
     eventually("the lag is reported", || {
         (0..50).for_each(|_| block_on(lock.run(async |_| ())).unwrap());
