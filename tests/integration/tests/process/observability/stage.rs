@@ -28,16 +28,7 @@ impl Stage {
         metrics::with_local_recorder(&self.recorder, || block_on(builder.build())).unwrap()
     }
 
-    /// As [`build`](Self::build), and waits for every node. A start needs only a quorum.
-    pub(crate) fn connect(&self, builder: LocksBuilder) -> Locks {
-        let locks = self.build(builder);
-        eventually("every node replies", || {
-            locks.nodes().iter().all(|node| block_on(node.clone().probe()).is_ok())
-        });
-        locks
-    }
-
-    /// As [`build`](Self::build), with every node admitted.
+    /// As [`build`](Self::build), with every node checked and admitted. A start needs only a quorum.
     pub(crate) fn init(&self, builder: LocksBuilder) -> Locks {
         metrics::with_local_recorder(&self.recorder, || block_on(builder.init())).unwrap()
     }

@@ -15,7 +15,7 @@ use super::{MAX_TTL, OUTLASTS_STALL, Stage, await_key, faulty, first, fleet};
 /// A leadership is won, refused to a rival, resigned, lost and kept too long. Other campaigns fail.
 pub(super) fn leaders_come_and_go(stage: &Stage) {
     let fleet = fleet(3);
-    let locks = stage.connect(support::builder(&fleet));
+    let locks = stage.init(support::builder(&fleet));
     let name = stage.name("chief");
     let chief = [("election", name.as_str())];
     let election = stage.election(&locks, "chief").on_overrun(|_| ());

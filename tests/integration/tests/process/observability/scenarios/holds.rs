@@ -45,7 +45,7 @@ fn extended_in_vain(guard: &LockGuard) {
 /// A majority was flushed.
 pub(super) fn keys_are_lost(stage: &Stage) {
     let fleet = fleet(3);
-    let locks = stage.connect(support::builder(&fleet));
+    let locks = stage.init(support::builder(&fleet));
     let guard = held_everywhere(&locks, &fleet, &stage.name("missing"));
     first(&fleet, 2).for_each(|server| drop(server.command(&["FLUSHALL"]).unwrap()));
     extended_in_vain(&guard);
@@ -56,7 +56,7 @@ pub(super) fn keys_are_lost(stage: &Stage) {
 /// A majority has another owner.
 pub(super) fn somebody_else_has_it(stage: &Stage) {
     let fleet = fleet(3);
-    let locks = stage.connect(support::builder(&fleet));
+    let locks = stage.init(support::builder(&fleet));
     let guard = held_everywhere(&locks, &fleet, &stage.name("superseded"));
     for server in first(&fleet, 2) {
         server
@@ -127,7 +127,7 @@ pub(super) fn renewal_is_limited(stage: &Stage) {
 /// The keys were deleted without the holder noticing.
 pub(super) fn keys_are_gone_at_release(stage: &Stage) {
     let fleet = fleet(3);
-    let locks = stage.connect(support::builder(&fleet));
+    let locks = stage.init(support::builder(&fleet));
     let guard = held_everywhere(&locks, &fleet, &stage.name("gone"));
     fleet.iter().for_each(|server| {
         drop(server.command(&["DEL", &format!("redlock:{}", stage.name("gone"))]).unwrap())

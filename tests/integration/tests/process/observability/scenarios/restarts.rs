@@ -13,7 +13,7 @@ use super::{MAX_TTL, OUTLASTS_STALL, Stage, faulty, fleet, guarded};
 /// One node of three is killed, and tried again several times, before it is back.
 pub(super) fn a_node_goes_and_comes_back(stage: &Stage) {
     let fleet = fleet(3);
-    let locks = stage.connect(support::builder(&fleet));
+    let locks = stage.init(support::builder(&fleet));
     let server = fleet.server(0);
     let node = server.address();
     server.kill();

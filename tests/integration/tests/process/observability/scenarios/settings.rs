@@ -78,7 +78,7 @@ pub(super) fn duplicate_server_is_reported_once(stage: &Stage) {
     };
     let builder = Locks::builder().restart_guard(false).node_timeout(support::NODE_TIMEOUT);
     let locks =
-        stage.connect(reached_at.iter().fold(builder, |builder, address| builder.redis(config(address))));
+        stage.init(reached_at.iter().fold(builder, |builder, address| builder.redis(config(address))));
     network.proxy(0, 0).lead_to(&addresses[1]);
     network.proxy(0, 0).reset();
     let reports = || {
@@ -156,8 +156,8 @@ pub(super) fn idle_client_reports_a_full_node(stage: &Stage) {
 pub(super) fn eviction_at_run_time_is_reported_once(stage: &Stage) {
     const UNSAFE: &str = "node has become unsafe, and its votes still count";
     let fleet = fleet(3);
-    let _locks = stage.connect(support::builder(&fleet));
-    let _tolerant = Stage::new().connect(support::builder(&fleet).allow_eviction(true));
+    let _locks = stage.init(support::builder(&fleet));
+    let _tolerant = Stage::new().init(support::builder(&fleet).allow_eviction(true));
     let [first, second, third] = [0, 1, 2].map(|index| fleet.server(index));
     let set = |server: &RedisServer, policy| {
         server.command(&["CONFIG", "SET", "maxmemory", "1gb"]).unwrap();
