@@ -8,7 +8,7 @@ use super::coverage::{Coverage, lacks_release};
 use super::cut_off::{cut_off_halves, cut_off_holder};
 use super::limits::Place;
 use super::sizing::{FULL_RUN_TTLS, SHORT_FAULT};
-use super::steps::RESET_INTERVAL;
+use super::steps::{Check, RESET_INTERVAL};
 use super::stop::stop_holder;
 use super::trial::{Trial, short_length};
 use super::{ClientControl, FaultKind, Injection, Plan, Player, Prolongation, Scope, schedule};
@@ -335,21 +335,33 @@ impl<'a> Checklist<'a> {
         });
     }
 
-    /// Stalls a client once between each kind of read and the write that depends on it.
+    /// Stalls a client between each kind of read and the write that depends on it.
     fn stall_at_checks(&mut self) -> Flow {
         if !self.has(FaultKind::Stall) {
             return Ok(());
         }
 
         for check in self.player.steps.checks().into_iter().take(MAX_STALLED_CHECKS) {
+            self.stall_at_check(check)?;
+        }
+        Ok(())
+    }
+
+    /// Repeats a stall that has delayed too few writes. A lock may be on a bare majority, above all after a split.
+    fn stall_at_check(&mut self, check: Check) -> Flow {
+        let trial = Trial::Kind(FaultKind::Stall);
+
+        for _ in 0..=RETRIES {
             self.wait_for_hold()?;
 
-            let trial = Trial::Kind(FaultKind::Stall);
             let parts = self.draw(trial, short_length(self.plan));
-            for planned in self.player.enqueue(&parts) {
-                self.player.steps.stall_at_check(check, &planned, &mut self.player.executor);
-            }
+            let Some(planned) = self.player.enqueue(&parts).pop_front() else { break };
+            let hit = self.player.steps.stall_at_check(check, &planned, &mut self.player.executor);
             self.observe_aftermath(trial);
+
+            if !hit.is_some_and(|hit| hit.is_partial) {
+                break;
+            }
         }
         Ok(())
     }

@@ -12,7 +12,8 @@ use std::time::{Duration, Instant};
 
 use redlock_testkit::network::Direction;
 
-use self::checks::{Check, Phase};
+pub(super) use self::checks::Check;
+use self::checks::Phase;
 use self::tracker::{Caught, Role, Step, Tracker, Trap};
 use super::executor::Executor;
 use super::sizing::SHORT_FAULT;
@@ -30,6 +31,13 @@ const ROUND_TRIP: Duration = Duration::from_millis(10);
 
 /// A brief cut resets its connections this often, so that no client waits for a long timeout.
 pub(super) const RESET_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A fault that has met a client at its step.
+pub(super) struct Hit {
+    role: Role,
+    /// Whether the late messages were for too few nodes to break a lock.
+    pub(super) is_partial: bool,
+}
 
 pub(super) struct Steps<'a> {
     injector: &'a Injector<'a>,
@@ -59,18 +67,23 @@ impl<'a> Steps<'a> {
     }
 
     /// Injects and repairs a fault. Nothing is recorded unless a client reaches the step in time.
-    fn run(&mut self, planned: &Injection, executor: &mut Executor<'_>) -> Option<Role> {
+    fn run(&mut self, planned: &Injection, executor: &mut Executor<'_>) -> Option<Hit> {
         let step = match planned.kind {
             FaultKind::LateGrant => Step::Grant,
             FaultKind::LateRelease => Step::Release,
             _ => Step::GrantOrCheck,
         };
 
-        self.run_at(step, planned, executor)
+        self.inject_at_trap(self.tracker.arm(step), self.plan.ttl * 3 / 2, planned, executor)
     }
 
     /// Runs a fault of the checklist.
     pub(super) fn run_trial(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
+        // The renewal comes first, because a handover ends the long hold.
+        if planned.kind == FaultKind::Stall {
+            self.stall_once_at_renewal(planned, executor);
+        }
+
         if self.needs_handover(planned.kind) {
             self.run_at_handover(planned, executor);
         } else {
@@ -118,10 +131,15 @@ impl<'a> Steps<'a> {
     }
 
     /// Stalls a client between a read and the write that depends on it.
-    pub(super) fn stall_at_check(&mut self, check: Check, planned: &Injection, executor: &mut Executor<'_>) {
+    pub(super) fn stall_at_check(
+        &mut self,
+        check: Check,
+        planned: &Injection,
+        executor: &mut Executor<'_>,
+    ) -> Option<Hit> {
         // A leader releases only when it exits. `late-release` delays that write.
         if check.phase == Phase::Releasing && self.has_leader() {
-            return;
+            return None;
         }
 
         let ttl = self.plan.ttl;
@@ -139,7 +157,7 @@ impl<'a> Steps<'a> {
 
         // A renewal needs a long hold, which may have to begin first.
         let timeout = if check.phase == Phase::Holding { 3 * ttl } else { ttl * 3 / 2 };
-        self.inject_at_trap(trap, timeout, planned, executor);
+        self.inject_at_trap(trap, timeout, planned, executor)
     }
 
     /// Runs a fault of a random schedule, amid the variants for programs with renewals or tokens.
@@ -150,7 +168,7 @@ impl<'a> Steps<'a> {
             self.stall_at_renewal(planned, executor);
         }
 
-        let role = self.run(planned, executor);
+        let role = self.run(planned, executor).map(|hit| hit.role);
         self.cut_each_node(planned, executor);
         if planned.kind != FaultKind::Stall {
             return;
@@ -170,8 +188,8 @@ impl<'a> Steps<'a> {
         }
 
         self.stall_before_acquires(planned, executor);
-        if self.needs_renewal_stall() {
-            self.stall_at_renewal(planned, executor);
+        if self.has_leader() {
+            self.stall_once_at_renewal(planned, executor);
         }
     }
 
@@ -193,9 +211,24 @@ impl<'a> Steps<'a> {
             && self.has_leader()
     }
 
+    /// Any renewal is reason enough: the checklist ends most long holds before their first one.
+    fn stall_once_at_renewal(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
+        if self.renewal_stalls == 0 && (self.tracker.has_renewals() || self.is_long_hold_open()) {
+            self.stall_at_renewal(planned, executor);
+        }
+    }
+
     fn stall_at_renewal(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
+        let ttl = self.plan.ttl;
         let stall = Injection { id: executor.new_id(), kind: FaultKind::Stall, ..planned.clone() };
-        self.run_at(Step::Renewal, &stall, executor);
+        let trap = self.tracker.arm(Step::Renewal);
+
+        // A renewal needs a long hold, which may have to begin first.
+        let timeout = if self.has_long_holds() { 3 * ttl } else { ttl / 2 };
+        executor.wait_until(timeout, || trap.caught().is_some());
+        executor.wait_until(ttl / 2, || trap.caught().is_some() || !self.is_long_hold_open());
+
+        self.inject_at_trap(trap, Duration::ZERO, &stall, executor);
     }
 
     /// Lets each node in turn miss a whole hold, once in a run. In the end only one node has seen the highest
@@ -307,19 +340,6 @@ impl<'a> Steps<'a> {
         Some(has_next_holder && self.tracker.last_holder() == Some(caught.client) && overtakers >= 2)
     }
 
-    /// Returns the role of the message at which a client was caught.
-    fn run_at(&mut self, step: Step, planned: &Injection, executor: &mut Executor<'_>) -> Option<Role> {
-        let ttl = self.plan.ttl;
-        // A renewal needs a long hold, which may have to begin first.
-        let timeout = match step {
-            Step::Renewal if self.has_long_holds() => 3 * ttl,
-            Step::Renewal => ttl / 2,
-            _ => ttl * 3 / 2,
-        };
-
-        self.inject_at_trap(self.tracker.arm(step), timeout, planned, executor)
-    }
-
     /// Waits for a client in the trap, and injects and repairs its fault.
     fn inject_at_trap(
         &mut self,
@@ -327,7 +347,7 @@ impl<'a> Steps<'a> {
         timeout: Duration,
         planned: &Injection,
         executor: &mut Executor<'_>,
-    ) -> Option<Role> {
+    ) -> Option<Hit> {
         let ttl = self.plan.ttl;
         let is_stall = planned.kind == FaultKind::Stall;
 
@@ -353,9 +373,10 @@ impl<'a> Steps<'a> {
             kill(caught.client, planned, executor);
         }
 
+        let is_partial = trap.as_ref().is_some_and(Trap::holds_minority);
         drop(trap);
         executor.end(injection.ends());
-        Some(caught.role)
+        Some(Hit { role: caught.role, is_partial })
     }
 
     fn wait_for_next_holder(&self, caught: &Caught, executor: &Executor<'_>) {

@@ -142,6 +142,10 @@ impl Tracker {
         locked(&self.0).clients.iter().all(|client| client.holds.is_empty())
     }
 
+    pub(super) fn has_renewals(&self) -> bool {
+        locked(&self.0).renewals > 0
+    }
+
     /// Whether the program renews regularly, and not only the few holds that a fault has extended.
     pub(super) fn has_long_holds(&self) -> bool {
         let state = locked(&self.0);
@@ -160,6 +164,14 @@ impl Trap {
             TrapState::Holding { caught, .. } => Some(caught.clone()),
             TrapState::Idle | TrapState::Armed(_) => None,
         }
+    }
+
+    /// Whether messages wait for less than half of the caught client's nodes. Those before the catch have passed.
+    pub(super) fn holds_minority(&self) -> bool {
+        let state = locked(&self.0);
+        let TrapState::Holding { caught, nodes, .. } = &state.trap else { return false };
+
+        2 * nodes.len() < state.clients[caught.client].used_nodes()
     }
 }
 
@@ -489,8 +501,12 @@ mod tests {
         Tracker::new(1, 1, Duration::from_secs(600))
     }
 
-    /// Passes each command and its reply, which is 1.
     fn send(tracker: &Tracker, commands: &[&str]) {
+        send_to(0, tracker, commands);
+    }
+
+    /// Passes each command and its reply, which is 1.
+    fn send_to(node: usize, tracker: &Tracker, commands: &[&str]) {
         for text in commands {
             let mut arguments: Vec<_> = text.split(' ').map(str::to_owned).collect();
             let name = arguments.remove(0);
@@ -501,7 +517,7 @@ mod tests {
             for reply in [None, Some(reply)] {
                 locked(&tracker.0).on_message(&Message {
                     client: 0,
-                    node: 0,
+                    node,
                     connection: 0,
                     at: redlock::Instant::now(),
                     stage: Stage::Received,
@@ -540,5 +556,20 @@ mod tests {
         let trap = tracker.arm(Step::Check(tracker.checks()[0].id));
         send(&tracker, &["GET job", "GET job", "DEL job"]);
         assert_eq!(trap.caught().unwrap().role, Role::CheckedWrite);
+    }
+
+    #[test]
+    fn write_to_a_bare_majority_is_held_for_a_minority() {
+        let tracker = Tracker::new(1, 5, Duration::from_secs(600));
+        let delete_on = |node| send_to(node, &tracker, &["GET job", "GET job", "GET job", "DEL job"]);
+        (0..5).for_each(delete_on);
+
+        for (nodes, is_minority) in [(3, true), (4, true), (5, false)] {
+            let trap = tracker.arm(Step::Check(tracker.checks()[0].id));
+            (0..nodes).for_each(delete_on);
+
+            assert!(trap.caught().is_some());
+            assert_eq!(trap.holds_minority(), is_minority, "{nodes} nodes");
+        }
     }
 }

@@ -160,6 +160,16 @@ fn stopped_leader_shows_its_acquire_and_release() {
 }
 
 #[test]
+#[ignore = "second tier: depends on chance"]
+fn leader_is_stalled_at_a_renewal_before_its_handover() {
+    let options = "--nodes 1 --faults client-stop,stall";
+    let log = assert_leader_breaks("mutual_exclusion", options, "renew-with-set");
+
+    let first_stall = log.lines().find(|line| line.contains("stall: client")).unwrap();
+    assert!(first_stall.contains("(at the renewal by SET)"), "{log}");
+}
+
+#[test]
 #[ignore = "second tier: needs real time"]
 fn renewal_that_adds_to_the_ttl_fails() {
     assert_leader_breaks("liveness", "--nodes 1 --faults reset", "renewal-adds-ttl");
