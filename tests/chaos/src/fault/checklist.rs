@@ -22,6 +22,8 @@ const REPEAT_TTLS: u32 = 14;
 const STOPS: usize = 5;
 /// The most kinds of reads that get a stall.
 const MAX_STALLED_CHECKS: usize = 4;
+/// The most stalls for each of them.
+const STALLS_PER_CHECK: usize = 2;
 /// The pace of fewer handovers says too little about the rest of the run.
 const PACE_HANDOVERS: usize = 2;
 
@@ -351,7 +353,7 @@ impl<'a> Checklist<'a> {
     fn stall_at_check(&mut self, check: Check) -> Flow {
         let trial = Trial::Kind(FaultKind::Stall);
 
-        for _ in 0..=RETRIES {
+        for _ in 0..STALLS_PER_CHECK {
             self.wait_for_hold()?;
 
             let parts = self.draw(trial, short_length(self.plan));

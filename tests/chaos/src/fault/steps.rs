@@ -18,6 +18,7 @@ use self::tracker::{Caught, Role, Step, Tracker, Trap};
 use super::executor::Executor;
 use super::sizing::SHORT_FAULT;
 use super::stop::{GRACE_PERIOD, begin_stop, finish_stop};
+use super::trial::short_length;
 use super::{FaultKind, Figures, Injection, Injector, Plan, Prolongation};
 use crate::history::Target;
 
@@ -105,9 +106,11 @@ impl<'a> Steps<'a> {
         let step = if planned.kind == FaultKind::LateRelease { Step::Release } else { Step::FirstGrant };
         self.tried_at_handover.insert(planned.kind);
 
-        // A short hold ends by itself.
+        // A short hold ends by itself. One that the previous fault still extends cannot be stopped yet.
         let trap = self.tracker.arm(step);
-        executor.wait_until(ttl * 3 / 2, || trap.caught().is_some() || self.is_long_hold_open());
+        executor.wait_until(ttl * 3 / 2, || {
+            trap.caught().is_some() || self.is_long_hold_open() && !clients.working_holders().is_empty()
+        });
 
         let mut timeout = Duration::ZERO;
         if trap.caught().is_none()
@@ -213,8 +216,16 @@ impl<'a> Steps<'a> {
 
     /// Any renewal is reason enough: the checklist ends most long holds before their first one.
     fn stall_once_at_renewal(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
-        if self.renewal_stalls == 0 && (self.tracker.has_renewals() || self.is_long_hold_open()) {
-            self.stall_at_renewal(planned, executor);
+        let may_renew = self.tracker.has_renewals() || self.is_long_hold_open();
+        if self.renewal_stalls > 0 || !may_renew {
+            return;
+        }
+
+        self.stall_at_renewal(planned, executor);
+
+        // The stalled client needs time to show its bug, before the next fault stops its successor.
+        if self.renewal_stalls > 0 {
+            executor.sleep(short_length(self.plan) / 2);
         }
     }
 
