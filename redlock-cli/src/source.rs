@@ -52,19 +52,20 @@ fn nodes_help() -> String {
 pub(crate) struct Source {
     #[arg(long, value_name = "URL,...", conflicts_with = "config", help = nodes_help())]
     nodes: Option<String>,
-    /// The configuration file of the clients
+    /// The clients' configuration file
     ///
-    /// A lock has the key PREFIX:NAME. So prefix a with name b:c is the same lock as prefix a:b with name c.
+    /// A lock has the key PREFIX:NAME, so prefix a with name b:c is the same lock as prefix a:b with name c.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// A file with the password of all nodes that have none in their URL or in the configuration
+    /// A file with the password for all nodes that have none in their URL or in the configuration
     ///
-    /// The file is read for each new connection, so the password can change. REDLOCK_PASSWORD_FILE names such a file too.
-    /// The password can also be in REDLOCK_PASSWORD, which the command that runs under a lock does not inherit. Do not write it into the
-    /// command line, which other users can read.
+    /// The file is read for each new connection, so the password can change. REDLOCK_PASSWORD_FILE names such
+    /// a file too. The password can also be in REDLOCK_PASSWORD, which the command that runs under a lock
+    /// does not inherit. Do not put it on the command line, which other users can read.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it [default: that of the configuration, or 0]
+    /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it [default: from the
+    /// configuration, or 0]
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u64)))]
     node_set: Option<u64>,
     /// Use a Redis address as the endpoint of a whole Cluster, which can lose locks in a failover
@@ -73,17 +74,18 @@ pub(crate) struct Source {
     /// Accept a Redis that evicts keys, and so can lose locks when its memory is full
     #[arg(long)]
     allow_eviction: bool,
-    /// Let a Redis with `appendfsync always` grant at once after a restart (trustAof)
+    /// Let a Redis with `appendfsync always` grant locks immediately after a restart (trustAof)
     ///
-    /// The default is REDLOCK_TRUST_AOF (true or false), or else the value of the configuration file. Set it on every
-    /// client: one without it starts a quarantine if it reaches a restarted server first. `redlock doctor` says what the servers need.
+    /// The default is REDLOCK_TRUST_AOF (true or false), or else the value in the configuration file. Set it
+    /// on every client: one without it starts a quarantine if it reaches a restarted server first.
+    /// `redlock doctor` shows what the servers need.
     #[arg(long)]
     trust_aof: bool,
     /// The longest TTL of any client (maxExpiration): 30s, 1m30s; a plain number is seconds
     ///
-    /// The default is REDLOCK_MAX_EXPIRATION, or else the value of the configuration file. With only a list of
-    /// nodes it is read from them. They forget it if all of them restart, so a lock is then valid for at most
-    /// 30 s after each renewal, whatever its TTL.
+    /// The default is REDLOCK_MAX_EXPIRATION, or else the value in the configuration file. With only a list
+    /// of nodes it is read from them. They forget it if all of them restart, so a lock is then valid for at
+    /// most 30 s after each renewal, whatever its TTL.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_ttl: Option<Duration>,
 }
@@ -193,12 +195,13 @@ impl Source {
 pub(crate) struct LockSource {
     #[command(flatten)]
     source: Source,
-    /// Lock only between the processes of this user on this machine; this needs no nodes
+    /// Lock only between the processes of this user on this machine; no nodes are required
     ///
-    /// A reboot frees all these locks. Fencing tokens keep rising, unless the clock was set back.
+    /// A reboot frees all these locks. Fencing tokens keep increasing unless the clock was set back.
     #[arg(long, conflicts_with_all = ["nodes", "config", "cluster", "allow_eviction", "trust_aof", "max_ttl"])]
     local: bool,
-    /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds [default: that of the configuration]
+    /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds [default: from
+    /// the configuration]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ttl: Option<Duration>,
 }

@@ -31,8 +31,9 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) struct TelemetryArgs {
     /// Write metrics to this file, for node_exporter's textfile collector (*.prom)
     ///
-    /// Counters continue from run to run. Each name needs its own file, and its metrics have the label lock="NAME". The alerts in examples/deploy
-    /// use these metrics. Every user may read the file. A full disk causes only a warning.
+    /// Counters persist across runs. Each name needs its own file, and its metrics have the label
+    /// lock="NAME". The alerts in examples/deploy use these metrics. The file is world-readable. A full disk
+    /// causes only a warning.
     #[arg(long, value_name = "FILE", hide = !cfg!(feature = "metrics"))]
     metrics_file: Option<PathBuf>,
     /// Write a log to stderr, as text or JSON lines; with --verbose it includes failed attempts

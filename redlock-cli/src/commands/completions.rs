@@ -9,7 +9,7 @@ use crate::commands::Cli;
 use crate::output;
 use crate::parse::Lenient;
 
-/// Print the completions of a shell
+/// Print shell completions
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

@@ -36,11 +36,12 @@ pub(crate) use worker::{Args as WorkerArgs, run as run_worker};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
-/// See the lock work: contenders count under it while Redis servers are killed
+/// See the lock in action: clients increment a counter while Redis servers are killed
 ///
-/// The demo starts its own Redis servers on free ports. Contenders in several processes increment a number in a file, which only the lock protects.
-/// Meanwhile a minority of the servers is killed. The demo succeeds if no increment was lost, no two holders overlapped, and every contender
-/// has finished. Without redis-server on this machine, the nodes are in this process.
+/// The demo starts its own Redis servers on free ports. Contenders in several processes increment a number in
+/// a file, which only the lock protects. Meanwhile a minority of the servers is killed. The demo succeeds if
+/// no increment was lost, no two holders overlapped, and every contender has finished. If redis-server is not
+/// installed, the demo uses in-process nodes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -50,10 +51,10 @@ Examples:
 
 Exit codes: 0 success, 1 failure, 64 usage, 128 + N ended by signal N (Ctrl-C: 130)")]
 pub(crate) struct Args {
-    /// Contenders in all processes together
+    /// Total number of contenders across all processes
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = range(1, 10_000))]
     contenders: u32,
-    /// Increments of each contender
+    /// Increments per contender
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = range(1, 100_000))]
     rounds: u32,
     /// Processes that share the contenders; with --in-process, clients in this process
@@ -62,13 +63,13 @@ pub(crate) struct Args {
     /// Redis servers to start
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = range(1, 63))]
     nodes: u32,
-    /// Nodes to kill meanwhile [default: 2, if they are a minority]
+    /// Nodes to kill during the run [default: 2, if they are a minority]
     #[arg(long, value_name = "N", value_parser = range(0, 63))]
     kill: Option<u32>,
     /// Seconds after which the demo gives up
     #[arg(long, value_name = "SECONDS", default_value_t = 60, value_parser = range(1, 86_400))]
     limit: u32,
-    /// Use nodes in this process, even if Redis is installed
+    /// Use in-process nodes, even if Redis is installed
     #[arg(long)]
     in_process: bool,
     /// Print plain lines instead of a live view
@@ -77,7 +78,7 @@ pub(crate) struct Args {
     /// Print the result as one JSON object, which `redlock man demo` describes; progress goes to stderr
     #[arg(long)]
     json: bool,
-    /// Switch a safeguard off, or the `lock` itself, to see what it is for
+    /// Disable a safeguard, or the `lock` itself, to see what it is for
     #[arg(long, value_name = "WHAT", hide = true)]
     without: Option<Without>,
 }

@@ -26,14 +26,16 @@ use crate::source::{LockSource, variables};
 use crate::terminal::{self, Colours};
 use attempt::Attempt;
 
-/// Check the nodes, and say what is wrong and what to do
+/// Check the nodes, and report problems and how to fix them
 ///
-/// The command checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. Then it says what a
-/// restart of each node costs, and which change avoids that. The last line says whether a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes no key or setting, so you can
-/// run it at any time.
+/// Checks how each node is configured, and whether the nodes are consistent with each other. Findings are
+/// listed with advice, most severe first, followed by the impact of restarting each node and how to avoid it.
+/// The last line shows whether a lock can be acquired now, and if not, why. Settings that this user may not
+/// read are reported as unknown. Without --try the command does not modify keys or settings, so you can run
+/// it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients: the checks use its TTL, maxExpiration, trustAof and node timeout.
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the clients' configuration, because the checks use its TTL, maxExpiration, trustAof and node timeout.
 
 Examples:
   redlock doctor --config etc/etc.toml
@@ -49,11 +51,11 @@ pub(crate) struct Args {
     /// Print one JSON object, which `redlock man doctor` describes
     #[arg(long)]
     json: bool,
-    /// The least severity that makes the command fail. Clients refuse to start on errors
+    /// The lowest severity that makes the command fail. Clients refuse to start on errors
     #[arg(long, value_name = "SEVERITY", value_parser = Lenient(clap::value_parser!(Threshold)), default_value = "warning")]
     fail_on: Threshold,
-    /// Also acquire and release a lock under a name of its own, and try a renewal, wake-ups, the wait queue and a
-    /// shared lock on each node
+    /// Also acquire and release a lock under a dedicated name, and test renewal, wake-ups, the wait queue and
+    /// a shared lock on each node
     #[arg(long = "try")]
     tries: bool,
 }

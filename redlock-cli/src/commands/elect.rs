@@ -39,17 +39,20 @@ const MAX_REFUSALS: u32 = 4;
 
 /// Run a command while this process is the leader
 ///
-/// Of all processes that use the same election name, one leads at a time. It runs the command, and the others wait. The command finds the
-/// election's name in REDLOCK_NAME, and the epoch of the leadership in REDLOCK_FENCING_TOKEN.
+/// Among the processes that use the same election name, one leads at a time and runs the command while the
+/// others wait. The command gets the election's name in REDLOCK_NAME, and the leader's epoch in
+/// REDLOCK_FENCING_TOKEN.
 ///
-/// If the leadership cannot be renewed, the command is stopped before the next leader starts, as by `redlock run`. Then this process
-/// campaigns again.
+/// If the leadership cannot be renewed, the command is stopped before the next leader starts, as with
+/// `redlock run`. This process then campaigns again.
 ///
-/// If the command exits by itself, this process exits with its code, and another leader takes over at once. A supervisor such as systemd can
-/// restart it. With --restart, this process resigns, waits for a second, and campaigns again.
+/// If the command exits by itself, this process exits with its code, and another leader takes over
+/// immediately. A supervisor such as systemd can restart it. With --restart, this process resigns, waits for
+/// a second, and campaigns again.
 ///
-/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. When it has exited, this process resigns and
-/// exits. That has no time limit, unless you give --stop-timeout. HUP, USR1 and USR2 are reload signals, which a standby ignores.
+/// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`. When it has
+/// exited, this process resigns and exits. There is no time limit unless you pass --stop-timeout. HUP, USR1
+/// and USR2 are reload signals, which a standby ignores.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. While too few of them can be \
@@ -61,7 +64,7 @@ Examples:
   redlock elect --check 'curl -fsS localhost:8080/health' --stop-timeout 20s scheduler -- /usr/bin/scheduler
   redlock elect --probe /run/scheduler.health       (a liveness probe)
 
-Exit codes: that of the command, 128 + N if signal N has ended it or the wait, 0 (with --probe) healthy, 1 (with --probe) not \
+Exit codes: the command's own, 128 + N if signal N ended it or the wait, 0 (with --probe) healthy, 1 (with --probe) not \
 healthy, 64 usage, 75 the check or redlock itself has failed, a process cannot be killed, or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
 cannot be executed, 127 the command does not exist")]
 pub(crate) struct Args {
@@ -75,18 +78,20 @@ pub(crate) struct Args {
     grace: Option<Duration>,
     #[command(flatten)]
     signals: SignalArgs,
-    /// How much longer than the TTL others must wait if this leader dies or is cut off [default: that of the configuration, or 0]
+    /// How much longer than the TTL others must wait if this leader dies or is cut off [default: from the
+    /// configuration, or 0]
     ///
-    /// Requests that the command has already sent can finish in this time. A leader that resigns is replaced at once. The TTL
-    /// and the delay together must not exceed maxExpiration.
+    /// Requests that the command has already sent can finish in this time. A leader that resigns is replaced
+    /// immediately. The TTL and the delay together must not exceed maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     #[command(flatten)]
     priority: priority::PriorityArgs,
-    /// A text that is shown with the leader's name, such as the leader's address
+    /// Text to show with the leader's name, such as the leader's address
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
-    /// Write the health of this process to this file about once a second, for --probe and `redlock leading`; best in memory, such as /run
+    /// Write this process's health to this file about once a second, for --probe and `redlock leading`;
+    /// prefer a tmpfs such as /run
     #[arg(long, value_name = "FILE")]
     health_file: Option<PathBuf>,
     /// Only check the process that writes this health file, as a liveness probe: 0 means healthy, 1 that it should be restarted
@@ -96,7 +101,7 @@ pub(crate) struct Args {
     check: CheckArgs,
     #[command(flatten)]
     telemetry: TelemetryArgs,
-    /// Say what happens
+    /// Report progress
     #[arg(short, long)]
     verbose: bool,
     /// The name of the election

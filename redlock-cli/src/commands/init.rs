@@ -22,22 +22,24 @@ use traces::Traces;
 /// The pause between two searches for held locks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Let new nodes grant locks at once: you confirm that nobody holds one
+/// Let new nodes grant locks immediately, by confirming that nobody holds one
 ///
-/// A restarted or flushed node may have forgotten locks. So it grants nothing until the longest TTL (maxExpiration) has passed. New servers
-/// wait too, once. This command ends the wait. Use it in development, and to change maxExpiration or the list of nodes while all clients
-/// are stopped. In production and in deploy scripts, use `redlock wait`: it admits new and restarted nodes safely.
+/// A restarted or flushed node may have forgotten locks, so it does not grant new ones until the longest TTL
+/// (maxExpiration) has passed. New servers wait too, once. This command skips the wait. Use it in
+/// development, and to change maxExpiration or the list of nodes while all clients are stopped. In production
+/// and in deploy scripts, use `redlock wait`, which admits new and restarted nodes safely.
 ///
-/// The command changes nothing while it sees a held lock. It waits up to maxExpiration for such locks to end, and then fails.
-/// It cannot see locks that all nodes have forgotten, those of other prefixes, or any on memcached or without the Redis permission +scan.
-/// A second client can get such a lock.
+/// The command changes nothing while it sees a held lock. It waits up to maxExpiration for such locks to end,
+/// and then fails. It cannot see locks that all nodes have forgotten, locks under other prefixes, or any on
+/// memcached or without the Redis permission +scan. A second client could acquire such a lock.
 ///
 /// Nodes that are already admitted with the same settings stay unchanged, so the command can be repeated.
-/// Unless a maxExpiration is given, it keeps a stored one above 30 s. Directories, etcd and ZooKeeper need no init.
+/// Unless a maxExpiration is given, it keeps a stored value above 30 s. Directories, etcd and ZooKeeper do
+/// not need init.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine can read the \
-command line, so give passwords in a file or in the environment.
+command line, so put passwords in a file or in the environment.
 
 Examples:
   redlock init --nodes redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3
@@ -48,10 +50,10 @@ reached, 78 the configuration is wrong or missing")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: Source,
-    /// Confirm that no client holds a lock, instead of being asked
+    /// Confirm that no client holds a lock, without being prompted
     #[arg(long)]
     yes: bool,
-    /// Change the nodes although they show a held lock, which can then get a second holder
+    /// Change the nodes even if they show a held lock, which can then get a second holder
     #[arg(long)]
     force: bool,
 }

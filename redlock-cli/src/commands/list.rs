@@ -15,18 +15,19 @@ use crate::permits::readable_name;
 use crate::source::LockSource;
 use crate::table::align;
 
-/// Show all locks that are held
+/// List all held locks
 ///
-/// Each line is a lock with its holder, how long it has held the lock, and how long the nodes keep the lock if it is not renewed. Nothing is
-/// changed, and no lock is taken. A lock that is taken or released meanwhile may be missing, or shown.
-/// A shared lock has one line for each reader. A second table shows the jobs of --once-per that are not due.
+/// Each line shows a lock, its holder, how long it has been held, and how long it will last without renewal.
+/// The command is read-only and does not take any lock. Locks that are acquired or released meanwhile may or
+/// may not appear. A shared lock has one line per reader. A second table shows the --once-per jobs that are
+/// not yet due.
 ///
-/// On Redis the ACL user needs the permission +scan, which locking does not need. memcached cannot list its locks. With an empty prefix, Redis and etcd
-/// list only locks with fencing tokens.
+/// On Redis the ACL user needs the +scan permission, which locking itself does not require. memcached cannot
+/// list its locks. With an empty prefix, Redis and etcd list only locks with fencing tokens.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. The configuration also sets the \
-prefix of the keys.
+key prefix.
 
 Examples:
   redlock list

@@ -17,7 +17,7 @@ use crate::output;
 
 /// Print a manual page, or write all of them
 ///
-/// Without a SUBCOMMAND, it prints the page of redlock itself, which has the exit codes of all subcommands.
+/// Without a SUBCOMMAND, this prints the main page, which lists the exit codes of all subcommands.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:

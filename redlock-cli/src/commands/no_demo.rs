@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use crate::exit::CliError;
 
-/// See the lock work (not built in; run `cargo demo` in the source)
+/// See the lock in action (not built in; run `cargo demo` in the source)
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Exit codes: 64 usage, 69 it is not built in")]
 pub(crate) struct Args {

@@ -13,31 +13,31 @@ use redlock::{BuildError, NodeSetError};
 
 use crate::exit::{self, CliError};
 
-/// Change which servers are the nodes, while locks are held
+/// Add, remove or replace nodes while locks are held
 ///
 /// Each change adds or removes one node, and gives the list of nodes a new number (nodeSet). The clients have both in their configuration. A
 /// change has two steps:
 ///
-/// 1. Run the command with --step 1. From now on, the nodes accept clients with the old list and with the new one. Restart the
-///    clients, one after the other, with the list and number that the command prints.
+/// 1. Run the command with --step 1. From now on, the nodes accept clients with either the old list or the
+///    new one. Restart the clients, one at a time, with the list and number that the command prints.
 ///
 /// 2. Run the same command with --step 2. Now the nodes refuse clients that still have the old list.
 ///
-/// A replacement is two changes, and has three steps. An interrupted step can be repeated, since its state is on the nodes. Without
-/// --step, each run takes the next step.
+/// A replacement is two changes, and has three steps. An interrupted step can be repeated, since its state is
+/// stored on the nodes. Without --step, each run takes the next step.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Give the configuration that the clients had before the change, or have now: --config, --nodes with --node-set, REDLOCK_CONFIG, or \
+Pass the configuration that the clients had before the change, or have now: --config, --nodes with --node-set, REDLOCK_CONFIG, or \
 REDLOCK_NODES with REDLOCK_NODE_SET. Never edit the list of running clients without this command. Clients with different lists \
 can hold the same lock.
 
-The command must reach every node of the old list once, so that it refuses old clients. If a node never comes back with its data, \
-say so with --gone. For the node that is removed, this is assumed. Never start such a node again with its old data.
+The command must reach every node of the old list once, so that it refuses old clients. If a node will never come back with its data, \
+declare it with --gone. For the node that is removed, this is assumed. Never start such a node again with its old data.
 
 The nodes store the plan of a change, and refuse any other change until it is finished. If a step was interrupted before it \
 opened a node, --abandon deletes the plan.
 
-Example, a dead server is replaced:
+Example of replacing a dead server:
   redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 1   (exits with 75)
       restart the clients with the list and number that it prints
   redlock nodes replace redis://10.0.0.3 redis://10.0.0.6 --config old.toml --step 2   (exits with 75)
@@ -53,7 +53,7 @@ pub(crate) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Show which list of nodes is in force, and how far a change has come
+    /// Show the active node list and the progress of any change
     Status(status::Args),
     /// Add a server
     Add(change::Add),

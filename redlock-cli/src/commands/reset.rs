@@ -12,9 +12,9 @@ use crate::self_deadlock::warn_of_self_deadlock;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::{duration, output};
 
-/// Let a job of `run --once-per` run again before its period ends
+/// Let a `run --once-per` job run again before its period ends
 ///
-/// Takes the lock for a moment, so a job that is still running is not reset. A quorum of nodes is enough.
+/// Briefly takes the lock, so a job that is still running is not reset. A quorum of nodes is enough.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.

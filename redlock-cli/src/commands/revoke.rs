@@ -17,14 +17,15 @@ use crate::{output, permits};
 
 /// Tell the holder of a lock to stop, and wait until the lock has ended
 ///
-/// Use it for a holder that hangs, if you cannot log in to its machine. It loses the lock at its next renewal: `redlock run` then ends its command,
-/// and a program that uses the library is told so. Nobody else gets the lock before the holder's validity has ended, so this
-/// takes up to a TTL. If more than a minute and more than three times --ttl is left, the holder is told, but the command does not wait.
+/// Use this on a hung holder when you cannot log in to its machine. It loses the lock at its next renewal:
+/// `redlock run` then stops its command, and a program that uses the library is notified. Nobody else gets
+/// the lock before the holder's validity has ended, so this takes up to a TTL. If more than a minute and more
+/// than three times --ttl is left, the holder is notified, but the command does not wait.
 ///
 /// On a shared lock, all current readers are revoked. New readers can still join.
 ///
-/// The lock of a dead holder expires by itself, and revoking does not speed that up. A holder with version 0.1 of redlock cannot
-/// renew the lock any more, and stops when it ends.
+/// A dead holder's lock expires by itself, and revoking does not speed that up. A holder running redlock 0.1
+/// can no longer renew the lock, and stops when it expires.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.
@@ -33,13 +34,13 @@ Examples:
   redlock revoke nightly
   redlock revoke --slot 2 import
 
-Exit codes: 0 the lock was revoked and has ended, or nobody held it, 1 its holder uses another library, which cannot be told, 64 usage, \
+Exit codes: 0 the lock was revoked and has ended, or nobody held it, 1 its holder uses another library, which cannot be notified, 64 usage, \
 69 too few nodes can revoke the lock or confirm its end, 75 it was revoked but has not ended yet, \
 78 the configuration is wrong or missing, or a store cannot revoke (ZooKeeper)")]
 pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
-    /// Revoke the permit of a semaphore that has this slot; `redlock list` shows them
+    /// Revoke the semaphore permit in this slot; `redlock list` shows the slots
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32)))]
     slot: Option<u32>,
     /// The name of the lock

@@ -26,36 +26,38 @@ use crate::telemetry::{TelemetryArgs, warnings};
 
 /// Run a command while holding a lock
 ///
-/// Waits for the lock, runs the command, and releases the lock. The command finds the lock's name in REDLOCK_NAME, and its fencing token in
-/// REDLOCK_FENCING_TOKEN. Send the token with every read and write of the protected data. The data store must
-/// record it each time, and refuse smaller tokens.
+/// Waits for the lock, runs the command, and releases the lock. The command gets the lock's name in
+/// REDLOCK_NAME, and its fencing token in REDLOCK_FENCING_TOKEN. Send the token with every read and write of
+/// the protected data. The data store must record it each time, and reject lower tokens.
 ///
 /// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen before another client can get the lock.
 /// Processes that the command has started are stopped too.
 ///
-/// If the command exits and leaves processes running, they have --grace to exit too. Then they are stopped, and the lock is released.
-/// If any process needs SIGKILL, an exit code of 0 becomes 137.
-/// With --close they go on, and the lock is released at once. If redlock itself is killed, so are the command and all that it has started (on
-/// macOS, except daemons).
+/// If the command exits and leaves processes running, they have --grace to exit too. After that they are
+/// stopped, and the lock is released. If any process needs SIGKILL, an exit code of 0 becomes 137. With
+/// --close leftover processes keep running, and the lock is released immediately. If redlock itself is
+/// killed, so are the command and everything it started (on macOS, except daemons).
 ///
-/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. It has no time limit for that, unless you
-/// give --stop-timeout. These signals end the wait for the lock, and so do HUP, USR1, USR2 and ALRM.
+/// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`. There is no
+/// time limit unless you pass --stop-timeout. These signals cancel a wait for the lock, as do HUP, USR1, USR2
+/// and ALRM.
 ///
-/// The command has a process group of its own, and borrows the terminal. Give --foreground if the caller uses the terminal too.
-/// A command that is stopped
-/// with Ctrl-Z keeps its lock. So does one that cleans up after Ctrl-C, even if the caller kills redlock at that key.
+/// The command runs in its own process group and borrows the terminal. Pass --foreground if the caller uses
+/// the terminal too. A command that is suspended with Ctrl-Z keeps its lock. So does one that cleans up after
+/// Ctrl-C, even if the caller kills redlock in response.
 ///
-/// redlock cannot stop a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
-/// Nor can it stop work that the command has started elsewhere, as with curl, ssh or `docker exec`.
+/// redlock cannot stop another user's processes, so write `sudo redlock run NAME COMMAND`, not
+/// `redlock run NAME sudo COMMAND`. Nor can it stop work that the command has started elsewhere, as with
+/// curl, ssh or `docker exec`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine \
-can read the command line, so give passwords in a file or in the environment.
+can read the command line, so put passwords in a file or in the environment.
 
-An option that flock(1) also has means the same here.
+Options shared with flock(1) have the same meaning here.
 
 --local locks between the processes of one user. It stores its locks in /run/lock/redlock-UID, or in /var/tmp/redlock-UID if only \
-root may write to /run/lock. For several users, give --nodes file:///DIRECTORY with a directory that all of them may use.
+root may write to /run/lock. For several users, pass --nodes file:///DIRECTORY with a directory that all of them may use.
 
 Examples:
   redlock run --config etc/etc.toml nightly -- /usr/bin/backup --all
@@ -67,7 +69,7 @@ Examples:
   redlock run -s catalog -- ./export-catalog
   redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
 
-Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by another client or the job is not due, 64 usage, \
+Exit codes: the command's own, 128 + N if signal N ended it, 1 (or -E) the lock is held by another client or the job is not due, 64 usage, \
 69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
 exit code was, or redlock itself has failed, 78 the configuration is wrong or missing, or the key is not a lock, 124 the command has run for --max-time, \
 126 the command cannot be executed, 127 the command does not exist")]
@@ -79,30 +81,31 @@ pub(crate) struct Args {
     no_wait: bool,
     /// How long to wait for the lock and for nodes that are down: 30s, 1m30s; a plain number is seconds
     ///
-    /// Without this option, redlock waits for the lock without a limit, but does not wait for nodes.
+    /// Without this option, redlock waits indefinitely for the lock, but does not wait for nodes.
     #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Keep everybody else out for this time, however early the command ends: 10s, 30s; a plain number is seconds
+    /// Hold the lock for at least this long, however early the command ends: 10s, 30s; a plain number is seconds
     ///
-    /// So a job that several machines start within a few seconds runs once. Unless --wait is given, redlock does not wait for the lock: whoever
-    /// waits longer than this runs the job again. The longest time is maxExpiration (30 s by default). ZooKeeper cannot do this.
-    /// With -s, only writers are kept out. For hours or days, use --once-per.
+    /// This makes a job run once when several machines start it within a few seconds. Unless --wait is given,
+    /// redlock does not wait for the lock, because a caller that waited this long would run the job again.
+    /// The maximum is maxExpiration (30 s by default). ZooKeeper does not support this. With -s, only writers
+    /// are kept out. For hours or days, use --once-per.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     at_least: Option<Duration>,
-    /// Start the command at most once in this time, on all machines together: 20h, 7d, up to 365d
+    /// Start the command at most once per period, across all machines: 20h, 7d, up to 365d
     ///
-    /// The period counts from the start, so choose it shorter than the schedule: 20h for a daily job. A skipped
-    /// run exits as with -n, and -v says who ran the job and when it is due. Only --wait waits for the lock, and
-    /// nothing waits for the period. A command that fails has used its period, until `redlock reset`, unless
-    /// you give --retry-failed. With --local, a reboot usually ends the period.
+    /// The period is measured from the job's start, so make it shorter than the schedule: 20h for a daily
+    /// job. A skipped run exits as with -n, and -v shows who ran the job and when it is due. Only --wait
+    /// waits for the lock, and nothing waits for the period. A failed command still consumes its period,
+    /// unless you pass --retry-failed or run `redlock reset`. With --local, a reboot usually ends the period.
     #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
     once_per: Option<Duration>,
     #[command(flatten)]
     retry: retry::RetryArgs,
     /// Let this many commands run at the same time: 1 to 64
     ///
-    /// The command finds its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All callers must give the same number. A
-    /// lock with slots and one without do not exclude each other.
+    /// The command gets its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All
+    /// callers must use the same number. A lock with slots and one without do not exclude each other.
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32).range(1..=64)))]
     slots: Option<u32>,
     /// The exit code if another client holds the lock
@@ -111,32 +114,33 @@ pub(crate) struct Args {
     /// The time between SIGTERM and SIGKILL when the lock cannot be renewed [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
-    /// Stop the command if it still runs after this time, and exit with 124: 90s, 1h; 0 is no limit
+    /// Stop the command if it is still running after this time, and exit with 124: 90s, 1h; 0 means no limit
     ///
-    /// The time counts from the start of the command. Its processes get SIGTERM, and SIGKILL after --stop-timeout, or else
-    /// after --grace. The lock is released when all its processes have ended, even with --close.
+    /// The time is measured from the start of the command. Its processes get SIGTERM, and SIGKILL after
+    /// --stop-timeout, or else after --grace. The lock is released when all its processes have ended, even
+    /// with --close.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_time: Option<Duration>,
     #[command(flatten)]
     signals: SignalArgs,
-    /// Release the lock as soon as the command has ended, and let the processes that it has started go on
+    /// Release the lock as soon as the command has ended, and leave any processes that it started running
     #[arg(short = 'o', long)]
     close: bool,
-    /// Take a shared (read) lock: run beside other commands with -s, but never beside one without it
+    /// Take a shared (read) lock: run alongside other commands with -s, but never alongside one without it
     ///
-    /// A new reader lets a waiting writer go first. Up to 128 readers run at a time. All nodes must be Redis or
-    /// Valkey, so --local cannot do this.
+    /// A new reader lets a waiting writer go first. Up to 128 readers run at a time. All nodes must be Redis
+    /// or Valkey, so --local is not supported.
     #[arg(short = 's', long, overrides_with = "exclusive", conflicts_with = "slots")]
     shared: bool,
     /// Take an exclusive (write) lock, which is the default
     #[arg(short = 'x', visible_short_alias = 'e', long)]
     exclusive: bool,
-    /// No effect, since signals and the exit code are always passed on: for command lines written for flock
+    /// Ignored, since signals and the exit code are always forwarded; accepted for compatibility with flock
     #[arg(short = 'F', long, conflicts_with = "close")]
     no_fork: bool,
     #[command(flatten)]
     telemetry: TelemetryArgs,
-    /// Say what happens, and what the command waits for
+    /// Report progress, including what redlock is waiting for
     #[arg(short, long)]
     verbose: bool,
     /// A command for the shell ($SHELL or /bin/sh), instead of CMD

@@ -18,12 +18,12 @@ use crate::terminal;
 
 /// Show every node, and who holds a lock
 ///
-/// The first lines say whether locks can be acquired now. If not, they name the nodes that prevent it, and say why and until when. For each
-/// NAME, it shows who holds the lock and for how long, according to the holder. Without a NAME, it shows only the nodes. Nothing is changed,
-/// and no lock is taken.
+/// The first lines show whether locks can be acquired now, and if not, which nodes prevent it, why, and until
+/// when. For each NAME, the command shows who holds the lock and for how long, as reported by the holder.
+/// Without a NAME, it shows only the nodes. It is read-only and does not take any lock.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. The configuration also sets the prefix of the keys.
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. The configuration also sets the key prefix.
 
 Examples:
   redlock status

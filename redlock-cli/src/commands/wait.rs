@@ -24,18 +24,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The part of the default timeout in which servers can start.
 const TIME_TO_START: Duration = Duration::from_secs(60);
 
-/// Wait until every node can grant, for example between two restarts
+/// Wait until every node can grant locks, for example between two restarts
 ///
-/// A node can grant if it replies, is a member of the node set, and is not in quarantine. Each configured member of an etcd or
-/// ZooKeeper ensemble must serve too. The command acts as a client: it starts the quarantine of a new or restarted node, and admits
-/// the node afterwards. It never shortens a quarantine, and takes no lock. You can interrupt it at any time.
+/// A node can grant locks if it replies, is a member of the node set, and is not in quarantine. Each
+/// configured member of an etcd or ZooKeeper ensemble must be serving too. The command acts as a client: it
+/// starts the quarantine of a new or restarted node, and admits the node afterwards. It never shortens a
+/// quarantine or takes a lock, and you can interrupt it at any time.
 ///
-/// Two host names of one server get a minute to differ, because one may be stale after a restart.
+/// If two host names resolve to the same server, the command waits up to a minute, because one may be stale
+/// after a restart.
 ///
-/// A terminal shows the progress. Otherwise stderr gets a line whenever the state of a node changes.
+/// On a terminal, progress is shown live. Otherwise a line is written to stderr whenever a node's state changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients, above all their maxExpiration and trustAof.
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the clients' configuration, especially their maxExpiration and trustAof.
 
 Examples:
   redlock wait --config etc/etc.toml

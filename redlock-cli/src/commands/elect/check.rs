@@ -23,16 +23,16 @@ const START_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(super) struct CheckArgs {
-    /// Check the command while it leads; stop it and resign if this keeps failing
+    /// Run this health check while leading; stop the command and resign if it keeps failing
     ///
-    /// The text is run by /bin/sh, and exit code 0 means that the command works. A JSON array, such as '["/app", "ping"]', is run
-    /// without a shell. The program must exist when redlock starts.
-    /// After too many failures the command gets SIGTERM, and SIGKILL after --stop-timeout, or else after --grace.
-    /// Then this process exits with 75, or with --restart campaigns again. A request to stop ends the checks, so give
-    /// --stop-timeout too.
+    /// The text is run by /bin/sh, and exit code 0 means that the command is healthy. A JSON array, such as
+    /// '["/app", "ping"]', is run without a shell. The program must exist when redlock starts. After too many
+    /// failures the command gets SIGTERM, and SIGKILL after --stop-timeout, or else after --grace. This
+    /// process then exits with 75, or with --restart campaigns again. A request to stop ends the checks, so
+    /// pass --stop-timeout too.
     #[arg(long, value_name = "COMMAND", value_parser = CommandLine::parse)]
     check: Option<CommandLine>,
-    /// The pause before each check
+    /// The delay before each check
     ///
     /// Until a check has passed, extra checks run every second. Their failures do not count.
     #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = parse_positive, requires = "check")]
@@ -43,7 +43,7 @@ pub(super) struct CheckArgs {
     /// How many checks in a row must fail
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = Lenient(clap::value_parser!(u32).range(1..)), requires = "check")]
     check_failures: u32,
-    /// The time that the command needs to start; failures do not count in it until a check has succeeded
+    /// The command's startup time; during it, failures do not count until a check has succeeded
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse, requires = "check")]
     check_start_period: Duration,
 }

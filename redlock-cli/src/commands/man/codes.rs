@@ -4,7 +4,7 @@ use clap::Command;
 
 const HEADING: &str = "Exit codes: ";
 
-/// An exit code and its meaning. The code is empty where the text names none, such as "that of the command".
+/// An exit code and its meaning. The code is empty where the text names none, such as "the command's own".
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ExitCode {
     pub(super) code: String,
@@ -114,9 +114,8 @@ mod tests {
                 .filter(|row| row.last().is_some_and(|subs| *subs == "all" || subs.contains(&name)));
             let in_manual: BTreeSet<&str> = of_it.flat_map(|row| row[0].split(", ")).collect();
             let codes = parse(command);
-            let in_help = codes
-                .iter()
-                .map(|code| if code.code.is_empty() { "that of the command" } else { &*code.code });
+            let in_help =
+                codes.iter().map(|code| if code.code.is_empty() { "the command's own" } else { &*code.code });
             assert_eq!(in_manual, in_help.collect(), "{name}");
         }
     }

@@ -105,7 +105,7 @@ fn details(subcommand: &str) -> &'static str {
 
 const UNWRITTEN_OUTPUT: &str = ".PP
 Every subcommand exits with 1 instead of 0 if its output cannot be written, for example to a full disk.
-A closed pipe is no error.
+A closed pipe is not an error.
 ";
 
 const ENVIRONMENT: &str = ".SH ENVIRONMENT
@@ -126,7 +126,7 @@ The longest TTL of any client (maxExpiration), if \\-\\-max\\-ttl is not given.
 true or false (also yes, no, on, off, 1 or 0): the value of trustAof, if \\-\\-trust\\-aof is not given.
 .TP
 \\fBREDLOCK_PASSWORD\\fR
-The password of all nodes that have none in their URL or in the configuration. The command that runs under a lock does not inherit it.
+The password for all nodes that have none in their URL or in the configuration. The command that runs under a lock does not inherit it.
 .TP
 \\fBREDLOCK_PASSWORD_FILE\\fR
 A file with that password, if neither \\-\\-password\\-file nor REDLOCK_PASSWORD is given.

@@ -14,7 +14,7 @@ use crate::source::Source;
 /// Add a server
 #[derive(Debug, clap::Args)]
 pub(super) struct Add {
-    /// The server; without a user and password, those of the first node are used
+    /// The server; its user and password default to those of the first node
     #[arg(value_name = "URL")]
     new: String,
     #[command(flatten)]
@@ -49,15 +49,16 @@ pub(super) struct Replace {
 struct Options {
     #[command(flatten)]
     source: Source,
-    /// Confirm the change, and in later runs that all clients have been restarted, instead of being asked
+    /// Confirm the change, and in later runs that all clients have been restarted, without being prompted
     #[arg(long)]
     yes: bool,
-    /// A server that cannot be reached, and never comes back with its data
+    /// An unreachable server that will never come back with its data
     #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| text.trim_ascii().parse::<String>())]
     gone: Vec<String>,
     /// The step to run: 1 or 2, for replace also 3 [default: the next one]
     ///
-    /// A retry with the same number repeats that step, and never goes on to the next. A step that is too early is refused.
+    /// A retry with the same number repeats that step, and never advances to the next. Running a step too
+    /// early is an error.
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u8).range(1..=3)))]
     step: Option<u8>,
     /// Delete the plan of an interrupted change that has not opened a node; no other change may run meanwhile

@@ -11,7 +11,7 @@ use crate::output;
 use crate::readiness::is_foreign;
 use crate::source::Source;
 
-/// Show which list of nodes is in force, and how far a change has come
+/// Show the active node list and the progress of any change
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     #[command(flatten)]

@@ -7,12 +7,13 @@ use crate::supervise::{EndReason, FrontLink, Outcome};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct RetryArgs {
-    /// Give the period of --once-per back if the command fails, so that the next call runs it again
+    /// Give the --once-per period back if the command fails, so that the next call runs it again
     ///
-    /// A command has failed if it cannot be started, dies of a signal, reaches --max-time, loses the lock, has a process that
-    /// needs SIGKILL, or exits with a code other than 0. One that handles your SIGTERM and exits with 0 has succeeded.
-    /// redlock gives the period back before it releases the lock, and does not repeat the command itself. If too few nodes
-    /// reply, it warns that the result is unknown. The exit code stays the same.
+    /// A command has failed if it cannot be started, dies of a signal, reaches --max-time, loses the lock,
+    /// has a process that needs SIGKILL, or exits with a code other than 0. One that handles your SIGTERM and
+    /// exits with 0 has succeeded. redlock gives the period back before it releases the lock, and does not
+    /// rerun the command itself. If too few nodes reply, it warns that the result is unknown. The exit code
+    /// stays the same.
     #[arg(long, requires = "once_per")]
     retry_failed: bool,
 }

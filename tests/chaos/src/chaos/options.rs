@@ -50,7 +50,7 @@ switchover    a planned failover by sentinels: the old master still accepts writ
 replica       a replica follows a node
 backup        all nodes are backed up
 full          a node is out of memory
-clock, slew   a node's clock jumps, or runs up to 8 % wrong
+clock, slew   a node's clock jumps, or drifts by up to 8 %
 partition     the network blocks messages, or clients reach different nodes
 delay, reset  the network delays messages, or resets connections
 reply-lost    a request arrives, but its reply does not
@@ -84,7 +84,7 @@ pub struct Options {
     pub length: Option<Duration>,
     /// The TTL of the locks. The length of the faults depends on it [default: 2s; with --fleet sentinel: 5s]
     ///
-    /// Without this option, the faults grow to fit a longer validity that the PROGRAM reports at its start.
+    /// Without this option, the faults grow to fit a longer validity that the PROGRAM reports at startup.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// The seed of the fault schedule [default: random]
@@ -92,7 +92,7 @@ pub struct Options {
     /// With --for, a seed below 2^32 has only random faults, in the order of earlier versions.
     #[arg(long, value_parser = Lenient(str::parse::<u64>))]
     pub seed: Option<u64>,
-    /// Call the run inconclusive with fewer handovers under faults [default: 20]
+    /// The minimum number of handovers under faults for a conclusive run [default: 20]
     #[arg(long, value_name = "N", value_parser = Lenient(str::parse::<usize>))]
     min_handovers: Option<usize>,
     /// End the faults once the run is conclusive and has this many handovers under faults
@@ -119,8 +119,8 @@ pub struct Options {
     pub show_output: bool,
     /// The IPv4 address on which the proxies and the report endpoint listen
     ///
-    /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1. Everyone who
-    /// reaches the address can use the nodes during the run.
+    /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1. Anyone who can
+    /// reach the address can use the nodes during the run.
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST, value_name = "IP", help_heading = "Your program")]
     #[arg(value_parser = Lenient(str::parse::<Ipv4Addr>))]
     pub listen: Ipv4Addr,
@@ -153,7 +153,7 @@ pub struct Options {
     #[arg(long, default_value_t = 2, value_name = "N", help_heading = "Built-in clients")]
     #[arg(value_parser = Lenient(value_parser!(u32).range(1..=16)))]
     pub tasks: u32,
-    /// The number of contested locks
+    /// The number of contended locks
     #[arg(long, default_value_t = 3, value_name = "N", help_heading = "Built-in clients")]
     #[arg(value_parser = Lenient(value_parser!(u32).range(1..=1_000)))]
     pub names: u32,

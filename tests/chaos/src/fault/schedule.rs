@@ -49,9 +49,9 @@ pub struct Plan {
 pub enum Scope {
     /// A majority of the nodes is always healthy
     Minority,
-    /// Mostly a minority fails, and sometimes a majority
+    /// Usually a minority fails, and sometimes a majority
     Mixed,
-    /// Each fault of nodes hits a majority at once
+    /// Each node fault hits a majority at once
     Majority,
 }
 
