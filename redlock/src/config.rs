@@ -18,25 +18,25 @@
 //! ```
 //!
 //! # Details of the syntax
-//! * The units of a duration are ns, us (or µs), ms, s, m, h and d. `"30S"` and `"1 hour 30 min"` work too. `M` is
-//!   refused, because it could mean months.
-//! * White space around an address, number or keyword is ignored. Passwords, prefixes and lock names are used exactly
-//!   as given.
-//! * The file and each file that it names may have at most 4 MiB.
+//! * The units of a duration are ns, us (or µs), ms, s, m, h and d. `"30S"` and `"1 hour 30 min"` work too.
+//!   `M` is rejected, because it could mean months.
+//! * Whitespace around an address, number or keyword is ignored. Passwords, prefixes and lock names are used
+//!   exactly as given.
+//! * The file and each file that it names may be at most 4 MiB.
 //! * Some settings that *due* accepts silently are errors here: a duration that does not parse, a certificate without
 //!   its key, a pause of zero.
 //! * `host:port` does not inherit the database of the first URL, so such a list is refused.
 //! * After an `etcd://` or `zookeeper://` URL in `REDLOCK_NODES`, a part without a scheme is another member of that
 //!   ensemble.
 //! * `REDLOCK_MAX_EXPIRATION` lowers a longer `expiration` to its value.
-//! * `REDLOCK_TRUST_AOF` is `true`, `yes`, `on` or `1`, or their opposites. Other stores than Redis ignore it.
+//! * `REDLOCK_TRUST_AOF` is `true`, `yes`, `on` or `1`, or their opposites. Stores other than Redis ignore it.
 //! * `REDLOCK_USERNAME` needs a password, and URLs without a login. `REDLOCK_CA_FILE` needs URLs that ask for TLS.
 //! * An empty variable is an error, except for those two and `REDLOCK_PASSWORD_FILE`. These three are ignored with a
 //!   warning if their conditions are not met.
 //! * A variable that is not read, such as `REDLOCK_PREFIX` or `REDLOCK_TTL`, only causes a warning.
-//! * If `REDLOCK_CA_FILE`, `caFile`, `certFile` or another node asks for TLS, a server without TLS must reply in
-//!   plain text before it gets its password. That holds for every store and for sentinels. A list without any TLS
-//!   sends the password at once.
+//! * If `REDLOCK_CA_FILE`, `caFile`, `certFile` or another node asks for TLS, a server without TLS must reply
+//!   in plain text before it gets its password. That applies to every store and for sentinels. A list without
+//!   any TLS sends the password immediately.
 //! * A program that names the file itself can pass a password from elsewhere with a [`Reader`].
 //!
 //! The rest of this page is `docs/configuration.md`.
@@ -94,7 +94,7 @@ const DUE_PREFIX: &str = "due:lock";
 
 /// A configuration that was read and checked: where the locks are stored, and how they are acquired.
 ///
-/// Nothing is connected yet. `Debug` shows no password.
+/// Nothing is connected yet. `Debug` does not show passwords.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     pub(crate) nodes: Vec<NodeConfig>,

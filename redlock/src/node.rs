@@ -1,7 +1,7 @@
 //! One independent lock store, and the contract that every backend must keep.
 //!
 //! The quorum needs little from a node. The node grants a name to one owner at a time, for at least a TTL. It
-//! never changes what another owner has, and it refuses requests that arrive too late. How it does that
+//! never changes what another owner holds, and it refuses requests that arrive too late. How it does that
 //! (scripts, pipelining, batching, reconnecting) is up to the backend.
 
 mod abilities;
@@ -85,14 +85,14 @@ pub type Watch = NodeFuture<()>;
 ///
 /// * **Atomicity.** A request checks and writes in one atomic step, such as a script, a transaction or a
 ///   compare-and-swap. A read with a later, unconditional write can give a lock two holders.
-/// * **Owners.** A name has one owner at a time. The owner token counts, whichever client sends it.
+/// * **Owners.** A name has one owner at a time. Ownership is determined by the owner token, whichever client sends it.
 /// * **Expiry.** A grant lasts for at least its TTL, and no acquire or extension shortens it. Without an
 ///   extension it ends soon afterwards.
 /// * **Refusals** change nothing but the wait queue. [`RefusalReason::Held`] comes with the
 ///   [remaining time](Refusal::remaining), and names the [current owner](Refusal::owner) or nobody.
-/// * **Names** are any bytes, up to [`LockName::MAX_BYTES`]. Different names or prefixes are different locks, and
-///   no name collides with a key of the backend's own.
-/// * **Polling.** The first poll sends the request, which then needs no further poll to take effect. On one
+/// * **Names** are any bytes, up to [`LockName::MAX_BYTES`]. Different names or prefixes are different locks,
+///   and no name collides with the backend's internal keys.
+/// * **Polling.** The first poll sends the request, which then takes effect without further polling. On one
 ///   connection, requests run in the order of their first polls, so that a later release cannot overtake an
 ///   earlier acquire. With an async driver, pass the requests through a channel to one task.
 /// * **Runtimes.** Any executor may poll the futures, and the first poll may run in the caller's thread. A future
@@ -107,9 +107,9 @@ pub type Watch = NodeFuture<()>;
 ///   ([`RefusalReason::Stale`]). The store's own time counts, because a paused server runs its queued
 ///   requests when it wakes. A store that cannot refuse late requests must ensure that their grants end no
 ///   later than if they had run in time ([`Abilities::late_requests`]).
-/// * **Errors.** A store that does not reply gives no vote. An error has [`Effect::None`] only if the request has
-///   not run, and never will.
-/// * **Durability.** A [durable](Durability::Durable) store keeps its locks and counters over a restart.
+/// * **Errors.** A store that does not reply does not vote. An error has [`Effect::None`] only if the request
+///   has not run, and never will.
+/// * **Durability.** A [durable](Durability::Durable) store keeps its locks and counters across a restart.
 /// * **Bounded memory.** A store that does not reply costs a bounded amount of memory. Further requests are
 ///   refused with [`NodeErrorKind::Overloaded`] and [`Effect::None`].
 ///
@@ -118,8 +118,9 @@ pub type Watch = NodeFuture<()>;
 /// With hooks to pause, restart and empty the store, the conformance suite checks more. Throw that store away
 /// afterwards.
 pub trait Node: Send + Sync + fmt::Debug + 'static {
-    /// The name of this node for people: its address without credentials. The nodes of a quorum must have
-    /// different addresses. It never changes, and is the same for all clients of a store. `Debug` shows no secret either.
+    /// The display name of this node: its address without credentials. The nodes of a quorum must have
+    /// different addresses. It never changes, and is the same for all clients of a store. `Debug` must not
+    /// show secrets either.
     fn address(&self) -> &str;
 
     /// The abilities of this kind of node. They never change, and are the same for all clients of a store.
@@ -138,61 +139,65 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// Shortens the pause before the next attempt to connect, because a caller needs this node. Optional: `None`
     /// means that the node keeps its pace.
     ///
-    /// The call requests one early attempt, and the future requests more while it is polled. It completes when
-    /// the node is connected, at once if it is already. It fails if early attempts cannot help. The node must limit
-    /// the rate of attempts, however often this is called.
+    /// The call requests one early attempt, and the future requests more while it is polled. It completes
+    /// when the node is connected, or immediately if it already is. It fails if early attempts cannot help.
+    /// The node must limit the rate of attempts, however often this is called.
     fn reconnect(&self) -> Option<NodeFuture<()>> {
         None
     }
 
-    /// Grants `name` to `owner` for at least `ttl`, unless somebody else has it.
+    /// Grants `name` to `owner` for at least `ttl`, unless somebody else holds it.
     ///
-    /// Idempotent for one owner: if `owner` already has the name, it is granted again. The later of the two
+    /// Idempotent for one owner: if `owner` already holds the name, it is granted again. The later of the two
     /// expiries then applies, and the fencing counter does not change.
     ///
     /// If the request has a [`Fence`], the grant must contain the counter, because a lock is held only once a
-    /// quorum stores its token. A node without [counters](Abilities::fencing) grants no such request. A TTL above
-    /// [`Abilities::longest_ttl`] fails with [`NodeErrorKind::Unsupported`] and [`Effect::None`].
+    /// quorum stores its token. A node without [counters](Abilities::fencing) never grants such a request. A
+    /// TTL above [`Abilities::longest_ttl`] fails with [`NodeErrorKind::Unsupported`] and [`Effect::None`].
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply>;
 
     /// Extends the hold of `owner` to at least `ttl` from now on, and never shortens it.
     ///
-    /// Refused as [`Held`](RefusalReason::Held) if another owner has the name. A free name is refused as
+    /// Refused as [`Held`](RefusalReason::Held) if another owner holds the name. A free name is refused as
     /// [`Missing`](RefusalReason::Missing), unless the request says to [restore](ExtendRequest::restore) it.
-    /// A grant, also a restore, applies the request's [`Raise`] and [description](ExtendRequest::description).
+    /// A grant, including a restore, applies the request's [`Raise`] and
+    /// [description](ExtendRequest::description).
     ///
     /// Idempotent.
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply>;
 
-    /// Raises the fencing counter of the name to at least `to`, and returns the counter. The description stays.
-    /// Refused as [`Held`](RefusalReason::Held) or [`Missing`](RefusalReason::Missing) unless `owner` has the name.
+    /// Raises the fencing counter of the name to at least `to`, and returns the counter. The description
+    /// stays. Refused as [`Held`](RefusalReason::Held) or [`Missing`](RefusalReason::Missing) unless `owner`
+    /// holds the name.
     ///
     /// Idempotent. A request whose reply was abandoned can still raise the counter, but has no other effect.
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply>;
 
     /// Removes the name from `owner`. Never affects another owner, and is never refused, however late it
-    /// arrives. The description goes with the lock, and the fencing counter stays.
+    /// arrives. The description is removed with the lock, and the fencing counter stays.
     ///
-    /// The reply says whether the owner [had the name](Released::was_held). It is [settled](Released::settled) only if
-    /// the owner's [unanswered requests](ReleaseRequest::unsettled) have left nothing, and can no longer take effect.
-    /// That must be so at once if there are none, and otherwise some time after their deadline.
+    /// The reply says whether the owner [had the name](Released::was_held). It is
+    /// [settled](Released::settled) only if the owner's [unanswered requests](ReleaseRequest::unsettled) have
+    /// left nothing, and can no longer take effect. This must be true immediately if there are none, and
+    /// otherwise some time after their deadline.
     ///
     /// Idempotent.
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released>;
 
-    /// Sends a request at once, and passes the reply to its callback. Optional: by default
-    /// the request is handed back, and the caller uses the methods above.
+    /// Sends a request immediately, and passes the reply to its callback. Optional: by default the request is
+    /// handed back, and the caller uses the methods above.
     ///
-    /// This saves a task that polls a future. The contract is the same. The callback is called exactly once, on
-    /// any thread, also before this returns, and while the node holds no lock. It must not block. Without a
-    /// reply it is called soon after `give_up_at`, with [`NodeErrorKind::Timeout`] and [`Effect::Unknown`].
+    /// This saves a task that polls a future. The contract is the same. The callback is called exactly once,
+    /// on any thread, possibly before this returns, and while the node holds no lock. It must not block.
+    /// Without a reply it is called soon after `give_up_at`, with [`NodeErrorKind::Timeout`] and
+    /// [`Effect::Unknown`].
     fn submit(self: Arc<Self>, request: NodeRequest, _give_up_at: Instant) -> Option<NodeRequest> {
         Some(request)
     }
 
     /// Whether [`revoke`](Node::revoke) works. Implement both, or neither.
     ///
-    /// This is none of the [`Abilities`], because a wrapper may pass those on without passing on `revoke`.
+    /// This is not one of the [`Abilities`], because a wrapper may pass those on without passing on `revoke`.
     fn can_revoke(&self) -> bool {
         false
     }
@@ -208,8 +213,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node cannot revoke locks")
     }
 
-    /// Returns every name that somebody has, and possibly free ones. Optional: by default it is
-    /// unsupported. Changes nothing.
+    /// Returns every name that somebody holds, and possibly free ones. Optional: by default it is
+    /// unsupported. Read-only.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         unsupported(self.address(), "this kind of node cannot list its locks")
     }
@@ -221,11 +226,11 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         Box::pin(async move { Ok(NamePage::new(names.await?, None)) })
     }
 
-    /// Returns who has the name, and for how long. Changes nothing.
+    /// Returns who holds the name, and for how long. Read-only.
     ///
-    /// The reply has the fencing counter, also if the name is free. A name that was never used has none.
-    /// With [`Abilities::descriptions`], it has the current [owner and its description](Inspection::of_owner), byte by
-    /// byte, and neither for a free name. [`Election::leader`](crate::Election::leader) needs both.
+    /// The reply has the fencing counter, even if the name is free. A name that was never used has none. With
+    /// [`Abilities::descriptions`], it has the current [owner and its description](Inspection::of_owner),
+    /// byte for byte, and neither for a free name. [`Election::leader`](crate::Election::leader) needs both.
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection>;
 
     /// Watches `name` for a caller that waits for it. Optional: by default a node does not notify, and is
@@ -233,14 +238,14 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     ///
     /// Completes when the watch is active. From then on no release is missed. Either the name was free at
     /// that moment, or the returned [`Watch`] completes soon after it becomes free, by anybody's release or
-    /// by the end of its TTL. A watch completes once, and may also complete without a reason. An error from
-    /// either future means that the node cannot notify, or no longer can. Callers must always confirm with
-    /// [`acquire`](Node::acquire), and also poll now and then without a notification.
+    /// by the end of its TTL. A watch completes once, and may also complete spuriously. An error from either
+    /// future means that the node cannot notify, or no longer can. Callers must always confirm with
+    /// [`acquire`](Node::acquire), and also poll periodically without a notification.
     ///
-    /// A watch of a free name completes soon. Watches of a held name must not keep completing at once. Without
-    /// [`Abilities::notification`], the call fails.
+    /// A watch of a free name completes soon. Watches of a held name must not keep completing immediately.
+    /// Without [`Abilities::notification`], the call fails.
     ///
-    /// Changes nothing. Idempotent; watches of the same name are independent. Dropping either future ends the
+    /// Read-only and idempotent; watches of the same name are independent. Dropping either future ends the
     /// watch. What the store remembers of it disappears with the next change of the name, or with the
     /// connection.
     fn watch(self: Arc<Self>, _name: LockName) -> NodeFuture<Watch> {
@@ -276,7 +281,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// The operations treat that entry as they treat the name for a writer, and use the name's fencing counter.
     ///
     /// * While an entry lasts, writers find the name held by [`OwnerId::SHARED`].
-    /// * No request adds an entry while a writer has the name, or beside the reader's own tombstone.
+    /// * No request adds an entry while a writer has the name, or alongside the reader's own tombstone.
     /// * An acquire is refused behind the ticket of an earlier writer; without a place, of any writer. It is
     ///   also refused at [`ReaderEntry::MAX_PER_NAME`] entries. Neither applies to a restore.
     /// * The tombstone of a reader bars that reader and all writers, but no other reader.
@@ -301,7 +306,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node keeps no period records")
     }
 
-    /// Returns the names that have a period record. Optional. Changes nothing.
+    /// Returns the names that have a period record. Optional. Read-only.
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
         unsupported(self.address(), "this kind of node cannot list its period records")
     }
@@ -315,15 +320,16 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         self.list_periods()
     }
 
-    /// As [`period`](Node::period), for a name from [`list_period_keys`](Node::list_period_keys). The node adds
-    /// no prefix.
+    /// As [`period`](Node::period), for a name from [`list_period_keys`](Node::list_period_keys). The node
+    /// does not add a prefix.
     fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         self.period(request)
     }
 
-    /// Reads the configuration of the store for [`preflight`](crate::preflight), and changes nothing. A
+    /// Reads the configuration of the store for [`preflight`](crate::preflight), without modifying it. A
     /// setting that cannot be read is reported as [`FindingKind::Unreadable`], not as an error. By default
-    /// nothing is known. The first call may report readings that were taken with the latest [probe](Node::probe).
+    /// nothing is known. The first call may report readings that were taken with the latest
+    /// [probe](Node::probe).
     ///
     /// Idempotent.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
@@ -337,17 +343,18 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 
     /// The known status of the node's data, without a request. It may be outdated.
     ///
-    /// By default the node keeps no marker, and [`mark`](Node::mark) fails. These rules apply to a node that keeps one:
+    /// By default the node does not keep a marker, and [`mark`](Node::mark) fails. These rules apply to a
+    /// node that keeps one:
     ///
-    /// * It grants nothing after a loss of its data, until it has a new marker.
+    /// * It does not grant locks after losing its data, until it has a new marker.
     /// * Its grants and [`incarnation`](Node::incarnation) name the marker's incarnation.
-    /// * A change of the marker shows to other clients after their next probe.
-    /// * In quarantine, it refuses acquires as [`Quarantined`](RefusalReason::Quarantined), with the remaining time.
-    ///   Releases, extensions and restores go on.
-    /// * A quarantine counts from the creation of the marker, by the store's clock. [`Mark::Admit`] cannot end it
-    ///   early. [`Mark::Init`] ends it at once, and keeps the incarnation.
+    /// * A change of the marker becomes visible to other clients after their next probe.
+    /// * In quarantine, it refuses acquires as [`Quarantined`](RefusalReason::Quarantined), with the
+    ///   remaining time. Releases, extensions and restores still work.
+    /// * A quarantine counts from the creation of the marker, by the store's clock. [`Mark::Admit`] cannot
+    ///   end it early. [`Mark::Init`] ends it immediately, and keeps the incarnation.
     /// * [`Mark::Join`] changes only the node set, and only in quarantine.
-    /// * Fencing counters begin above the marker's [floor](Marker::floor), which never falls.
+    /// * Fencing counters begin above the marker's [floor](Marker::floor), which never decreases.
     fn standing(&self) -> MemoryStatus {
         MemoryStatus::Unguarded
     }
@@ -362,8 +369,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// Changes the node's marker, provided that it is still the one that [`standing`](Node::standing)
     /// returns. Returns the state after the change.
     ///
-    /// Idempotent in its effect. If two clients change the same marker at once, only the first request has an
-    /// effect.
+    /// Idempotent in its effect. If two clients change the same marker concurrently, only the first request
+    /// has an effect.
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         let _ = request;
         unsupported(self.address(), "the node keeps no marker")

@@ -74,14 +74,15 @@ pub(crate) use node_config::backend_of;
 /// | [Changing nodes](#changing-nodes) | [`change_nodes`](Self::change_nodes) |
 ///
 /// # Durations that conflict
-/// Each warning or error below names both settings, and what works instead. The library logs the warning "settings
-/// conflict" once for each kind and `Locks`. `redlock run` and `redlock elect` print it without `--log` too.
+/// Each warning or error below names both settings, and suggests a fix. The library logs the warning
+/// "settings conflict" once per kind of conflict and `Locks`. `redlock run` and `redlock elect` print it even
+/// without `--log`.
 ///
 /// | settings | result | what works |
 /// |---|---|---|
 /// | `stop_margin` above half of the TTL | Warning. From about two thirds of the TTL it would stop a healthy leader, so the work gets only half of the TTL to stop | A TTL of twice the margin |
 /// | `at_risk` with a margin from about two thirds of the TTL | Warning. It completes although renewals succeed | A TTL of twice the margin |
-/// | `renewLimit` with an election | Warning. Each leadership ends after the limit | `Lock::renew_at_most` or `--max-time` for single locks |
+/// | `renewLimit` with an election | Warning. Each leadership ends after the limit | `Lock::renew_at_most` or `--max-time` for individual locks |
 /// | A TTL above 30 s, with `maxExpiration` read from the nodes | Warning. The lock is valid for only 30 s after each renewal | `--max-ttl` on every client |
 /// | Behind Sentinel, a leader with a TTL below 4 s, and a `takeoverDelay` above half of it | Warning. A replica that hangs can stop the leader | A TTL of 4 s, or a shorter delay |
 /// | `hold_at_least` above `once_per` | Warning. The job cannot start when it is due | `once_per` alone |
@@ -161,8 +162,8 @@ impl LocksBuilder {
     /// | `zookeeper://host[:port],...` | a ZooKeeper ensemble, given by some of its members |
     /// | `file:///directory` | a directory on this machine |
     ///
-    /// Every node has one vote, whatever its kind. White space around a server's URL is ignored, and so is a blank
-    /// last item. So `list.split(',')` accepts a last comma or line break.
+    /// Every node has one vote, whatever its kind. Whitespace around a server's URL is ignored, as is a blank
+    /// last item, so `list.split(',')` accepts a trailing comma or line break.
     pub fn nodes(mut self, urls: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let urls = typos::without_last_comma(urls.into_iter().map(Into::<String>::into));
         self.nodes.extend(urls.into_iter().map(Source::Url));
@@ -170,15 +171,14 @@ impl LocksBuilder {
     }
 
     /// Adds one Redis with settings that a URL cannot express: a master, a master that
-    /// [sentinels](RedisConfig::sentinel) name, or a [Cluster](RedisConfig::cluster). It has one vote in any
-    /// case.
+    /// [sentinels](RedisConfig::sentinel) announce, or a [Cluster](RedisConfig::cluster). Each of these has
+    /// one vote.
     #[cfg(feature = "redis")]
     pub fn redis(self, config: RedisConfig) -> Self {
         self.with_node(NodeConfig::Redis(Box::new(config)))
     }
 
-    /// Adds one memcached, or several servers among which the keys are distributed. It has one vote in any
-    /// case.
+    /// Adds one memcached, or several servers among which the keys are distributed. Either way it has one vote.
     #[cfg(feature = "memcached")]
     pub fn memcached(self, config: MemcachedConfig) -> Self {
         self.with_node(NodeConfig::Memcached(Box::new(config)))
@@ -197,7 +197,7 @@ impl LocksBuilder {
     }
 
     /// Adds a directory as a node, for locks between the processes of one machine. On Windows,
-    /// [`build`](LocksBuilder::build) refuses it.
+    /// [`build`](LocksBuilder::build) rejects it.
     #[cfg(feature = "file")]
     pub fn file(self, config: FileConfig) -> Self {
         self.with_node(NodeConfig::File(Box::new(config)))
@@ -211,18 +211,18 @@ impl LocksBuilder {
 
     /// Adds a node of any kind, for example your own implementation of [`Node`].
     ///
-    /// Its methods and futures must not block their thread, because that stops the renewals of all locks. A panic
+    /// Its methods and futures must not block their thread, because that would stop all renewals. A panic
     /// fails only that request, with an [unknown effect](crate::node::Effect::Unknown).
     ///
-    /// A node of this library that you start yourself does not know the [node timeout](Self::node_timeout). It waits
-    /// for a silent server as long as its connect timeout.
+    /// A built-in node that you start yourself does not know the [node timeout](Self::node_timeout). It waits
+    /// for an unresponsive server for the length of its connect timeout.
     pub fn node(mut self, node: Arc<dyn Node>) -> Self {
         self.nodes.push(Source::Ready(node));
         self
     }
 
     /// Adds a node in this process, for locks between tasks and threads. It belongs to this `Locks` alone and
-    /// ends with it.
+    /// is dropped with it.
     #[cfg(feature = "memory")]
     pub fn memory(self) -> Self {
         self.with_node(NodeConfig::Memory)
@@ -231,7 +231,7 @@ impl LocksBuilder {
     /// The prefix of the keys on nodes given by [`nodes`](LocksBuilder::nodes): `redlock` by default. A key
     /// is `prefix:name`, or just `name` if the prefix is empty.
     ///
-    /// All other nodes, those of a configuration file too, **keep their own prefix**.
+    /// All other nodes, including those from a configuration file, **keep their own prefix**.
     /// [`build`](LocksBuilder::build) logs a warning if it differs from this one.
     ///
     /// All clients of a lock must use the same prefix. Prefix `a` with name `b:c` is the same lock as prefix
@@ -251,7 +251,7 @@ impl LocksBuilder {
     /// The number of the node set (`nodeSet`) that this client's list of nodes belongs to: 0 by default.
     /// Clients with the same number must have the same list.
     ///
-    /// The number goes up by one when a node is added or removed while locks are held, see
+    /// The number goes up by one when a node is added or removed while locks are held; see
     /// [`change_nodes`](LocksBuilder::change_nodes).
     pub fn node_set(mut self, number: u64) -> Self {
         self.settings.node_set = number;
@@ -271,11 +271,11 @@ impl LocksBuilder {
 
 /// # TTL and renewal
 impl LocksBuilder {
-    /// The TTL of locks that do not set their own: 10 s by default. The range is 10 ms to
+    /// The TTL for locks that do not set their own: 10 s by default. The range is 10 ms to
     /// [`max_ttl`](LocksBuilder::max_ttl). See [`Lock::ttl`](crate::Lock::ttl).
     ///
-    /// **The TTL need not cover the work.** Above 30 s it raises `max_ttl`, and a new or restarted node then grants
-    /// nothing for that long. Limit long work with [`renew_at_most`](Self::renew_at_most) instead.
+    /// **The TTL need not cover the work.** Above 30 s it raises `max_ttl`, and a new or restarted node then
+    /// refuses new locks for that long. Limit long work with [`renew_at_most`](Self::renew_at_most) instead.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
         self
@@ -284,8 +284,8 @@ impl LocksBuilder {
     /// The longest TTL that a lock may have (`maxExpiration`), up to 365 days. The default is 30 s, or the
     /// default TTL if that is longer. A shorter value lowers the default TTL, unless [`ttl`](Self::ttl) has set it.
     ///
-    /// All clients of the nodes must use the same value, in other programs too. The nodes store it, and
-    /// [`build`](LocksBuilder::build) refuses a different one. To change it, stop all clients, and run
+    /// All clients of the nodes must use the same value, including other programs. The nodes store it, and
+    /// [`build`](LocksBuilder::build) rejects a different one. To change it, stop all clients, and run
     /// `redlock init --max-ttl=45s` (or call [`init`](LocksBuilder::init)).
     pub fn max_ttl(mut self, max: Duration) -> Self {
         self.max_ttl = Some(max);
@@ -293,15 +293,16 @@ impl LocksBuilder {
         self
     }
 
-    /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those that
-    /// reply stores a value. The default TTL is lowered to it if necessary. This suits tools that are given only
-    /// a list of URLs; services should state the value. A later call of `max_ttl` undoes this one.
+    /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those
+    /// that reply stores a value. The default TTL is lowered to it if necessary. This suits tools that are
+    /// given only a list of URLs; services should set the value explicitly. A later call to `max_ttl` undoes
+    /// this one.
     ///
-    /// The nodes forget the value if all of them restart, and the next such client then assumes 30 s. So a lock
-    /// with a longer TTL is valid, and is renewed, as if its TTL were 30 s. The nodes keep it for its whole TTL.
-    /// The first such lock logs the warning "settings conflict".
+    /// The nodes forget the value if all of them restart, and the next such client then assumes 30 s. A lock
+    /// with a longer TTL is therefore valid, and renewed, as if its TTL were 30 s. The nodes keep it for its
+    /// whole TTL. The first such lock logs the warning "settings conflict".
     ///
-    /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one by 30 s.
+    /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one with 30 s.
     pub fn max_ttl_from_nodes(mut self) -> Self {
         self.max_ttl = None;
         self.settings.max_ttl_source = MaxTtlSource::Nodes;
@@ -311,7 +312,7 @@ impl LocksBuilder {
     /// As [`Lock::renew_at_most`](crate::Lock::renew_at_most), for all locks. No limit by default.
     ///
     /// It also ends each leadership, so a campaign logs the warning "settings conflict". In a program with an
-    /// [election](crate::Election), set the limit on single locks instead.
+    /// [election](crate::Election), set the limit on individual locks instead.
     pub fn renew_at_most(mut self, limit: Duration) -> Self {
         self.settings.renew_limit = Some(limit);
         self
@@ -332,9 +333,15 @@ impl LocksBuilder {
         self
     }
 
-    /// About how often a waiting client retries if too few nodes notify it when the lock becomes free: 20
+    /// Roughly how often a waiting client retries if too few nodes notify it when the lock becomes free: 20
     /// ms by default, at least 1 ms. If enough nodes do ([`Node::watch`]), it retries when it is notified. A
-    /// release in this process wakes the next waiter at once.
+    /// release in this process wakes the next waiter immediately.
+    ///
+    /// It also sets the length of the gaps that a busy process leaves for other libraries. While its tasks
+    /// keep waiting for a lock with a wait queue, the process leaves that lock free about every 1.75 s (less
+    /// often on distant nodes), for this interval plus two round trips and at most 250 ms. A longer interval
+    /// therefore lowers throughput: at 200 ms the gaps take about a tenth of the time, or a sixth with holds
+    /// of 1 s.
     pub fn acquire_interval(mut self, interval: Duration) -> Self {
         self.settings.acquire_interval = interval;
         self
@@ -349,24 +356,24 @@ impl LocksBuilder {
     ///
     /// That factor is 3 for memcached, and 4 for etcd and ZooKeeper.
     ///
-    /// A connection that is silent for the value that you set, and at least 1 s, is replaced. A server that is only
-    /// slow gets longer.
+    /// A connection that is silent for the value that you set (at least 1 s) is replaced. A server that is
+    /// merely slow is given more time.
     pub fn node_timeout(mut self, timeout: Duration) -> Self {
         self.settings.node_timeout = Some(timeout);
         self
     }
 
     /// How many times in a row a lock may be handed to the next waiter of this `Locks` without asking the
-    /// nodes: 128 by default, at most 256. 0 switches it off.
+    /// nodes: 128 by default, at most 256. 0 disables handoffs.
     ///
-    /// Handing over takes microseconds; a release and an acquisition on the nodes take a round trip or more. But
-    /// other processes wait meanwhile. They get their turn after this many holders, or after the lock has
-    /// been in one process for 100 ms, whichever comes first. So a larger number serves the waiters of this
-    /// process faster, and a smaller one is fairer to others.
+    /// A handoff takes microseconds, whereas releasing and acquiring on the nodes takes a round trip or more.
+    /// Other processes wait meanwhile, and get their turn after this many holders or once the lock has been
+    /// in one process for 100 ms, whichever comes first. A larger number therefore gives this process higher
+    /// throughput, and a smaller one is fairer to others.
     ///
     /// Within this process the order is always FIFO. Every holder has its own token, validity, loss and
     /// release. Only waiters in the queue are handed a lock: [`try_acquire`](crate::Lock::try_acquire) and
-    /// acquisitions with a [limit of retries](crate::Lock::retries) are not.
+    /// acquisitions with a [retry limit](crate::Lock::retries) are not.
     pub fn handoff(mut self, limit: u32) -> Self {
         self.settings.handoff = limit;
         self
@@ -375,8 +382,9 @@ impl LocksBuilder {
     /// Whether waiters of different processes are served first come, first served. On by default. It applies if all
     /// nodes are Redis or memory nodes.
     ///
-    /// Without the queue, all waiters compete after each release. Waiting then writes nothing, and a few clients
-    /// make more turns, but one of them can starve. Clients with different settings still exclude each other.
+    /// Without the queue, all waiters compete after each release. Waiting then does not write to the nodes,
+    /// and a small number of clients gets higher throughput, but one of them can starve. Clients with
+    /// different settings still exclude each other.
     pub fn wait_queue(mut self, on: bool) -> Self {
         self.settings.wait_queue = on;
         self
@@ -385,29 +393,29 @@ impl LocksBuilder {
 
 /// # Safeguards
 impl LocksBuilder {
-    /// Whether nodes must not grant new locks while they may have forgotten some that are still held, or
-    /// while their clocks cannot be trusted: yes by default. All clients of a lock must use the same setting.
+    /// Whether nodes refuse new locks while they may have forgotten held ones, or while their clocks cannot
+    /// be trusted. Enabled by default. All clients of a lock must use the same setting.
     ///
-    /// After a restart, a flush or a promotion, a node grants no new locks for
+    /// After a restart, a flush or a promotion, a node does not grant new locks for
     /// [`max_ttl`](LocksBuilder::max_ttl) plus an allowance for drift. Held locks are still renewed. The
-    /// nodes of a new fleet wait once too, unless the operator states that nobody holds a lock
+    /// nodes of a new fleet wait once too, unless the operator confirms that nobody holds a lock
     /// ([`init`](LocksBuilder::init)).
     pub fn restart_guard(mut self, on: bool) -> Self {
         self.settings.restart_guard = on;
         self
     }
 
-    /// Whether the [restart guard](LocksBuilder::restart_guard) trusts a Redis that has `appendfsync always`
-    /// before and after a restart to have forgotten nothing: no by default.
+    /// Whether the [restart guard](LocksBuilder::restart_guard) trusts a restarted Redis to have kept its
+    /// locks, provided that it had `appendfsync always` before and after the restart. Disabled by default.
     ///
-    /// Use it only for nodes without replicas, on disks that keep what they have confirmed. Nobody may change
+    /// Use it only for nodes without replicas, on disks that never lose acknowledged writes. Do not change
     /// `appendonly` or `appendfsync` while the server runs. The client checks them about every 10 s with
     /// `CONFIG GET`, which its ACL must allow.
     ///
-    /// The server must also show that it has replayed its whole AOF. So its default user needs the permissions
-    /// `~* +@all`, even if it is `off`, and it must be without clients for less than
-    /// [`max_ttl`](LocksBuilder::max_ttl). Otherwise the restart costs a quarantine. It always does on Redis 6.0, and
-    /// with `aof-load-corrupt-tail-max-size`. Delete the server's data after any repair or restore.
+    /// The server must also show that it has replayed its whole AOF. For that, its default user needs the
+    /// permissions `~* +@all`, even if it is `off`, and it must be without clients for less than
+    /// [`max_ttl`](LocksBuilder::max_ttl). Otherwise the restart causes a quarantine. It always does on Redis
+    /// 6.0, and with `aof-load-corrupt-tail-max-size`. Delete the server's data after any repair or restore.
     pub fn trust_aof(mut self, on: bool) -> Self {
         self.settings.trust_aof = on;
         self
@@ -422,7 +430,7 @@ impl LocksBuilder {
         self
     }
 
-    /// Whether every acquisition gets a [fencing token](crate::Held::fencing_token): yes by default. All
+    /// Whether every acquisition gets a [fencing token](crate::Held::fencing_token). Enabled by default. All
     /// clients of a lock must use the same setting, because an acquisition without a token does not advance
     /// the counter.
     pub fn fencing(mut self, on: bool) -> Self {
@@ -438,7 +446,7 @@ impl LocksBuilder {
         self
     }
 
-    /// The share of a TTL that is reserved for clocks that run at different rates: 0.01 by default, 0 to 0.5.
+    /// The fraction of the TTL that is reserved for clocks that run at different rates: 0.01 by default, 0 to 0.5.
     pub fn drift_factor(mut self, factor: f64) -> Self {
         self.drift_factor = factor;
         self
@@ -447,13 +455,13 @@ impl LocksBuilder {
 
 /// # Start and exit
 impl LocksBuilder {
-    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most
-    /// two seconds, and the missing nodes are tried again in the background. Until a quorum is there,
-    /// acquiring waits as long as its limits allow. An address that the other nodes do not know as a member is
-    /// still waited for.
+    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most two
+    /// seconds, and the missing nodes are retried in the background. Until a quorum is available, acquiring
+    /// waits as long as its limits allow. It still waits for any address that the other nodes do not
+    /// recognise as a member.
     ///
-    /// If two host names lead to one server, one may be stale after a restart. The start then tries again for a minute,
-    /// before it fails with [`BuildError::SameServer`].
+    /// If two host names lead to one server, one may be stale after a restart. Startup then retries for a
+    /// minute before it fails with [`BuildError::SameServer`].
     pub fn start_without_quorum(mut self) -> Self {
         self.start_without_quorum = true;
         self
@@ -462,18 +470,19 @@ impl LocksBuilder {
     /// Whether [preflight](crate::preflight) warnings make the build fail too. By default they are only
     /// logged, once.
     ///
-    /// Settings that could not be read are not warnings. Nodes that do not reply are not affected either:
-    /// the quorum and [`start_without_quorum`](LocksBuilder::start_without_quorum) decide about them.
+    /// Settings that could not be read are not warnings. Nodes that do not reply are not affected either: the
+    /// quorum and [`start_without_quorum`](LocksBuilder::start_without_quorum) determine how they are
+    /// handled.
     pub fn strict(mut self, strict: bool) -> Self {
         self.strict = strict;
         self
     }
 
-    /// How long the last drop waits for releases: not at all by default.
+    /// How long dropping the last handle waits for pending releases. By default it does not wait.
     ///
     /// A guard that is dropped in the last line of `main` may not be released, because the library's threads
-    /// end with the process. Others then wait until it expires. With this setting, dropping the last part of a
-    /// [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases are
+    /// end with the process. Others then wait until it expires. With this setting, dropping the last handle
+    /// to a [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases are
     /// confirmed, for at most `timeout`. A node that hangs uses up all of this time.
     ///
     /// ```
@@ -503,16 +512,16 @@ impl LocksBuilder {
 
 /// # Describing holders
 impl LocksBuilder {
-    /// Whether every holder stores its host name and process id on the nodes beside the lock: yes by default.
-    /// People see them in [`Locks::look`], in errors and in `redlock status`. They are removed with the lock.
-    /// A text from [`Lock::description`](crate::Lock::description) is stored in any case.
+    /// Whether every holder stores its host name and process id on the nodes alongside the lock. Enabled by
+    /// default. They are shown in [`Locks::look`], in errors and in `redlock status`. They are removed with
+    /// the lock. A text from [`Lock::description`](crate::Lock::description) is always stored.
     pub fn describe_holder(mut self, on: bool) -> Self {
         self.settings.describe_holder = on;
         self
     }
 
-    /// The process id that holders and election candidates show: that of this process by default. A helper
-    /// process gives the id of the process that people should signal. It is for information only.
+    /// The process id that holders and election candidates show, which defaults to this process's. A helper
+    /// process should pass the id of the process that operators should signal. It is for information only.
     pub fn holder_pid(mut self, pid: u32) -> Self {
         self.settings.holder_pid = Some(pid);
         self
@@ -522,20 +531,20 @@ impl LocksBuilder {
 /// # Testing
 #[cfg(feature = "testing")]
 impl LocksBuilder {
-    /// Replaces clock, timer, random source and executor, for simulations.
+    /// Replaces the clock, timer, random source and executor, for simulations.
     pub fn env(mut self, env: Arc<dyn Env>) -> Self {
         self.env = Some(env);
         self
     }
 
-    /// Limits the number of acquisitions and queries that query the nodes at a time, so that a few tasks cause an
-    /// [overload](crate::AcquireError::is_overloaded). It is kept within 1 to 2,048.
+    /// Limits the number of acquisitions and queries that query the nodes at a time, so that a few tasks
+    /// cause an [overload](crate::AcquireError::is_overloaded). It is clamped to 1 to 2,048.
     pub fn max_rounds(mut self, rounds: usize) -> Self {
         self.settings.max_rounds = Some(rounds.clamp(1, 2_048));
         self
     }
 
-    /// Switches safeguards off, to demonstrate what they prevent.
+    /// Disables safeguards, to demonstrate what they prevent.
     pub fn protections(mut self, protections: Protections) -> Self {
         self.protections = protections;
         self

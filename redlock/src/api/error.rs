@@ -227,7 +227,7 @@ impl fmt::Display for Holders<'_> {
 /// | `ShutDown` | - | `shutdown` was called in this process, or its default was replaced | Nothing, if the program was ending |
 /// | `NoDefault` | - | `redlock::lock` was called before `set_default` | Correct the program |
 /// | `DuplicateName` | - | `acquire_each` got one lock twice, as in a transfer from an account to itself. Or a call got one name from two `Locks` with the same nodes | Name each lock once |
-/// | `Forked` | - | A child process uses `Locks` of its parent | Build `Locks` after the fork |
+/// | `Forked` | - | A child process uses its parent's `Locks` | Build `Locks` after the fork |
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcquireError {
@@ -250,8 +250,8 @@ pub enum AcquireError {
         /// The maximum.
         max: Duration,
     },
-    /// The time of [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than this `Locks` allows. A node that
-    /// was restarted would let others in after that.
+    /// The duration given to [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than this `Locks`
+    /// allows. A node that was restarted would let others in after that.
     #[error(
         "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); use --once-per \
          (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration \
@@ -280,7 +280,8 @@ pub enum AcquireError {
         /// The address of the node.
         node: Arc<str>,
     },
-    /// A semaphore has at least one permit, and at most [`Semaphore::MAX_PERMITS`](crate::Semaphore::MAX_PERMITS).
+    /// A semaphore must have at least one permit, and at most
+    /// [`Semaphore::MAX_PERMITS`](crate::Semaphore::MAX_PERMITS).
     #[error("a semaphore cannot have {permits} permits; it must be 1 to {}", slot::MAX_PERMITS)]
     InvalidPermits {
         /// The requested value.
@@ -318,7 +319,7 @@ pub enum AcquireError {
     NoPermit {
         /// The semaphore.
         name: LockName,
-        /// How many may hold it.
+        /// The number of permits.
         permits: u32,
         /// How long this call waited.
         waited: Duration,
@@ -327,7 +328,7 @@ pub enum AcquireError {
         /// The holders of the permits, as far as a query after the last attempt has shown.
         holders: Vec<Holding>,
     },
-    /// Too few nodes replied or may grant, so it is not known whether the lock is free.
+    /// Too few nodes replied or are allowed to grant, so it is not known whether the lock is free.
     /// [`AcquireError::readiness`] says which nodes are the problem, and until when.
     ///
     /// This is also returned if the client is [overloaded](AcquireError::is_overloaded), or if the wait limit left
@@ -344,8 +345,8 @@ pub enum AcquireError {
         /// time to reply. Empty if the client is overloaded.
         nodes: Vec<NodeReport>,
     },
-    /// The node set was changed, and these locks still have the earlier list. They can acquire nothing any
-    /// more, and the locks that they hold end with their validity.
+    /// The node set was changed, and these locks still have the earlier list. They can no longer acquire
+    /// anything, and the locks that they hold end with their validity.
     #[error("{}", OutdatedNodeSet { ours: *ours, theirs: *theirs })]
     NodeSetChanged {
         /// The number of this client's node set.
@@ -353,7 +354,7 @@ pub enum AcquireError {
         /// The number of the node set in force.
         theirs: u64,
     },
-    /// The system provided no random numbers for an owner token.
+    /// The system could not provide random numbers for an owner token.
     #[error(transparent)]
     Random(#[from] RandomError),
     /// [`Locks::shutdown`](crate::Locks::shutdown) was called, or another process-wide default replaced this
@@ -366,8 +367,8 @@ pub enum AcquireError {
     )]
     NoDefault,
     /// [`Lock::acquire_each`](crate::Lock::acquire_each) was given the same lock twice, or
-    /// [`Lock::acquire_all`](crate::Lock::acquire_all) one name from two `Locks` with the same nodes. The second
-    /// would wait for the first for ever.
+    /// [`Lock::acquire_all`](crate::Lock::acquire_all) one name from two `Locks` with the same nodes. The
+    /// second would wait for the first forever.
     #[error(
         "{name} is given twice for the same nodes; leave one out and use its guard for both, or acquire them in \
          separate calls if their prefixes differ"
@@ -423,7 +424,7 @@ impl AcquireError {
     }
 }
 
-/// The closure given to [`Lock::run`](crate::Lock::run) was not run to its end under the lock.
+/// The closure given to [`Lock::run`](crate::Lock::run) did not run to completion under the lock.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {

@@ -60,19 +60,19 @@ impl Held {
     }
 
     /// A number that is strictly greater for every later holder of this name. Send it with every read and
-    /// write of the protected resource, as [`FencingToken`] explains. `None` if fencing is switched off.
-    /// The tokens of [readers](crate::Lock::shared) are ordered only against those of writers.
+    /// write of the protected resource, as [`FencingToken`] explains. `None` if fencing is disabled. The
+    /// tokens of [readers](crate::Lock::shared) are ordered only against those of writers.
     pub fn fencing_token(&self) -> Option<FencingToken> {
         self.holds[0].token
     }
 
-    /// When the lock was acquired, on this machine's clock that also counts suspend time.
+    /// When the lock was acquired, on a local clock that includes suspend time.
     pub fn acquired_at(&self) -> Instant {
         self.holds[self.holds.len() - 1].acquired_at
     }
 
-    /// Until when the holder may act. Each renewal moves this time forward. It is read from this machine's
-    /// clock that also counts suspend time, and has no meaning on another machine.
+    /// The time until which the holder may act. Each renewal moves this time forward. It is read from a local
+    /// clock that includes suspend time, and has no meaning on another machine.
     ///
     /// After a loss or a release it no longer changes: check [`Held::is_valid`]. In a forked child it lies in the past.
     pub fn valid_until(&self) -> Instant {
@@ -101,7 +101,7 @@ impl Held {
 
     /// Completes with the next state that differs from `state`. Never completes if `state` is the final one.
     ///
-    /// Cancel safe and level-triggered: if the state differs already, it completes at once.
+    /// Cancel safe and level-triggered: if the state already differs, it completes immediately.
     pub async fn state_changed_from(&self, state: LockState) -> LockState {
         loop {
             let states: SmallVec<[LockState; 2]> = self.holds.iter().map(Hold::state).collect();
@@ -124,23 +124,23 @@ impl Held {
     /// suspend time. The task that awaits it must still be scheduled.
     ///
     /// While the whole process gets no CPU time (`SIGSTOP`, a paused virtual machine), nothing in it can
-    /// react. When it continues, [`Held::is_valid`] is false at once, and this future completes when it is
+    /// react. When it resumes, [`Held::is_valid`] is immediately false, and this future completes when it is
     /// polled. But a step may follow a check that was made before the pause. Only the protected resource can
-    /// refuse such a step, by the [fencing token](Held::fencing_token).
+    /// reject such a step, by checking the [fencing token](Held::fencing_token).
     ///
-    /// Cancel safe and level-triggered: after a loss it completes at once.
+    /// Cancel safe and level-triggered: after a loss it completes immediately.
     pub async fn lost(&self) -> Option<LostReason> {
         self.first_of(Hold::lost).await
     }
 
     /// The error of the latest renewal if it failed, with the reply of each node. It explains
-    /// [`LockState::Suspect`] and [`LostReason::Expired`], for example by a refused password.
+    /// [`LockState::Suspect`] and [`LostReason::Expired`], for example by showing a rejected password.
     pub fn renewal_error(&self) -> Option<ExtendError> {
         self.holds.iter().find_map(Hold::renewal_error)
     }
 
     /// Completes when less than `margin` of the validity is left, because renewals are failing, or when the
-    /// lock is lost or released. It is the time to stop working.
+    /// lock is lost or released. This is the signal to stop working.
     ///
     /// Use at most half of the TTL. A margin that a healthy lock reaches logs the warning "settings conflict".
     ///
@@ -178,10 +178,10 @@ impl Held {
         self.min_of(|hold| hold.lease.driver.drift.allowance(hold.ttl))
     }
 
-    /// Extends the lock now, by one round to the nodes, and returns the new end of its validity. Renewal
+    /// Extends the lock now, with one round to the nodes, and returns the new end of its validity. Renewal
     /// happens automatically; call this before a step that needs most of the TTL.
     ///
-    /// Cancel safe: after a dropped future the nodes may keep the lock for longer, but only for this holder.
+    /// Cancel safe: if the future is dropped, the nodes may keep the lock for longer, but only for this holder.
     ///
     /// # Errors
     /// After [`ExtendError::Failed`] everything is as before, [`Held::valid_until`] included.
@@ -199,12 +199,12 @@ impl Held {
         Ok(earliest)
     }
 
-    /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held, by one
+    /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held, with one
     /// round to the nodes. An empty text removes it. Waiters are not woken. The lock is extended only if less
     /// than half of its TTL is left.
     ///
-    /// Cancel safe, as [`extend`](Held::extend). After a dropped future some nodes may show the new text; all
-    /// of them do after the next renewal.
+    /// Cancel safe, as [`extend`](Held::extend). If the future is dropped, some nodes may show the new text;
+    /// all of them do after the next renewal.
     ///
     /// # Errors
     /// As [`extend`](Held::extend). After [`ExtendError::Failed`] the next renewal tries again.
@@ -214,18 +214,19 @@ impl Held {
         results.into_iter().collect()
     }
 
-    /// Ends the period that this holder has started with [`once_per`](crate::Lock::once_per), so that a failed job is
-    /// due again. Call it when the work has stopped, and before the release: otherwise the next caller may skip the
-    /// job. It does nothing for a lock without a period. Of several locks, each guard gives back its own.
+    /// Ends the period that this holder has started with [`once_per`](crate::Lock::once_per), so that a
+    /// failed job is due again. Call it when the work has stopped, and before the release: otherwise the next
+    /// caller may skip the job. It does nothing for a lock without a period. With several locks, each guard
+    /// gives back its own.
     ///
-    /// It never ends the period of a later holder, however late the request arrives. So it is safe after the lock was
-    /// lost, and can be repeated. It usually takes one round to the nodes.
+    /// It never ends the period of a later holder, however late the request arrives, so it is safe to call
+    /// after the lock was lost, and can be repeated. It usually takes one round to the nodes.
     ///
-    /// Cancel safe: after a dropped future the period may have ended or not.
+    /// Cancel safe: if the future is dropped, the period may or may not have ended.
     ///
     /// # Errors
-    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The period may have ended or not. Call this again, or
-    /// [`reset_period`](crate::Lock::reset_period) after the release.
+    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The period may or may not have ended. Call this
+    /// again, or [`reset_period`](crate::Lock::reset_period) after the release.
     pub async fn give_back_period(&self) -> Result<(), PeriodError> {
         period::give_back(self.starts.as_deref().unwrap_or_default()).await
     }
@@ -245,17 +246,18 @@ impl fmt::Debug for Held {
 ///
 /// There are three ways to release it:
 ///
-/// * Drop the guard: the release happens in the background. It does not block or fail, needs no runtime, and
-///   works even after the runtime that acquired the lock has ended.
+/// * Drop the guard: the release happens in the background. It does not block or fail, does not need a
+///   runtime, and works even after the runtime that acquired the lock has ended.
 /// * [`finish`](LockGuard::finish) waits for the release, and logs problems.
 /// * [`release`](LockGuard::release) waits for the release, and returns problems as errors.
 ///
-/// A dropped future drops its guard too, and web servers drop a handler when its caller hangs up. Move the guard into
-/// a spawned task if the work must reach its end. If its outcome is unknown, call [`let_expire`](LockGuard::let_expire).
+/// Dropping a future drops its guard too, and web servers drop a handler when the client disconnects. Move
+/// the guard into a spawned task if the work must run to completion. If its outcome is unknown, call
+/// [`let_expire`](LockGuard::let_expire).
 ///
-/// A [work token](crate::Working) defers each way to release until its work has ended.
+/// A [work token](crate::Working) defers all three kinds of release until its work has ended.
 ///
-/// Bind the guard to a name: `let _ = lock.acquire().await?` drops it, and releases the lock, at once. A
+/// Bind the guard to a name: `let _ = lock.acquire().await?` drops it immediately, which releases the lock. A
 /// guard that is leaked ([`std::mem::forget`]) is renewed until the process ends, or until the limit of
 /// [`Lock::renew_at_most`](crate::Lock::renew_at_most).
 ///
@@ -391,14 +393,14 @@ impl LockGuard {
         self.held.clone()
     }
 
-    /// Releases the lock after the work is done. Unlike [`release`](LockGuard::release) it returns no error,
-    /// so nobody can mistake a failed release for failed work and repeat the work.
+    /// Releases the lock after the work is done. Unlike [`release`](LockGuard::release) it does not return an
+    /// error, so nobody can mistake a failed release for failed work and repeat the work.
     ///
     /// Problems are logged as events. WARN, "lock was not held any more when it was released", includes the
-    /// reason. An event at INFO says that the nodes have not confirmed the release yet; it goes on in the
+    /// reason. An event at INFO says that the nodes have not confirmed the release yet; it continues in the
     /// background.
     ///
-    /// Cancel safe: if the future is dropped, the release goes on in the background.
+    /// Cancel safe: if the future is dropped, the release continues in the background.
     #[doc(alias = "unlock")]
     pub async fn finish(self) {
         let lease = Arc::clone(&self.held().holds[0].lease);
@@ -412,20 +414,20 @@ impl LockGuard {
         }
     }
 
-    /// Releases the lock on every node, and returns once a majority has confirmed. The release goes on in the
-    /// background until every node is certain to hold nothing.
+    /// Releases the lock on every node, and returns once a majority has confirmed. The release continues in
+    /// the background until every node is certain to hold nothing.
     ///
     /// Use it if the caller acts on the result. If an error would make the caller repeat the work, use
     /// [`finish`](LockGuard::finish) instead: a failed release does not undo what was done under the lock.
     /// After [`ReleaseError::Unconfirmed`] the lock was most likely held to the end.
     ///
-    /// If the lock is handed to another waiter in this process, this returns `Ok` at once. The lock is
-    /// released on the nodes when the last of those holders releases it. The same applies while a
-    /// [work token](crate::Working) lives.
+    /// If the lock is handed to another waiter in this process, this returns `Ok` immediately. The lock is
+    /// released on the nodes when the last of those holders releases it. The same applies while a [work
+    /// token](crate::Working) lives.
     ///
     /// Takes one round trip, at most [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     ///
-    /// Cancel safe: if the future is dropped, the release goes on in the background.
+    /// Cancel safe: if the future is dropped, the release continues in the background.
     ///
     /// It consumes the guard, so a lock cannot be released twice:
     /// ```compile_fail,E0382
@@ -444,11 +446,10 @@ impl LockGuard {
     }
 
     /// As [`release`](LockGuard::release), but keeps the guard, so that it can be called again after
-    /// [`ReleaseError::Unconfirmed`]. Each call asks the nodes again that may still hold something. The lock
+    /// [`ReleaseError::Unconfirmed`]. Each call retries the nodes that may still hold something. The lock
     /// counts as released from the first poll of the first call.
     ///
-    /// Cancel safe: if the future is dropped, the release goes on in the background, and this can be called
-    /// again.
+    /// Cancel safe: if the future is dropped, the release continues in the background, and this can be called again.
     ///
     /// # Errors
     /// As [`release`](LockGuard::release). Once it has returned `Ok` or [`ReleaseError::NotHeld`], further
@@ -473,15 +474,15 @@ impl LockGuard {
         })
     }
 
-    /// Stops renewing the lock, and does not release it. Use it if the work may still take effect, for example after
-    /// a request has timed out. It does not block.
+    /// Stops renewing the lock without releasing it. Use it if the work may still take effect, for example
+    /// after a request has timed out. It does not block.
     ///
     /// Nobody gets the lock before the [remaining](Held::remaining) validity has passed, not even a task of this
     /// process. That is usually at least two thirds of the TTL; call [`extend`](Held::extend) first for all of it. A
     /// [takeover delay](crate::Lock::takeover_delay) adds to it. A reader keeps only writers out.
     /// [`shutdown`](crate::Locks::shutdown) neither releases the lock nor waits for it.
     ///
-    /// Views and metrics count the lock as released at once. The call cannot undo a loss, or an earlier
+    /// Views and metrics count the lock as released immediately. The call cannot undo a loss, or an earlier
     /// [`try_release`](LockGuard::try_release).
     ///
     /// On stores whose locks [end with their holder](crate::node::Abilities::outlives_holder), the connection stays

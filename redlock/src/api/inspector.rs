@@ -4,8 +4,9 @@ use crate::{InvalidName, Leader, LeaderError, ListError, LockView, Locks, Observ
 
 /// A client for dashboards and scripts, from [`LocksBuilder::inspector`](crate::LocksBuilder::inspector).
 ///
-/// An inspector has the queries of [`Locks`], and takes no locks. Unlike `Locks` it never begins or ends the quarantine of a
-/// node, so wrong settings do no harm. Clones are cheap. All methods are cancel safe.
+/// An inspector offers the same queries as [`Locks`], but does not take locks. Unlike `Locks` it never begins
+/// or ends the quarantine of a node, so wrong settings do no harm. Clones are cheap. All methods are cancel
+/// safe.
 #[derive(Debug, Clone)]
 pub struct Inspector(pub(crate) Locks);
 
@@ -13,7 +14,7 @@ impl Inspector {
     /// As [`Locks::look`].
     ///
     /// # Errors
-    /// [`InvalidName`] for a name that no lock can have.
+    /// [`InvalidName`] if the name is not a valid lock name.
     pub async fn look(&self, name: impl AsRef<[u8]>) -> Result<LockView, InvalidName> {
         self.0.look(name).await
     }
@@ -53,7 +54,7 @@ impl Inspector {
     /// As [`Election::observe`](crate::Election::observe).
     ///
     /// # Errors
-    /// [`InvalidName`] for a name that no lock can have.
+    /// [`InvalidName`] if the name is not a valid lock name.
     pub fn observe(&self, election: impl AsRef<[u8]>) -> Result<Observer, InvalidName> {
         self.0.election(election).observe()
     }

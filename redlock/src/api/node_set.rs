@@ -23,15 +23,15 @@ pub enum NodeChange {
     /// Adds a node.
     Add(String),
     /// Removes a node. It may be dead: a node that cannot be reached is assumed to be permanently gone. If it
-    /// comes back with its data, clients with the old list could form a quorum with it again. If the others are no
-    /// majority, shut it down before the change: otherwise the opposite change can run on it.
+    /// comes back with its data, clients with the old list could form a quorum with it again. If the others
+    /// do not form a majority, shut it down before the change: otherwise the opposite change can run on it.
     Remove(String),
 }
 
-/// A change of the node set by one node while locks are held. From [`LocksBuilder::change_nodes`].
+/// A change of the node set by one node while locks are held, created by [`LocksBuilder::change_nodes`].
 ///
-/// 1. [`open`](NodeSetChange::open): from now on the nodes serve clients of the new set **beside** those of
-///    the old one. This is safe because majorities of two sets that differ by one node always intersect.
+/// 1. [`open`](NodeSetChange::open): from now on the nodes serve clients of the new set **alongside** those
+///    of the old one. This is safe because majorities of two sets that differ by one node always intersect.
 /// 2. Restart the clients one by one, with the new list and number. A client keeps its locks until it is
 ///    restarted.
 /// 3. [`finish`](NodeSetChange::finish): clients of the old set are refused permanently, and cannot renew
@@ -39,9 +39,9 @@ pub enum NodeChange {
 ///    again.
 /// 4. [`copy_periods`](NodeSetChange::copy_periods), if you use [`once_per`](crate::Lock::once_per).
 ///
-/// All state is on the nodes. So after an interruption anybody can check the
-/// [`progress`](NodeSetChange::progress) and continue, from any machine. Every call can be repeated. The nodes
-/// store the new list, and refuse any other change until this one is finished or
+/// All state is on the nodes, so after an interruption anybody can check the
+/// [`progress`](NodeSetChange::progress) and continue, from any machine. Every call can be repeated. The
+/// nodes store the new list, and refuse any other change until this one is finished or
 /// [abandoned](NodeSetChange::abandon).
 pub struct NodeSetChange {
     pub(crate) change: Change,
@@ -49,9 +49,9 @@ pub struct NodeSetChange {
 }
 
 impl NodeSetChange {
-    /// States that a node, given by its [address](Node::address), is permanently gone and will never come back
-    /// with its data. Without this, [`finish`](NodeSetChange::finish) needs every node of the old set except
-    /// the one that is removed.
+    /// Declares that a node, given by its [address](Node::address), is permanently gone and will never come
+    /// back with its data. Without this, [`finish`](NodeSetChange::finish) needs every node of the old set
+    /// except the one that is removed.
     ///
     /// # Errors
     /// [`NodeSetError::NotIn`] if no node has this address.
@@ -90,13 +90,12 @@ impl NodeSetChange {
         self.after.clone()
     }
 
-    /// How long [`finish`](NodeSetChange::finish) waits at least: the longest TTL plus its allowance for
-    /// drift.
+    /// The minimum time that [`finish`](NodeSetChange::finish) waits: the longest TTL plus its allowance for drift.
     pub fn wait(&self) -> Duration {
         self.change.plan.new.quarantine
     }
 
-    /// How far the change has come. Changes nothing. Cancel safe.
+    /// Returns the progress of the change. Read-only and cancel safe.
     ///
     /// # Errors
     /// [`NodeSetError`] if the nodes are in a state that does not belong to this change.
@@ -105,9 +104,9 @@ impl NodeSetChange {
         call.progress().await.map_err(|refusal| self.error(refusal, call.failed))
     }
 
-    /// About how long [`open`](NodeSetChange::open) will take. Zero, unless the new set has no quorum without
-    /// the added node, for example when one node becomes two. Then `open` waits for that node's quarantine.
-    /// Changes nothing. Cancel safe.
+    /// Roughly how long [`open`](NodeSetChange::open) will take. Zero, unless the new set has no quorum
+    /// without the added node, for example when one node becomes two. Then `open` waits for that node's
+    /// quarantine. Read-only and cancel safe.
     ///
     /// # Errors
     /// As [`progress`](NodeSetChange::progress).
@@ -116,15 +115,15 @@ impl NodeSetChange {
         call.time_to_open().await.map_err(|refusal| self.error(refusal, call.failed))
     }
 
-    /// Opens the nodes to clients of the new set, beside those of the old one. A node that is added begins
+    /// Opens the nodes to clients of the new set, alongside those of the old one. A node that is added begins
     /// its quarantine. Nodes that cannot be reached are skipped if the others are a quorum of the new set;
     /// [`finish`](NodeSetChange::finish) handles them later.
     ///
     /// If the new set has no quorum without the added node, that node is opened first. The others follow when
     /// its quarantine is over; [`time_to_open`](NodeSetChange::time_to_open) says how long this takes.
     ///
-    /// Idempotent. Not cancel safe: after a dropped future some nodes may be open and others not. Locks stay
-    /// safe in this state.
+    /// Idempotent. Not cancel safe: if the future is dropped, some nodes may be open and others not. Locks
+    /// stay safe in this state.
     ///
     /// # Errors
     /// [`NodeSetError`]. Nodes that were opened stay open.
@@ -136,10 +135,11 @@ impl NodeSetChange {
     /// Deletes the plan that an interrupted [`open`](NodeSetChange::open) has left for the new number, whichever
     /// change that was. Returns whether there was one. No other change may run meanwhile.
     ///
-    /// Every node of the old set must reply, or be [permanently gone](NodeSetChange::without). Once one of them is open,
-    /// clients may have the new list. Finish that change then, and undo it with the next one.
+    /// Every node of the old set must reply, or be [permanently gone](NodeSetChange::without). Once one of
+    /// them is open, clients may have the new list. In that case, finish the change and undo it with the next
+    /// one.
     ///
-    /// Idempotent. Not cancel safe: after a dropped future some nodes may still have the plan.
+    /// Idempotent. Not cancel safe: if the future is dropped, some nodes may still have the plan.
     ///
     /// # Errors
     /// [`NodeSetError::AlreadyOpen`], or [`NodeSetError::TooFew`] with the nodes that did not reply.
@@ -152,8 +152,8 @@ impl NodeSetChange {
     /// puts the new set in force. This takes slightly longer than [`wait`](NodeSetChange::wait), and more if
     /// nodes lose their data meanwhile.
     ///
-    /// Clients that were not restarted acquire nothing any more, and lose their locks at the end of their
-    /// validity.
+    /// Clients that were not restarted can no longer acquire anything, and lose their locks at the end of
+    /// their validity.
     ///
     /// Every node of the old set must be reached once, so that it refuses those clients. Exceptions are the
     /// node that is removed, and nodes that are [permanently gone](NodeSetChange::without).
@@ -176,9 +176,9 @@ impl NodeSetChange {
     /// Idempotent and cancel safe.
     ///
     /// # Errors
-    /// [`PeriodError`] if too few nodes reply, if a node of the new set may lack a record, or if the nodes cannot
-    /// list the records. Redis needs the permission
-    /// `+scan`, and memcached cannot list. Then let each job make one attempt, which copies its own record.
+    /// [`PeriodError`] if too few nodes reply, if a node of the new set may lack a record, or if the nodes
+    /// cannot list the records. Redis needs the permission `+scan`, and memcached cannot list. In that case,
+    /// let each job make one attempt, which copies its own record.
     pub async fn copy_periods(&self) -> Result<usize, PeriodError> {
         self.change.copy_periods().await
     }

@@ -18,7 +18,7 @@ fn current() -> MutexGuard<'static, Option<Locks>> {
 /// library should take a [`Locks`] as an argument instead, because a process has only one default.
 ///
 /// An earlier default is closed and returned. From then on, acquiring a lock from it fails with
-/// [`AcquireError::ShutDown`](crate::AcquireError::ShutDown), also for clones and for callers that are
+/// [`AcquireError::ShutDown`](crate::AcquireError::ShutDown), even for clones and for callers that are
 /// already waiting. Its open guards stay valid and are renewed until they are dropped; to wait for them, call
 /// [`Locks::shutdown`] on it.
 ///
@@ -76,8 +76,7 @@ pub fn lock(name: impl AsRef<[u8]>) -> Lock {
 /// Removes the [default](set_default) and shuts it down. [`Locks::shutdown`] describes what happens to open
 /// guards. Returns `None` if there was no default.
 ///
-/// Cancel safe: the default is removed with the first poll. After a dropped future open guards are still
-/// renewed.
+/// Cancel safe: the default is removed with the first poll. If the future is dropped, open guards are still renewed.
 pub async fn close_default(timeout: Duration) -> Option<ShutdownReport> {
     let locks = current().take()?;
     Some(locks.shutdown(timeout).await)

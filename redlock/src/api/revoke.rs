@@ -16,7 +16,7 @@ pub enum RevokeError {
     /// The name cannot be used.
     #[error(transparent)]
     InvalidName(#[from] InvalidName),
-    /// A kind of node cannot revoke locks.
+    /// One of the nodes does not support revocation.
     #[error("{node} cannot revoke locks; stop the process of the holder instead")]
     Unsupported {
         /// The address of the node.

@@ -12,7 +12,8 @@ use crate::api::lock::{Lock, run_under};
 use crate::engine::hold::error::ReleaseError;
 use crate::id::slot;
 
-/// A lock that at most `permits` clients hold at the same time. From [`Locks::semaphore`](crate::Locks::semaphore).
+/// A lock that at most `permits` clients hold at the same time, created by
+/// [`Locks::semaphore`](crate::Locks::semaphore).
 ///
 /// ```no_run
 /// # async fn example(locks: redlock::Locks) -> Result<(), redlock::AcquireError> {
@@ -25,11 +26,11 @@ use crate::id::slot;
 /// # }
 /// ```
 ///
-/// Each permit is a full lock: it is renewed, can be lost, and has a fencing token. All that holds for a [`Lock`] holds
-/// for it too.
+/// Each permit is a full lock: it is renewed, can be lost, and has a fencing token. Everything that applies
+/// to a [`Lock`] applies to it too.
 ///
-/// * **The number of permits** belongs in the configuration, because all clients should use the same. While they differ,
-///   the greatest is the limit, until the last holder of a higher slot has ended.
+/// * **The number of permits** belongs in the configuration, because all clients should use the same number.
+///   While they differ, the largest is the limit, until the last holder of a higher slot has ended.
 /// * `semaphore("a", 1)` and `lock("a")` do not exclude each other.
 /// * Waiters with the same number of permits are served in order, as those of a [`Lock`] are. While several permits
 ///   are free, a later caller may take one of them first.
@@ -74,7 +75,7 @@ impl Semaphore {
         Self { lock: self.lock.takeover_delay(delay) }
     }
 
-    /// As [`Lock::hold_at_least`]: at most so many permits are given in this time.
+    /// As [`Lock::hold_at_least`]: each permit is granted at most once in this time.
     pub fn hold_at_least(self, time: Duration) -> Self {
         Self { lock: self.lock.hold_at_least(time) }
     }
@@ -87,8 +88,8 @@ impl Semaphore {
     /// Waits for a permit, as [`Lock::acquire`] waits for a lock.
     ///
     /// # Errors
-    /// [`AcquireError::NoPermit`] takes the place of [`AcquireError::Busy`]. [`AcquireError::InvalidPermits`] for a number
-    /// that no semaphore can have. Otherwise as [`Lock::acquire`].
+    /// [`AcquireError::NoPermit`] takes the place of [`AcquireError::Busy`]. [`AcquireError::InvalidPermits`]
+    /// if the number of permits is out of range. Otherwise as [`Lock::acquire`].
     pub fn acquire(&self) -> impl Future<Output = Result<Permit, AcquireError>> + Send + use<> {
         let acquiring = self.lock.acquire();
         async move { Ok(Permit::new(acquiring.await?)) }
@@ -122,8 +123,8 @@ impl Semaphore {
     }
 }
 
-/// A permit of a [`Semaphore`]. It is renewed until it is dropped, which gives it back in the background. Methods of
-/// [`LockGuard`] and [`Held`] can be called on it directly.
+/// A permit of a [`Semaphore`]. It is renewed until it is dropped, which releases it in the background.
+/// Methods of [`LockGuard`] and [`Held`] can be called on it directly.
 #[must_use = "the permit is given back as soon as this is dropped"]
 pub struct Permit {
     guard: LockGuard,
@@ -137,10 +138,11 @@ impl Permit {
         Self { guard, slot }
     }
 
-    /// A number below that of the permits, which no other holder has now. It is good as the number of a shard.
+    /// The permit's index, which is below the number of permits and unique among current holders. It works
+    /// well as a shard number.
     ///
-    /// [Fencing tokens](Held::fencing_token) rise among the holders of one slot. A resource that several slots write to
-    /// must keep the greatest token of each.
+    /// [Fencing tokens](Held::fencing_token) increase among the holders of one slot. A resource that several
+    /// slots write to must keep the highest token of each.
     pub fn slot(&self) -> u32 {
         self.slot
     }
@@ -163,7 +165,7 @@ impl Permit {
         self.guard.let_expire();
     }
 
-    /// The guard alone, for code that takes any lock.
+    /// Returns the underlying guard, for code that takes any lock.
     pub fn into_guard(self) -> LockGuard {
         self.guard
     }

@@ -5,30 +5,33 @@
 //! hold:
 //!
 //! * A holder that is killed (`kill -9`) keeps others out until its TTL has passed. A kill leaves either the
-//!   old or the new record. Any other content was written by somebody else. It is never taken for a free
+//!   old or the new record. Any other content was written by somebody else. It is never mistaken for a free
 //!   lock, and an error names the file.
-//! * After a reboot all locks are free, since their holders are gone. Fencing tokens go on from where they
-//!   were, even after a power failure and with a wrong wall clock. For that one number is synced to disk
-//!   ahead of its need, about once a minute of use. No lock waits for a disk.
-//! * Files of unused locks are removed as new ones come, each after its fencing retention. Files of released
-//!   locks go earlier if the file system is nearly full. Tokens rise in both cases.
-//! * All users of a directory must have the same clock. Known network file systems are refused. So are
-//!   processes of another time namespace, while one of the first is there. Containers of one machine share
-//!   its clock, whatever boot id they show.
+//! * After a reboot all locks are free, since their holders are gone. Fencing tokens continue from where they
+//!   were, even after a power failure and with a wrong wall clock. To achieve that, one number is synced to
+//!   disk in advance, about once per minute of use. Locking never waits for the disk.
+//! * Files of unused locks are removed as new ones are created, each after its fencing retention. Files of
+//!   released locks are removed earlier if the file system is nearly full. Tokens keep increasing in both
+//!   cases.
+//! * All users of a directory must have the same clock. Known network file systems are rejected, as are
+//!   processes from a second time namespace while one from the first is present. Containers of one machine
+//!   share its clock, whatever boot id they show.
 //! * Removing, replacing or moving the directory frees its locks. A holder notices at its next renewal.
-//!   Fencing tokens then begin anew by the clock, above the earlier ones unless the clock was set back
-//!   meanwhile. With the restart guard, a client that had the old directory open takes no new lock for `maxExpiration`.
+//!   Fencing tokens then restart from the clock, above the earlier ones unless the clock was set back
+//!   meanwhile. With the restart guard, a client that had the old directory open stops acquiring locks for
+//!   `maxExpiration`.
 //!
-//! So choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when no
-//! holder is left. systemd removes a person's files in `/dev/shm` and `/run/user` when they log out;
-//! [preflight](crate::preflight) warns of it. systemd-tmpfiles removes no old files while a process uses the
-//! directory.
+//! Choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when no holder
+//! is left. systemd removes a user's files in `/dev/shm` and `/run/user` when they log out;
+//! [preflight](crate::preflight) warns about this. systemd-tmpfiles does not remove old files while a process
+//! uses the directory.
 //!
 //! On Linux inotify(7) wakes waiters. Without it they poll.
 //!
 //! Files get the permissions of the directory. A directory that the node creates is for its user alone. For
-//! several users, create it beforehand for a group of theirs: `install -d -m 2770 -g GROUP /run/lock/orders`.
-//! Files of root also get the directory's owner. Symbolic links in the directory are refused.
+//! several users, create it beforehand with a group that they share:
+//! `install -d -m 2770 -g GROUP /run/lock/orders`. Files created by root also get the directory's owner.
+//! Symbolic links in the directory are refused.
 //!
 //! Each held lock and each period needs a block and an inode. systemd clears `/tmp` and `/var/tmp` after 10 or 30
 //! days without use.
@@ -135,10 +138,10 @@ enum Step<T> {
 }
 
 impl FileNode {
-    /// A node for this directory. Nothing is opened yet: [`Node::probe`] does it, or the first request.
+    /// Creates a node for this directory. Nothing is opened yet: [`Node::probe`] does it, or the first request.
     ///
     /// # Errors
-    /// [`FileConfigError`] if the path cannot be one, or the prefix is too long.
+    /// [`FileConfigError`] if the path is invalid, or the prefix is too long.
     pub fn start(
         config: FileConfig,
         env: Arc<dyn Env>,

@@ -53,70 +53,72 @@ use crate::protections::Protections;
 /// connection is closed.
 const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// One memcached, or several over which locks are spread, as a node.
+/// A node that consists of one memcached, or of several across which locks are sharded.
 ///
 /// The server must be version 1.6 or later, with CAS values (no `-C`). Before 1.6.13 a release needs free
 /// memory, so a full server keeps the lock for its TTL.
 ///
-/// ElastiCache Serverless is always refused, and memcached's built-in proxy with the restart guard:
-/// both hide when the servers behind them restart. An address whose connections reach several servers in turn, as
-/// that of a load balancer does, is refused with [`NodeErrorKind::Foreign`].
+/// ElastiCache Serverless is always refused, and so is memcached's built-in proxy if the restart guard is
+/// enabled: both hide when the servers behind them restart. An address whose connections reach several
+/// servers in turn, as that of a load balancer does, is refused with [`NodeErrorKind::Foreign`].
 ///
-/// The node connects in the background and stays connected. After a failure it tries again at growing, random
-/// intervals of at most 2 s. Requests fail at once while there is no connection. Dropping the last reference
-/// closes the connection.
+/// The node connects in the background and stays connected. After a failure it retries with a randomised
+/// backoff of at most 2 s. Requests fail immediately while there is no connection. Dropping the last
+/// reference closes the connection.
 ///
 /// # What is kept there
-/// A lock is the item `prefix:name` with an owner token. due stores locks in the same way, so its services
-/// can share them (see [`MemcachedConfig::restart_guard`] for what they do not know). Some names cannot be
-/// keys of memcached: those with more than 250 bytes, prefix included, and those with blanks or control
-/// characters. They are escaped under `#redlock:`. Every name that was locked lately also has a fencing
-/// counter, `#redlock:aux:prefix:name`. The restart guard adds `#redlock:marker`, `#redlock:id`,
+/// A lock is the item `prefix:name` with an owner token. The Go framework *due* stores locks in the same way,
+/// so its services can share them (see [`MemcachedConfig::restart_guard`] for what they do not know). Some
+/// names cannot be memcached keys: those with more than 250 bytes, prefix included, and those with spaces or
+/// control characters. They are escaped under `#redlock:`. Every name that was locked recently also has a
+/// fencing counter, `#redlock:aux:prefix:name`. The restart guard adds `#redlock:marker`, `#redlock:id`,
 /// `#redlock:top` and, since memcached 1.6.25, `#redlock:canary:...`.
 ///
 /// # How long a lock lives
-/// TTLs are rounded up to whole seconds; the longest is 30 days. The stored end is an absolute time of the
-/// server. So a request that runs late, because the server was stopped, grants no more time than it would
-/// have in time. memcached tells the time in whole seconds, so a lock that nobody releases stays up to three
-/// seconds longer than its TTL, however often it was renewed. After a renewal whose reply was lost, the next one can
-/// add three more seconds, once. A revocation rounds the end up again, so it takes up to a TTL and 8 s.
+/// TTLs are rounded up to whole seconds; the longest is 30 days. The stored expiry is an absolute server
+/// time, so a request that runs late, because the server was stopped, grants no more time than it would have
+/// if it had run promptly. memcached reports the time in whole seconds, so a lock that nobody releases stays
+/// up to three seconds longer than its TTL, however often it was renewed. After a renewal whose reply was
+/// lost, the next one can add three more seconds, once. A revocation rounds the end up again, so it takes up
+/// to a TTL and 8 s.
 ///
-/// If the server's clock falls behind, a lock can stay for its TTL and 8 s. If that clock skips a second, a lock can
-/// end one round trip before its TTL. So keep round trips below the drift allowance, 1 % of the TTL. The server's
-/// expiry dates end in January 2038.
+/// If the server's clock falls behind, a lock can stay for its TTL and 8 s. If that clock skips a second, a
+/// lock can end one round trip before its TTL, so keep round trips below the drift allowance, 1 % of the TTL.
+/// The server's expiry dates end in January 2038.
 ///
 /// # Fencing tokens without the restart guard
-/// A lost counter starts again from the time. The server's clock is too coarse for that, so tokens follow the
-/// client's wall clock, and a new counter starts one second ahead of it. Tokens rise across a restart or a flush if
-/// the clocks of all clients and of the server's machine differ by less than a second, and those of the clients by
-/// less than the age of the lost counter. A wall clock that is more than 4 s from the server's time is ignored.
-/// So with a wrong client clock, a token still exceeds all that are 12 s older. No clock may be set back.
+/// A lost counter starts again from the current time. The server's clock is too coarse for that, so tokens
+/// follow the client's wall clock, and a new counter starts one second ahead of it. Tokens keep increasing
+/// across a restart or a flush if the clocks of all clients and of the server's machine differ by less than a
+/// second, and those of the clients by less than the age of the lost counter. A wall clock that is more than
+/// 4 s from the server's time is ignored. So with a wrong client clock, a token still exceeds all that are 12
+/// s older. No clock may be set back.
 ///
 /// # What memcached cannot do
-/// memcached is a cache and may forget. This is what that costs, and what to do about it:
+/// memcached is a cache, so it may lose data. This table shows the consequences and what to do about them:
 ///
 /// | event | what becomes of locks | what this node does |
 /// |---|---|---|
-/// | restart, crash | all are forgotten | with the restart guard: grants nothing new until `maxExpiration` has passed; holders are given their locks back. Without it, who comes next gets the lock at once, while its holder still believes in it |
+/// | restart, crash | all are forgotten | with the restart guard: refuses new locks until `maxExpiration` has passed; holders are given their locks back. Without it, the next caller gets the lock immediately, while the holder still believes that it holds it |
 /// | `flush_all` | all are forgotten | the same: the marker is gone, too, or the canary beside it. Start the server with `-F` to forbid it |
-/// | eviction | single locks are forgotten, when the memory is full | **nothing shows it**: another owner gets the lock at once. A holder notices at its next renewal. Start the server with `-M`, for locks alone, with far more memory than it needs: it then refuses new locks when it is full |
+/// | eviction | individual locks are forgotten, when the memory is full | **it cannot be detected**: another owner gets the lock immediately. A holder notices at its next renewal. Start the server with `-M`, for locks alone, with far more memory than it needs: it then refuses new locks when it is full |
 /// | a full server with `-M` | stay | new locks, and renewals, are refused: holders lose them when they end |
-/// | SIGSTOP, a machine that sleeps | stay; those that were to end meanwhile end when it goes on | nothing is needed |
+/// | SIGSTOP, a machine that sleeps | stay; those that were due to expire meanwhile do so when it resumes | nothing is needed |
 ///
 /// With one server and no restart guard, each of the first three events can give a lock two holders at a
 /// time. Fencing tokens then protect the resources that check them: the counters are lost too, but tokens
 /// follow the clocks as described above. In a quorum with the guard, one server that forgets does no harm.
 ///
 /// This node checks things that due does not. It compares the owner and not only the CAS value, which a
-/// restarted server gives out anew. It refuses TTLs above 30 days, which would allow two owners, and rounds
-/// up those below a second, which would never end. It also accounts for requests that run late.
+/// restarted server reuses. It refuses TTLs above 30 days, which would allow two owners, and rounds up those
+/// below a second, which would never expire. It also accounts for requests that run late.
 ///
 /// # Several servers
-/// With [`MemcachedConfig::sharded`] each lock lies on one of several servers, which is chosen as due chooses
-/// it. They are one node with one vote, and as reliable as the worst of them: [`probe`](Node::probe) succeeds
-/// only if all reply. Such a node has no restart guard, since one marker cannot speak for several servers,
-/// and never gives a lock back to a server that has lost it. For safety, use independent servers as nodes of
-/// a quorum instead.
+/// With [`MemcachedConfig::sharded`] each lock is stored on one of several servers, chosen in the same way as
+/// in *due*. They are one node with one vote, and only as reliable as the worst of them:
+/// [`probe`](Node::probe) succeeds only if all reply. Such a node has no restart guard, since one marker
+/// cannot cover several servers, and never gives a lock back to a server that has lost it. For safety, use
+/// independent servers as nodes of a quorum instead.
 pub struct MemcachedNode {
     address: Arc<str>,
     env: Arc<dyn Env>,
@@ -128,7 +130,8 @@ pub struct MemcachedNode {
 }
 
 impl MemcachedNode {
-    /// Begins to connect. Returns at once; [`Node::probe`] waits for the outcome. Blocks the thread while it reads TLS files.
+    /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome. Blocks the thread
+    /// while it reads TLS files.
     ///
     /// # Errors
     /// [`MemcachedConfigError`] if the configuration cannot work whatever the server does.

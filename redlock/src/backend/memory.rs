@@ -29,9 +29,9 @@ use crate::protections::Protections;
 
 /// A node in this process. Its locks end with it.
 ///
-/// Every operation completes on its first poll, and none fails. Time is that of the environment. Expired
-/// entries are removed as new ones come, so the table has at most about twice as many entries as there are
-/// locks at one time.
+/// Every operation completes on its first poll, and none fails. Time comes from the environment. Expired
+/// entries are removed as new ones are added, so the table has at most about twice as many entries as there
+/// are locks at one time.
 pub struct MemoryNode {
     address: String,
     env: Arc<dyn Env>,
@@ -62,12 +62,12 @@ struct Table {
 const MIN_SWEEP_RECORDS: usize = 1_024;
 
 impl MemoryNode {
-    /// An empty table. `address` is what people call it; nodes of one quorum need different ones.
+    /// Creates an empty table. `address` is its display name; nodes of one quorum need different ones.
     pub fn new(address: impl Into<String>, env: Arc<dyn Env>) -> Arc<Self> {
         Self::start(address.into(), env, Default::default())
     }
 
-    /// An empty table without those of a node's safeguards that are switched off.
+    /// Creates an empty table with only the given safeguards enabled.
     #[cfg(feature = "testing")]
     pub fn with_protections(
         address: impl Into<String>,
@@ -110,7 +110,7 @@ impl MemoryNode {
         self.followers.notify_all(());
     }
 
-    /// Forgets every lock, like a server after FLUSHALL. The process goes on.
+    /// Forgets every lock, like a server after FLUSHALL. The process keeps running.
     #[cfg(feature = "testing")]
     pub fn flush(&self) {
         let mut table = lock(&self.table);
@@ -126,7 +126,7 @@ impl MemoryNode {
         lock(&self.table).server.step_clock(micros);
     }
 
-    /// Forgets where a name's fencing counter stands, and nothing else.
+    /// Forgets a name's fencing counter, and nothing else.
     #[cfg(feature = "testing")]
     pub fn forget_counter(&self, name: &LockName) {
         if let Some(record) = lock(&self.table).records.get_mut(name) {
@@ -134,7 +134,7 @@ impl MemoryNode {
         }
     }
 
-    /// Forgets who has a name, like a server that evicts keys.
+    /// Forgets who holds a name, like a server that evicts keys.
     #[cfg(feature = "testing")]
     pub fn evict(&self, name: &LockName) {
         if let Some(record) = lock(&self.table).records.get_mut(name) {
@@ -154,7 +154,7 @@ impl MemoryNode {
         self.len() == 0
     }
 
-    /// Whether anybody has `name` here, now.
+    /// Whether anyone currently holds `name` on this node.
     #[cfg(feature = "testing")]
     pub fn is_held_by_anyone(&self, name: &LockName) -> bool {
         self.inspect_now(name).held

@@ -60,7 +60,7 @@ use state::ZooKeeperState;
 /// One ZooKeeper ensemble as a node. Version 3.5 or later.
 ///
 /// # Znodes
-/// Below `/prefix`, all of them short texts:
+/// These znodes are stored below `/prefix`, and all contain short text:
 ///
 /// | path | lasts | holds |
 /// |---|---|---|
@@ -69,18 +69,18 @@ use state::ZooKeeperState;
 /// | `NAME/wait-NUMBER` | with the session | nothing: somebody waits |
 /// | `NAME/#redlock:pin-NUMBER` | with one request | nothing: it keeps the counter from being removed |
 /// | `#redlock:periods/NAME` | until it is swept | the record of [`once_per`](crate::Lock::once_per) |
-/// | `#redlock:id` | for ever | a random id that tells ensembles (and prefixes) apart |
-/// | `#redlock:top` | for ever | a bound: no fencing counter is above it |
-/// | `#redlock:swept` | for ever | the highest counter that was swept; its version changes with each sweep |
+/// | `#redlock:id` | forever | a random id that tells ensembles (and prefixes) apart |
+/// | `#redlock:top` | forever | a bound: no fencing counter is above it |
+/// | `#redlock:swept` | forever | the highest counter that was swept; its version changes with each sweep |
 /// | `#redlock:sessions/SESSION` | with the session | nothing; its version says whether the session may still write |
 ///
 /// Names are escaped byte by byte as `%XX` where they have `/`, `%`, control characters, characters from
 /// U+D800 on, or bytes that are not UTF-8. So is the first character of `.`, `..`, `zookeeper`, and of names
 /// that begin with `#redlock:`.
 ///
-/// A prefix may consist of another prefix and a name of it: `app/jobs` beside the name `jobs` of `app`. The
-/// names `lock` and `wait-NUMBER` of such a prefix are refused (`WrongType`), since their znodes would be the
-/// lock of `jobs` and its waiters.
+/// A prefix may consist of another prefix and one of its lock names: `app/jobs` alongside the name `jobs` of
+/// `app`. The names `lock` and `wait-NUMBER` of such a prefix are refused (`WrongType`), since their znodes
+/// would be the lock of `jobs` and its waiters.
 ///
 /// # Sessions
 /// A node has one session. An ephemeral znode lives as long as its session, and not for a TTL. So a lock is
@@ -88,39 +88,40 @@ use state::ZooKeeperState;
 /// the TTL.
 ///
 /// The leader ends a session that has sent no heartbeat for the session timeout. A heartbeat that a follower
-/// has confirmed may not have reached the leader yet. So only heartbeats count that were sent at least
-/// [`touch_delay`](ZooKeeperConfig::touch_delay) before the write; the session lives for the granted timeout
-/// after the latest of them. A request waits for a fresher heartbeat where that helps. A TTL that does not fit is
-/// refused (`Unsupported`). All members must have the same bounds of session timeouts.
+/// has confirmed may not have reached the leader yet. Heartbeats therefore count only if they were sent at
+/// least [`touch_delay`](ZooKeeperConfig::touch_delay) before the write; the session lives for the granted
+/// timeout after the latest of them. A request waits for a fresher heartbeat where that helps. A TTL that
+/// does not fit is refused (`Unsupported`). All members must have the same bounds of session timeouts.
 ///
 /// While the connection is broken, requests fail. The holder's validity counts from before its request was
-/// sent, so it ends before the session can. A broken or silent connection leads to a new session, with attempts up to
-/// 2 s apart. The new session first **fences off** the old one: every transaction checks the version of its
-/// session's marker, and the new session changes that version. A lock that is left of the old session moves
-/// to the new one with its next extension, in one transaction. The old session is not closed before its locks end.
+/// sent, so it ends before the session can. A broken or silent connection leads to a new session, with
+/// attempts up to 2 s apart. The new session first **fences off** the old one: every transaction checks the
+/// version of its session's marker, and the new session changes that version. A lock that is left over from
+/// the old session moves to the new one with its next extension, in one transaction. The old session is not
+/// closed before its locks end.
 ///
 /// The locks of a client that crashes are free when its session ends. That is after the session timeout and a
 /// tick, and so later than the TTL; see [`session_timeout`](ZooKeeperConfig::session_timeout). While the
 /// client lives, its node removes a lock whose TTL is over.
 ///
 /// # Addresses
-/// The node opens a session at each address, and checks that they see each other's markers. It keeps the fastest one
-/// once a majority of the addresses agrees, or all that reply. An address of another ensemble is left out. If no
-/// ensemble has a majority then, requests fail.
+/// The node opens a session at each address, and checks that they see each other's markers. It keeps the
+/// fastest one once a majority of the addresses agrees, or all that reply. An address of another ensemble is
+/// ignored. If no ensemble has a majority then, requests fail.
 ///
 /// # A slow or full ensemble
 /// A session is a write to the servers' disks, so the node requests at most one at a time from each address. It tests
 /// a silent connection with the command `srvr`, and stays while its member is working on a backlog. It leaves after
 /// an eighth of the session timeout, and after 10 s at the latest, unless its timeouts are longer.
 ///
-/// A member at its limit `maxClientCnxns` closes new connections. If no member grants the first session, the node
-/// keeps trying for [`connect_timeout`](ZooKeeperConfig::connect_timeout). Closed ports fail at once.
-/// Allow two connections for each client. A replaced session stays open for the TTL of its locks, and can otherwise
-/// take the last connection after a second failure.
+/// A member at its limit `maxClientCnxns` closes new connections. If no member grants the first session, the
+/// node keeps trying for [`connect_timeout`](ZooKeeperConfig::connect_timeout). Closed ports fail
+/// immediately. Allow two connections for each client. A replaced session stays open for the TTL of its
+/// locks, and can otherwise take the last connection after a second failure.
 ///
 /// # Lost data
-/// A node that finds another `#redlock:id` than before refuses new locks for the longest TTL. Holders can restore
-/// theirs meanwhile. A snapshot has the same id, so its restore is not noticed.
+/// A node that finds that `#redlock:id` has changed refuses new locks for the longest TTL. Holders can
+/// restore theirs meanwhile. A snapshot has the same id, so restoring one goes unnoticed.
 ///
 /// # Requests
 /// Each request takes two round trips: one read (a `sync` and reads, sent together), and one transaction that
@@ -147,8 +148,9 @@ use state::ZooKeeperState;
 /// their own.
 ///
 /// # Drop
-/// Dropping the last handle closes the session, which frees its locks at once. A process that exits may be faster, so
-/// [`Locks::shutdown`](crate::Locks::shutdown) closes a session without locks, and waits up to 250 ms for that.
+/// Dropping the last handle closes the session, which frees its locks immediately. The process may exit
+/// before that happens, so [`Locks::shutdown`](crate::Locks::shutdown) closes a session without locks, and
+/// waits up to 250 ms for that.
 pub struct ZooKeeperNode {
     shared: Arc<ZooKeeperState>,
     /// These keep the session open, and remove what is not needed any more.
@@ -156,10 +158,10 @@ pub struct ZooKeeperNode {
 }
 
 impl ZooKeeperNode {
-    /// Begins to connect. Returns at once; [`Node::probe`] waits for the outcome.
+    /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome.
     ///
     /// # Errors
-    /// [`ZooKeeperConfigError`] if the configuration cannot work whatever the servers do, or a TLS file is of no use.
+    /// [`ZooKeeperConfigError`] if the configuration cannot work whatever the servers do, or a TLS file is unusable.
     pub fn start(
         config: ZooKeeperConfig,
         env: Arc<dyn Env>,

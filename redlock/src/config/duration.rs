@@ -26,7 +26,7 @@ const AMBIGUOUS_UNIT: &str = "M";
 /// cause an overflow.
 const MAX_DECIMALS: usize = 14;
 
-/// A text is not a duration.
+/// The text is not a valid duration.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}expected {EXPECTED}", .cause.as_ref().map(|cause| format!("{cause}; ")).unwrap_or_default())]
 pub struct InvalidDuration {
@@ -36,7 +36,7 @@ pub struct InvalidDuration {
 debug_as_message!(InvalidDuration);
 
 /// Parses a duration in the format of the configuration: one or more decimal numbers, each with a unit, such
-/// as `3s`, `1.5h` or `1m30s`. Fractions of a nanosecond are cut off, as in Go.
+/// as `3s`, `1.5h` or `1m30s`. Fractions of a nanosecond are truncated, as in Go.
 ///
 /// Spaces, capitals and long units are accepted too, as in `30S` or `1 hour 30 min`.
 ///

@@ -80,7 +80,7 @@ impl Reader {
     /// As `Config::deserialize`. Call it in a function for `#[serde(deserialize_with = "...")]`.
     ///
     /// # Errors
-    /// The error of the format, which has the text of a [`ConfigError`] if a setting is invalid.
+    /// The deserializer's error, which contains the text of a [`ConfigError`] if a setting is invalid.
     #[cfg(feature = "serde")]
     pub fn deserialize<'de, D: serde::Deserializer<'de>>(&self, deserializer: D) -> Result<Config, D::Error> {
         let lock = serde::Deserialize::deserialize(deserializer)?;

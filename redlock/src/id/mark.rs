@@ -43,8 +43,8 @@ pub enum Mark {
         /// How long after the end of the quarantine the node must refuse this, by its own clock.
         after: Duration,
     },
-    /// Admits the node at once, whatever its marker says, because the operator states that nobody holds a
-    /// lock. There is one exception, so that clients which do this at the same time agree: a node that is
+    /// Admits the node immediately, whatever its marker says, because the operator confirms that nobody holds
+    /// a lock. There is one exception, so that clients which do this at the same time agree: a node that is
     /// admitted with the same settings in another fleet only changes if `incarnation` is its own.
     Init {
         /// The incarnation of the node's data, if it has none.
@@ -60,7 +60,7 @@ pub enum Mark {
 }
 
 impl MarkRequest {
-    /// A request with these fields.
+    /// Creates a request from its fields.
     pub fn new(charter: NodeSetConfig, mark: Mark) -> Self {
         Self { charter, mark }
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::micros;
 
-/// Identifies a period in which a node has forgotten nothing. It changes whenever the node loses its data.
+/// Identifies a period in which a node has kept all of its data. It changes whenever the node loses its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Incarnation(u64);
 
@@ -43,7 +43,7 @@ pub struct NodeSetConfig {
     /// The longest TTL (`maxExpiration`), rounded up to whole milliseconds. A lock that a node has forgotten
     /// may still be held for this long.
     pub max_ttl: Duration,
-    /// How far the change to this node set has come.
+    /// The progress of the change to this node set.
     pub stage: Stage,
 }
 
@@ -72,7 +72,7 @@ impl NodeSetConfig {
     }
 }
 
-/// How far the change to a node set has come. See [`change_nodes`](crate::LocksBuilder::change_nodes).
+/// The progress of a change to a node set. See [`change_nodes`](crate::LocksBuilder::change_nodes).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// Clients of the previous set, whose number is one lower, may still work.
@@ -96,11 +96,11 @@ pub struct Marker {
     pub incarnation: Incarnation,
     /// The configuration that the clients of the node agree on.
     pub charter: NodeSetConfig,
-    /// The end of the quarantine, in the node's own time in microseconds. The node grants no new locks
-    /// before.
+    /// The end of the quarantine, in the node's own time in microseconds. The node does not grant new locks
+    /// before then.
     pub until: u64,
     /// The minimum for all fencing counters on this node. `None` if the quarantine was not ended yet, so the
-    /// node grants no new locks.
+    /// node does not grant new locks.
     pub floor: Option<u64>,
     /// Whether the floor is provisional, because too few other nodes could report how far their counters had
     /// come. It is raised when they can. Until then, other nodes cannot rely on this one for their floors.
@@ -108,7 +108,7 @@ pub struct Marker {
 }
 
 impl Marker {
-    /// A marker with these fields.
+    /// Creates a marker from its fields.
     pub fn new(incarnation: Incarnation, charter: NodeSetConfig, until: u64, floor: Option<u64>) -> Self {
         Self { incarnation, charter, until, floor, provisional: false }
     }
@@ -121,7 +121,7 @@ impl Marker {
         Some(self.until.saturating_add(max_ttl))
     }
 
-    /// How long the node still grants no new locks. `now` is its own time in microseconds. The time lasts
+    /// How much longer the node refuses new locks. `now` is its own time in microseconds. The time lasts
     /// until the end of the quarantine, and after that until the [latest
     /// admission](Marker::latest_admission). `None` if the node grants, or if the time is not known.
     pub fn grants_nothing_for(&self, now: u64) -> Option<Duration> {
@@ -142,12 +142,12 @@ impl Marker {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemoryStatus {
-    /// The node keeps no marker, so it cannot be known whether it has forgotten something.
+    /// The node does not keep a marker, so it cannot be known whether it has forgotten something.
     Unguarded,
     /// Not known, because there is no connection.
     Unknown,
-    /// Its current incarnation has no marker, so the node grants nothing. Contains the configuration of an earlier
-    /// incarnation, if one was found.
+    /// Its current incarnation has no marker, so the node does not grant locks. Contains the configuration of
+    /// an earlier incarnation, if one was found.
     Unmarked(Option<NodeSetConfig>),
     /// Its current incarnation has this marker.
     Marked(Marker),

@@ -132,7 +132,7 @@ pub enum InvalidName {
         /// Its length in bytes.
         len: usize,
     },
-    /// The name begins like those of permits.
+    /// The name begins with the prefix that is reserved for semaphore permits.
     #[error("names that begin with {} belong to the permits of semaphores; choose another one", slot::PREFIX)]
     Reserved,
 }

@@ -39,7 +39,7 @@ impl OwnerId {
         Self(Id::Foreign(hash))
     }
 
-    /// Whether this is no owner, but the [tombstone](OwnerToken::tombstone) of one that was revoked.
+    /// Whether this is the [tombstone](OwnerToken::tombstone) of an owner that was revoked.
     pub fn is_tombstone(&self) -> bool {
         self.token().is_some_and(|token| token.is_tombstone())
     }

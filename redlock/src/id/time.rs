@@ -20,7 +20,7 @@ impl Ttl {
     /// Checks and wraps a TTL.
     ///
     /// # Errors
-    /// [`InvalidTtl`] outside [`Ttl::MIN`]..=[`Ttl::MAX`]. Zero does not mean "for ever".
+    /// [`InvalidTtl`] outside [`Ttl::MIN`]..=[`Ttl::MAX`]. Zero does not mean "forever".
     pub fn new(ttl: Duration) -> Result<Self, InvalidTtl> {
         if (Self::MIN..=Self::MAX).contains(&ttl) { Ok(Self(ttl)) } else { Err(InvalidTtl { ttl }) }
     }
@@ -53,11 +53,11 @@ pub struct InvalidTtl {
 
 debug_as_message!(InvalidTtl);
 
-/// A point in time on this machine's clock that also counts suspend time, in nanoseconds since boot.
+/// A point in time on this machine's clock that includes suspend time, in nanoseconds since boot.
 ///
-/// The clock is `CLOCK_BOOTTIME` on Linux, the continuous clock on macOS, and the performance counter on Windows.
-/// All continue while the machine sleeps. Otherwise a laptop could believe after its sleep that it still holds a
-/// lock. All arithmetic saturates, so no reply or setting can make a time wrap around.
+/// The clock is `CLOCK_BOOTTIME` on Linux, the continuous clock on macOS, and the performance counter on
+/// Windows. All continue while the machine sleeps. Otherwise a laptop could believe after waking up that it
+/// still holds a lock. All arithmetic saturates, so no reply or setting can make a time wrap around.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct Instant(u64);
 

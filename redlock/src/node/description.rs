@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::id::{Readable, shortened};
 
-/// A text that a node stores beside a lock, to tell people who the owner is. Nodes never act on it.
+/// A human-readable description of a lock's owner, which a node stores alongside the lock. Nodes never act on it.
 ///
 /// It has up to [`Description::MAX_BYTES`] bytes. [`Holder`](crate::Holder) parses it. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -15,7 +15,7 @@ impl Description {
     /// The longest description, in bytes.
     pub const MAX_BYTES: usize = 1_024;
 
-    /// Wraps a text. Cuts it to [`Description::MAX_BYTES`] at a character boundary.
+    /// Wraps a text, truncating it to [`Description::MAX_BYTES`] at a character boundary.
     pub fn new(text: impl AsRef<str>) -> Self {
         Self(shortened(text.as_ref(), Self::MAX_BYTES).into())
     }

@@ -38,7 +38,7 @@ pub enum Effect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodeErrorKind {
-    /// No connection: it was refused, the host is unreachable, or the name does not resolve. This may pass.
+    /// No connection: it was refused, the host is unreachable, or the name does not resolve. This may be transient.
     Unreachable,
     /// No reply in time.
     Timeout,
@@ -50,11 +50,11 @@ pub enum NodeErrorKind {
     Denied,
     /// TLS could not be established: wrong certificates or names, or only one side uses TLS.
     Tls,
-    /// The server is not of the expected kind, or its reply makes no sense.
+    /// The server is not of the expected kind, or its reply is malformed.
     Protocol,
     /// The server is too old, or lacks a required feature.
     Unsupported,
-    /// The node accepts no writes: it is a replica, or out of memory or disk space.
+    /// The node does not accept writes: it is a replica, or out of memory or disk space.
     ReadOnly,
     /// The key contains something that is not a lock.
     WrongType,
@@ -111,12 +111,12 @@ impl NodeError {
         self.cause == Cause::LoginRequired
     }
 
-    /// An error of a request that has certainly not taken effect.
+    /// Creates an error for a request that has certainly not taken effect.
     pub fn without_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self::new(node, kind, Effect::None, detail.into()).with_guessed_cause()
     }
 
-    /// An error of a request that may have taken effect.
+    /// Creates an error for a request that may have taken effect.
     pub fn with_unknown_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self::new(node, kind, Effect::Unknown, detail.into()).with_guessed_cause()
     }

@@ -32,7 +32,8 @@ pub(crate) use counting::{keep_for, next_counter};
 /// counter = first + span - 1
 /// ```
 ///
-/// * The counter never falls. It outlives the release and the expiry of its lock: see [`retention`](Fence::retention).
+/// * The counter never decreases. It outlives the release and the expiry of its lock: see
+///   [`retention`](Fence::retention).
 /// * A repeated acquire of the current owner returns the counter unchanged.
 /// * A request without a fence neither changes nor returns the counter.
 /// * A counter never exceeds [`FencingToken::MAX`](crate::FencingToken::MAX). An acquire that would pass it is refused
@@ -65,14 +66,14 @@ pub struct Raise {
 }
 
 impl Fence {
-    /// A fence with these fields.
+    /// Creates a fence from its fields.
     pub fn new(hint: u64, span: u64, retention: Duration) -> Self {
         Self { hint, span, retention }
     }
 }
 
 impl Raise {
-    /// A raise with these fields.
+    /// Creates a raise from its fields.
     pub fn new(to: u64, retention: Duration) -> Self {
         Self { to, retention }
     }

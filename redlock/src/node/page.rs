@@ -15,7 +15,7 @@ pub struct NamePage {
 }
 
 impl NamePage {
-    /// A page with these fields.
+    /// Creates a page from its fields.
     pub fn new(names: Vec<LockName>, next: Option<NodeFuture<Self>>) -> Self {
         Self { names, next }
     }

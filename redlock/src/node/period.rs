@@ -27,7 +27,7 @@ pub struct PeriodWrite {
 }
 
 impl PeriodRequest {
-    /// A request that changes nothing.
+    /// Creates a read-only request.
     pub fn read(name: LockName) -> Self {
         Self { name, write: None }
     }
@@ -39,7 +39,7 @@ impl PeriodWrite {
         stored.is_none_or(|stored| stored.version < self.record.version)
     }
 
-    /// How long the node must keep the record at least. Keeping it longer does no harm.
+    /// The minimum time for which the node must keep the record. Keeping it longer does no harm.
     pub fn retention(&self) -> Duration {
         Duration::from_micros(self.record.expires.saturating_sub(self.now)).min(Ttl::MAX) + EXPIRY_MARGIN
     }

@@ -66,7 +66,7 @@ impl Ticket {
         if self.0.ends_with(b"r") { LockMode::Shared } else { LockMode::Exclusive }
     }
 
-    /// Reads a stored ticket. `None` if it has another length.
+    /// Reads a stored ticket. `None` if it has the wrong length.
     pub fn from_bytes(text: &[u8]) -> Option<Self> {
         text.try_into().ok().map(Self)
     }
@@ -115,7 +115,7 @@ impl QueuePlace {
     #[cfg(any(feature = "redis", feature = "memory"))]
     pub(crate) const MAX_OVERFLOW: usize = 1_024;
 
-    /// A place with these fields.
+    /// Creates a place from its fields.
     pub fn new(queue: LockName, ticket: Ticket) -> Self {
         Self { queue, ticket }
     }

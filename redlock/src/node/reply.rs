@@ -7,9 +7,9 @@ use super::{Description, Incarnation, NodeSetConfig, OwnerId, ReaderEntry, Ticke
 /// The reply of a node to a request for its vote.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Reply {
-    /// The owner has the name for at least the requested TTL.
+    /// The owner holds the name for at least the requested TTL.
     Granted(Grant),
-    /// The owner does not have the name, and the request has changed nothing but the wait queue.
+    /// The owner does not hold the name, and the request has changed nothing but the wait queue.
     Refused(Refusal),
 }
 
@@ -54,8 +54,8 @@ impl Grant {
 pub struct Refusal {
     /// The reason.
     pub reason: RefusalReason,
-    /// How long the current owner still has the name without an extension, or how long the quarantine still
-    /// lasts. `None` if neither applies, or if no end is set.
+    /// How long the current owner still holds the name without an extension, or how long the quarantine still
+    /// lasts. `None` if neither applies, or if no expiry is set.
     pub remaining: Option<Duration>,
     /// The current owner, if the node names it. Different owners on different nodes mean that several clients
     /// have split the votes.
@@ -87,10 +87,10 @@ impl Refusal {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RefusalReason {
-    /// Another owner has the name.
+    /// Another owner holds the name.
     #[error("held by another owner")]
     Held,
-    /// For an extension: nobody has the name on this node.
+    /// For an extension: nobody holds the name on this node.
     #[error("the key is gone")]
     Missing,
     /// The request arrived after its deadline.
@@ -99,7 +99,7 @@ pub enum RefusalReason {
     /// The fencing counter of the name has reached its maximum, so there is no greater token.
     #[error("its fencing counter is exhausted")]
     Exhausted,
-    /// The node may have forgotten locks that are still held, so it grants no new ones for now.
+    /// The node may have forgotten locks that are still held, so it refuses new ones for now.
     #[error("in quarantine because it is new, restarted or flushed")]
     Quarantined,
     /// An earlier waiter is in the wait queue. The name may be held or free. A holder that has waited keeps its entry.
@@ -111,7 +111,7 @@ pub enum RefusalReason {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Released {
-    /// Whether the owner had the name when the release ran.
+    /// Whether the owner held the name when the release ran.
     pub was_held: bool,
     /// Whether the requests behind [`ReleaseRequest::unsettled`](super::ReleaseRequest::unsettled) can no longer take effect. True if there
     /// were none.
@@ -121,7 +121,7 @@ pub struct Released {
 }
 
 impl Released {
-    /// A reply with these fields.
+    /// Creates a reply from its fields.
     pub fn new(was_held: bool, settled: bool) -> Self {
         Self { was_held, settled, has_left: false }
     }
@@ -131,10 +131,9 @@ impl Released {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Inspection {
-    /// Whether anybody has the name.
+    /// Whether anybody holds the name.
     pub held: bool,
-    /// How long the owner still has it without an extension. `None` if the name is free, or held without an
-    /// end.
+    /// How long the owner still holds it without an extension. `None` if the name is free, or held without an expiry.
     pub remaining: Option<Duration>,
     /// The fencing counter of the name; `None` if there is none.
     pub counter: Option<u64>,

@@ -17,7 +17,7 @@ pub struct AcquireRequest {
     pub owner: OwnerToken,
     /// Whether the owner is a writer or a [reader](super::Node::can_share).
     pub mode: LockMode,
-    /// How long the owner must have the name at least.
+    /// The minimum time for which the owner must hold the name.
     pub ttl: Ttl,
     /// The node must not run the request after this time.
     pub deadline: Instant,
@@ -36,18 +36,18 @@ pub struct AcquireRequest {
 pub struct ExtendRequest {
     /// The name.
     pub name: LockName,
-    /// The owner that has it.
+    /// The owner that holds it.
     pub owner: OwnerToken,
     /// Whether the owner is a writer or a [reader](super::Node::can_share).
     pub mode: LockMode,
-    /// How long the owner must have the name at least, from now on.
+    /// The minimum time for which the owner must hold the name, counted from now.
     pub ttl: Ttl,
     /// The node must not run the request after this time, which is the end of the owner's current validity.
     pub deadline: Instant,
     /// Raises the fencing counter of the name. `None` to leave it alone.
     pub fence: Option<Raise>,
-    /// Give the name to the owner if nobody has it. Set if the node has lost its data since it granted, or
-    /// has never voted.
+    /// Whether to give the name to the owner if nobody holds it. Set if the node has lost its data since it
+    /// granted, or has never voted.
     pub restore: bool,
     /// Replaces the description from the acquisition. `None` to keep that one. If the name is restored, this
     /// description is stored with it. See [`AcquireRequest::description`].
@@ -62,11 +62,11 @@ pub struct ExtendRequest {
 pub struct RaiseRequest {
     /// The name.
     pub name: LockName,
-    /// The owner that has it.
+    /// The owner that holds it.
     pub owner: OwnerToken,
     /// Whether the owner is a writer or a [reader](super::Node::can_share).
     pub mode: LockMode,
-    /// How long the owner may still have the name. The counter is kept for longer than that.
+    /// How long the owner may still hold the name. The counter is kept for longer than that.
     pub ttl: Ttl,
     /// The node must not run the request after this time.
     pub deadline: Instant,
@@ -80,7 +80,7 @@ pub struct RaiseRequest {
 pub struct ReleaseRequest {
     /// The name.
     pub name: LockName,
-    /// The owner that has it.
+    /// The owner that holds it.
     pub owner: OwnerToken,
     /// Whether the owner is a writer or a [reader](super::Node::can_share).
     pub mode: LockMode,
@@ -102,11 +102,11 @@ pub(crate) trait ShutdownHold: Send + Sync + RefUnwindSafe {}
 pub struct RevokeRequest {
     /// The name.
     pub name: LockName,
-    /// The owner that was seen to have it.
+    /// The owner that was seen to hold it.
     pub owner: OwnerToken,
     /// Whether the owner is a writer or a [reader](super::Node::can_share).
     pub mode: LockMode,
-    /// How long the tombstone must stay at least.
+    /// The minimum time for which the tombstone must stay.
     pub ttl: Ttl,
     /// The node must not run the request after this time.
     pub deadline: Instant,
@@ -130,7 +130,7 @@ pub enum NodeRequest {
 }
 
 impl RevokeRequest {
-    /// A request with these fields.
+    /// Creates a request from its fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
         Self {
             name,
@@ -145,7 +145,7 @@ impl RevokeRequest {
 }
 
 impl AcquireRequest {
-    /// A request with these fields.
+    /// Creates a request from its fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
         Self {
             name,
@@ -161,7 +161,7 @@ impl AcquireRequest {
 }
 
 impl ExtendRequest {
-    /// A request with these fields.
+    /// Creates a request from its fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Self {
         Self {
             name,
@@ -178,14 +178,14 @@ impl ExtendRequest {
 }
 
 impl RaiseRequest {
-    /// A request with these fields.
+    /// Creates a request from its fields.
     pub fn new(name: LockName, owner: OwnerToken, ttl: Ttl, deadline: Instant, fence: Raise) -> Self {
         Self { name, owner, mode: LockMode::Exclusive, ttl, deadline, fence }
     }
 }
 
 impl ReleaseRequest {
-    /// A request with these fields.
+    /// Creates a request from its fields.
     pub fn new(name: LockName, owner: OwnerToken, unsettled: Option<Instant>) -> Self {
         Self { name, owner, mode: LockMode::Exclusive, unsettled, leaving: None, hold: None }
     }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::{Description, OwnerId};
 
-/// How an owner has a name: see [`Node::can_share`](super::Node::can_share).
+/// How an owner holds a name: see [`Node::can_share`](super::Node::can_share).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub enum LockMode {
-    /// A writer has the name alone.
+    /// A writer holds the name exclusively.
     #[default]
     Exclusive,
-    /// A reader has the name together with other readers.
+    /// A reader holds the name together with other readers.
     Shared,
 }
 
@@ -30,7 +30,7 @@ impl ReaderEntry {
     /// A node refuses a new reader while a name has this many entries.
     pub const MAX_PER_NAME: usize = 128;
 
-    /// An entry with these fields.
+    /// Creates an entry from its fields.
     pub fn new(owner: OwnerId, remaining: Duration, description: Option<Description>) -> Self {
         Self { owner, remaining, description }
     }

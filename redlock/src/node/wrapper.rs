@@ -59,9 +59,9 @@ macro_rules! define_wrapper {
         /// A [`Node`] that forwards to another one. Override only the methods that you need; the contract of
         /// `Node` applies to them.
         ///
-        /// Each method is forwarded on its own. So a wrapper that changes [`list`](Self::list) must also override
-        /// [`list_pages`](Self::list_pages). Where both traits are imported, call a wrapper's own method as
-        /// `Node::address(self)`.
+        /// Each method is forwarded separately, so a wrapper that changes [`list`](Self::list) must also
+        /// override [`list_pages`](Self::list_pages). Where both traits are imported, call a wrapper's own
+        /// method as `Node::address(self)`.
         pub trait NodeWrapper: Send + Sync + fmt::Debug + 'static {
             /// The wrapped node.
             fn inner(&self) -> &Arc<dyn Node>;

@@ -7,16 +7,16 @@ pub enum LostReason {
     /// Its validity ended before a renewal succeeded.
     #[error("its validity ended before a quorum renewed it")]
     Expired,
-    /// A majority of nodes says that somebody else holds the lock. Or the only node has lost its data, and has issued
-    /// a greater fencing token since.
+    /// A majority of nodes says that somebody else holds the lock, or the only node has lost its data and has
+    /// since issued a higher fencing token.
     #[error("a majority of nodes says that somebody else holds it, or has held it meanwhile")]
     Superseded,
     /// So many nodes have lost the lock's key that no quorum is left.
     #[error("so many nodes have lost its key that no quorum is left")]
     Missing,
     /// The clocks of a quorum of nodes have moved relative to ours by more than the allowed drift. Either our
-    /// clock stood still, as in a paused virtual machine, or theirs were set. So the lock may have expired on
-    /// the nodes although it was still valid by our clock.
+    /// clock stood still, as in a paused virtual machine, or theirs were set. The lock may therefore have
+    /// expired on the nodes although it was still valid by our clock.
     #[error("the clocks of a quorum of nodes have moved against this machine's")]
     ClockMoved,
     /// Renewal ended at the limit of [`Lock::renew_at_most`](crate::Lock::renew_at_most) (`renewLimit`), and
@@ -38,12 +38,12 @@ pub enum LostReason {
     )]
     MaxTtlLowered,
     /// Renewal ended because a leader sent no heartbeat within
-    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). Or its
-    /// [work token](crate::Term::working) has outlasted the grace.
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), or because its [work
+    /// token](crate::Term::working) has outlasted the grace.
     #[error("its work sent no heartbeat in time, or has outlasted its grace")]
     Stalled,
-    /// Nodes belong to another fleet than the one that granted the lock, so somebody else may hold it there. `init`
-    /// has run, the addresses lead to other servers, or the list of nodes mixes two fleets.
+    /// Nodes belong to a different fleet from the one that granted the lock, so somebody else may hold it
+    /// there. `init` has run, the addresses lead to other servers, or the list of nodes mixes two fleets.
     #[error(
         "nodes belong to another fleet than the one that granted it: `redlock init` has run, addresses have moved, or \
          the list of nodes is wrong"

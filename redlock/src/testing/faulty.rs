@@ -1,4 +1,4 @@
-//! A node behind a network and a server that misbehave, as a test scripts them or at random.
+//! Injects scripted or random network and server faults into a node.
 
 mod delivery;
 mod fault;
@@ -21,10 +21,10 @@ pub use fault::{Delay, Fault};
 
 /// One client's connection to a node, with injected faults.
 ///
-/// A request is on its way from the first poll of its future, and takes effect also when that future is
-/// dropped. Requests of one connection arrive in the order in which they were sent, whatever their delays.
-/// Give each client a `FaultyNode` of its own, and the world's environment to all of them: a network does not
-/// stop when a client does.
+/// A request is in flight from the first poll of its future, and takes effect even if that future is dropped.
+/// Requests of one connection arrive in the order in which they were sent, whatever their delays. Give each
+/// client a `FaultyNode` of its own, and the world's environment to all of them: a network does not stop when
+/// a client does.
 pub struct FaultyNode {
     node: Arc<dyn Node>,
     env: Arc<dyn Env>,
@@ -85,7 +85,8 @@ struct Script {
 type Weighted = Vec<(u32, Fault)>;
 
 impl FaultyNode {
-    /// `node`, with no faults yet. `env` delays the requests and carries them on when nobody waits for them.
+    /// Wraps `node`, initially without faults. `env` delays the requests and keeps them running when nobody
+    /// waits for them.
     pub fn new(node: Arc<dyn Node>, env: Arc<dyn Env>) -> Arc<Self> {
         Arc::new(Self {
             address: node.address().into(),
@@ -98,36 +99,36 @@ impl FaultyNode {
         })
     }
 
-    /// From now on, every request meets this fault. Replaces what was set for all or for single operations.
+    /// Applies this fault to every request from now on, replacing any faults set for all or for individual operations.
     pub fn set(&self, fault: Fault) {
         self.set_random([(1, fault)]);
     }
 
-    /// From now on, every request of this operation meets this fault.
+    /// Applies this fault to every request of this operation from now on.
     pub fn set_for(&self, op: Op, fault: Fault) {
         self.script().per_op.insert(op, vec![(1, fault)]);
     }
 
-    /// From now on, every request meets one of these faults, drawn by weight from the environment's random
-    /// source. Replaces what was set for all or for single operations.
+    /// From now on, every request gets one of these faults, drawn by weight from the environment's random
+    /// source. Replaces any faults set for all or for individual operations.
     pub fn set_random(&self, faults: impl IntoIterator<Item = (u32, Fault)>) {
         let mut script = self.script();
         script.per_op.clear();
         script.all = faults.into_iter().collect();
     }
 
-    /// The next request of this operation for which nothing is scripted yet meets this fault; it comes before
-    /// anything that was set.
+    /// Applies this fault to the next request of this operation that does not have a scripted fault yet. It
+    /// takes precedence over any fault that was set.
     pub fn next(&self, op: Op, fault: Fault) {
         self.script().next.entry(op).or_default().push_back(fault);
     }
 
-    /// The server stops, as by SIGSTOP: connections are taken and requests queue up; none gets a reply.
+    /// Pauses the server, as SIGSTOP does. Connections are accepted and requests queue up, but none gets a reply.
     pub fn hang(&self) {
         self.links().hang();
     }
 
-    /// The server goes on and runs what has queued up, in order.
+    /// Resumes the server, which runs the queued requests in order.
     pub fn resume(self: &Arc<Self>) {
         let idle = self.links().resume();
         for link in idle {
@@ -135,14 +136,15 @@ impl FaultyNode {
         }
     }
 
-    /// The connection breaks: whoever waits gets [`Disconnected`](crate::node::NodeErrorKind::Disconnected).
-    /// Requests in flight still arrive, and later ones, which use a new connection, may overtake them.
+    /// Breaks the connection, so that waiting callers get
+    /// [`Disconnected`](crate::node::NodeErrorKind::Disconnected). Requests in flight still arrive, and later
+    /// ones, which use a new connection, may overtake them.
     pub fn break_connection(&self) {
         let broken = self.links().break_current();
         drop(broken);
     }
 
-    /// The operations that have reached the node, in their order there.
+    /// The operations that have reached the node, in order of arrival.
     pub fn log(&self) -> Vec<Event> {
         lock(&self.log).clone()
     }

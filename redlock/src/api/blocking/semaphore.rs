@@ -9,7 +9,7 @@ use super::thread::block_on;
 use crate::api::error::AcquireError;
 use crate::engine::hold::error::ReleaseError;
 
-/// A semaphore of which no permit is acquired yet. From [`Locks::semaphore`](super::Locks::semaphore).
+/// A semaphore from which to acquire permits, created by [`Locks::semaphore`](super::Locks::semaphore).
 #[derive(Debug, Clone)]
 #[must_use = "a semaphore does nothing until a permit is acquired"]
 pub struct Semaphore {
@@ -58,7 +58,7 @@ impl Semaphore {
     }
 }
 
-/// A permit that is held. Dropping it gives it back in the background without blocking.
+/// A permit that is held. Dropping it releases it in the background without blocking.
 #[derive(Debug)]
 #[must_use = "the permit is given back as soon as this is dropped"]
 pub struct Permit {

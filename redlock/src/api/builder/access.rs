@@ -20,13 +20,13 @@ pub(super) struct CommonAccess {
 
 /// # Login and TLS
 impl LocksBuilder {
-    /// The user on all servers that have none in their URL or configuration.
+    /// The user for all servers that have none in their URL or configuration.
     pub fn username(mut self, username: impl Into<String>) -> Self {
         self.access.login.username = Some(username.into());
         self
     }
 
-    /// The password on all servers that have none in their URL or configuration. Other stores than Redis get
+    /// The password for all servers that have none in their URL or configuration. Stores other than Redis get
     /// it only if there is a user too.
     pub fn password(mut self, password: impl Into<String>) -> Self {
         self.access.login.password = Some(Password::Text(password.into()));
@@ -42,9 +42,9 @@ impl LocksBuilder {
     /// connection, so the password can change while the program runs. While the file is missing or empty, or
     /// a read takes over a second, the last password is used.
     ///
-    /// A client that is starting refuses a missing, empty or invalid file. If a server changes its password first,
-    /// waiters treat the refused login as an outage for 10 s, and as an error after that. Holders retry until their
-    /// lock expires.
+    /// A client that is starting rejects a missing, empty or invalid file. If a server changes its password
+    /// first, waiters treat the refused login as an outage for 10 s, and as an error after that. Holders
+    /// retry until their lock expires.
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.login.password = Some(Password::File(PasswordFile::new(path)));
         self
@@ -54,15 +54,15 @@ impl LocksBuilder {
     /// short-lived tokens, such as those of AWS IAM or Microsoft Entra.
     ///
     /// `provider` gets the server's address, `host:port`. If it states [how long](Credentials::valid_for) a
-    /// token is valid, connections to Redis log in again before that. Failures and panics are retried. The text of a
-    /// failure appears in errors and logs, so it must not contain a secret.
+    /// token is valid, connections to Redis log in again before that. Failures and panics are retried. The
+    /// provider's error message appears in errors and logs, so it must not contain a secret.
     ///
     /// The provider runs on a helper thread, within the library's tokio runtime. If it blocks, only logins wait.
     /// A task that it spawns shares the thread that renews the locks, and must not block.
     ///
-    /// Connections to Redis log in again when half of a token's time has passed, and after `NOAUTH`. A refused token
-    /// leaves the earlier login in place. While the provider fails, a running client of ZooKeeper uses its last
-    /// credentials, and logs no error.
+    /// Connections to Redis log in again when half of a token's lifetime has passed, and after `NOAUTH`. A
+    /// refused token leaves the earlier login in place. While the provider fails, a running ZooKeeper client
+    /// uses its last credentials without logging an error.
     ///
     /// ```no_run
     /// # async fn sign_token(_: &str) -> std::io::Result<String> { Ok(String::new()) }
@@ -94,16 +94,17 @@ impl LocksBuilder {
     }
 
     /// Uses TLS with these files for all servers that have no files of their own, whatever the scheme of
-    /// their URL. Unix sockets are exempt. Needs the cargo feature `tls`, or [another for TLS](crate#tls).
+    /// their URL. Unix sockets are exempt. Needs the cargo feature `tls`, or [another TLS
+    /// feature](crate#tls).
     ///
-    /// While a file is missing, empty or invalid, a running client uses its last valid content. A client that is
-    /// starting refuses such a file.
+    /// While a file is missing, empty or invalid, a running client uses its last valid content. A client that
+    /// is starting rejects such a file.
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);
         self
     }
 
-    /// The timeout of each step of connecting (`connectTimeout`), for all servers: 2 s by default, 3 s for
+    /// The timeout for each connection step (`connectTimeout`), for all servers: 2 s by default, 3 s for
     /// ZooKeeper. The steps are the TCP connect, the TLS handshake, the login and each part of the set-up.
     /// The DNS lookup and a [credentials provider](LocksBuilder::credentials_provider) get three times as
     /// long.

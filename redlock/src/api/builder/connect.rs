@@ -36,19 +36,21 @@ pub(super) enum WaitFor {
 
 /// # Connecting
 impl LocksBuilder {
-    /// Checks all settings, starts the library's threads, and connects to all nodes at once.
+    /// Checks all settings, starts the library's threads, and connects to all nodes concurrently.
     ///
     /// Returns when every node has replied or failed once, or soon after a quorum that can grant has replied.
-    /// An address that this quorum does not know as a member gets up to 15 s, because it may lead to another fleet.
-    /// Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do not vote. They are an
-    /// error only if the others are too few, or in [strict](LocksBuilder::strict) mode. A server of the wrong
-    /// kind is always an error, and so is a list that mixes two fleets. It is also an error if
-    /// [preflight](crate::preflight) finds that locks can get lost ([`BuildError::Preflight`]).
+    /// An address that this quorum does not recognise as a member gets up to 15 s, because it may lead to
+    /// another fleet. Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do
+    /// not vote. They are an error only if too few other nodes remain, or in [strict](LocksBuilder::strict)
+    /// mode. A server of the wrong kind is always an error, and so is a list that mixes two fleets. It is
+    /// also an error if [preflight](crate::preflight) finds that locks could be lost
+    /// ([`BuildError::Preflight`]).
     ///
-    /// Nodes that have not replied by then are tried again in the background. They are checked in the same
-    /// way before their votes count, and so is each restarted server. Problems are logged (ERROR, "node cannot be used").
+    /// Nodes that have not replied by then are retried in the background. They are checked in the same way
+    /// before their votes count, and so is each restarted server. Problems are logged (ERROR, "node cannot be
+    /// used").
     ///
-    /// Cancel safe: a dropped future leaves no connection and no thread.
+    /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
     /// # Errors
     /// [`BuildError`] says which setting or node is wrong, and what was expected.

@@ -21,7 +21,7 @@ use crate::id::{InvalidTtl, debug_as_message};
 use crate::node::{Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};
 
-/// A [`Locks`](crate::Locks) could not be built. No connection and no thread is left behind.
+/// A [`Locks`](crate::Locks) could not be built. No connections or threads are left behind.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
@@ -48,7 +48,7 @@ pub enum BuildError {
     /// The drift factor is out of range.
     #[error(transparent)]
     DriftFactor(#[from] InvalidDriftFactor),
-    /// A pause or timeout so short that it would cause a busy loop.
+    /// A pause or timeout is so short that it would cause a busy loop.
     #[error("{key} = {value:?} is too short; it must be at least 1 ms")]
     TooShort {
         /// Which setting.
@@ -56,7 +56,7 @@ pub enum BuildError {
         /// Its value.
         value: Duration,
     },
-    /// The limit of handoffs would keep other processes out for too long.
+    /// The handoff limit would keep other processes out for too long.
     #[error("handoff = {handoff} is too large; it must be at most {most}, or 0 for none")]
     HandoffTooLarge {
         /// The setting.
@@ -64,23 +64,23 @@ pub enum BuildError {
         /// The largest one.
         most: u32,
     },
-    /// The settings of a Redis cannot be used.
+    /// The Redis settings are invalid.
     #[cfg(feature = "redis")]
     #[error(transparent)]
     Redis(#[from] RedisConfigError),
-    /// The settings of a memcached cannot be used.
+    /// The memcached settings are invalid.
     #[cfg(feature = "memcached")]
     #[error(transparent)]
     Memcached(#[from] MemcachedConfigError),
-    /// The settings of an etcd ensemble cannot be used.
+    /// The etcd settings are invalid.
     #[cfg(feature = "etcd")]
     #[error(transparent)]
     Etcd(#[from] EtcdConfigError),
-    /// The settings of a ZooKeeper ensemble cannot be used.
+    /// The ZooKeeper settings are invalid.
     #[cfg(feature = "zookeeper")]
     #[error(transparent)]
     ZooKeeper(#[from] ZooKeeperConfigError),
-    /// The settings of a directory of locks cannot be used.
+    /// The lock directory's settings are invalid.
     #[cfg(feature = "file")]
     #[error(transparent)]
     File(#[from] FileConfigError),
@@ -110,7 +110,7 @@ pub enum BuildError {
         /// The other.
         second: String,
     },
-    /// Somebody must change a setting, here or on these nodes. Waiting does not help.
+    /// A setting must be changed, either in this client or on these nodes. Waiting does not help.
     #[error("{} cannot be used: {}", if nodes.len() == 1 { "a node" } else { "nodes" }, list(nodes))]
     Misconfigured {
         /// The error of each.
@@ -146,8 +146,8 @@ pub enum BuildError {
         /// The nodes that were not initialised, each with its reason.
         nodes: Vec<NodeError>,
     },
-    /// Locks could get lost on these nodes. In [strict](crate::LocksBuilder::strict) mode warnings lead here
-    /// too.
+    /// Locks could be lost on these nodes. In [strict](crate::LocksBuilder::strict) mode, warnings also cause
+    /// this error.
     #[error("preflight: {}", preflight::OneLine(findings))]
     Preflight {
         /// The findings, each with its node and advice.

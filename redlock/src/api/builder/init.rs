@@ -14,17 +14,18 @@ use crate::protocol::safety::restart::MaxTtlSource;
 /// # Initialising nodes
 impl LocksBuilder {
     /// As [`build`](LocksBuilder::build), for an operator who knows that **no client holds a lock** on these
-    /// nodes. The nodes form one fleet with these settings, and grant at once, whatever they have forgotten.
+    /// nodes. The nodes form one fleet with these settings, and grant locks immediately, whatever they may
+    /// have forgotten.
     ///
     /// Use it for new nodes, or to change `maxExpiration` or the list of nodes after all clients were
     /// stopped. If somebody does hold a lock, another client may get it too. A warning names such locks, as far
     /// as the nodes still know them.
     ///
-    /// Nodes that are already admitted with these settings stay unchanged. So it can be repeated, and tests that
-    /// share servers can call it at the same time. Do not call it at each start of a service: it would end the
-    /// quarantine of a node that has restarted.
+    /// Nodes that are already admitted with these settings stay unchanged, so the call can be repeated, and
+    /// tests that share servers can call it at the same time. Do not call it whenever a service starts: it
+    /// would end the quarantine of a node that has restarted.
     ///
-    /// Not cancel safe: after a dropped future some nodes may be initialised and others not.
+    /// Not cancel safe: if the future is dropped, some nodes may be initialised and others not.
     ///
     /// # Errors
     /// As [`build`](LocksBuilder::build), and [`BuildError::InitIncomplete`] unless every node has replied.
@@ -54,9 +55,9 @@ impl LocksBuilder {
         Ok(block_on(self.init())?.blocking())
     }
 
-    /// The locks that are held on each of the nodes from [`look`](LocksBuilder::look), up to 1,000 a node, or
-    /// why the node cannot tell. Check them before [`init`](LocksBuilder::init). Unlike [`Locks::list`], this
-    /// also finds a lock that most nodes have forgotten. Changes nothing.
+    /// Returns the locks that are held on each of the nodes from [`look`](LocksBuilder::look), up to 1,000
+    /// per node, or why the node cannot tell. Check them before [`init`](LocksBuilder::init). Unlike
+    /// [`Locks::list`], this also finds a lock that most nodes have forgotten. It does not modify the nodes.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///

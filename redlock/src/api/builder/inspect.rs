@@ -26,10 +26,10 @@ const MAX_CONCURRENT_QUERIES: usize = 256;
 
 /// # Inspecting nodes
 impl LocksBuilder {
-    /// Connects a client that only reads. It refuses the same settings and nodes as [`build`](LocksBuilder::build),
-    /// but needs no quorum: without one, its queries report that the result is unknown.
+    /// Connects a read-only client. It rejects the same settings and nodes as [`build`](LocksBuilder::build),
+    /// but does not need a quorum: without one, its queries report that the result is unknown.
     ///
-    /// Cancel safe: a dropped future leaves no connection and no thread.
+    /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
     /// # Errors
     /// [`BuildError`] says which setting or node is wrong.
@@ -84,11 +84,11 @@ impl LocksBuilder {
         report.with_start_error(error.map(|error| error.to_string()))
     }
 
-    /// Connects to the nodes and returns them unchanged, to examine them before [`init`](LocksBuilder::init).
-    /// Only the settings of this builder are checked. [`Node::standing`] says what is known of a node's
-    /// incarnation, and [`Node::probe`] why a node cannot be reached.
+    /// Connects to the nodes and returns them unchanged, so that you can examine them before
+    /// [`init`](LocksBuilder::init). Only the settings of this builder are checked. [`Node::standing`] says
+    /// what is known of a node's incarnation, and [`Node::probe`] why a node cannot be reached.
     ///
-    /// Cancel safe: a dropped future leaves no connection and no thread.
+    /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
     /// # Errors
     /// [`BuildError`] says which setting is wrong.
@@ -107,8 +107,9 @@ impl LocksBuilder {
 
     /// Checks nodes from [`look`](LocksBuilder::look) as [`Locks::preflight`](crate::Locks::preflight) does.
     /// It also works on nodes that [`build`](LocksBuilder::build) would refuse because their settings differ
-    /// from these, such as another `maxExpiration` or node set. That is reported as a finding
-    /// ([`FindingKind::Unusable`]). Changes no key on the nodes. On etcd it makes one empty lease, which expires.
+    /// from these, such as a different `maxExpiration` or node set. That is reported as a finding
+    /// ([`FindingKind::Unusable`]). It does not modify any key on the nodes. On etcd it creates one empty
+    /// lease, which expires.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
@@ -140,12 +141,12 @@ impl LocksBuilder {
         Ok(self.with_start_error(report, &env, nodes).await)
     }
 
-    /// Connects, and shows the state of all nodes and of these locks on them, for people and reports. Unlike
-    /// [`build`](LocksBuilder::build) it changes nothing on the nodes, not even the markers of new ones. Only
-    /// the settings of this builder are checked. It waits for every node; a node that does not reply is
-    /// shown with the reason.
+    /// Connects, and shows the state of all nodes and of these locks on them, for display and reporting.
+    /// Unlike [`build`](LocksBuilder::build) it changes nothing on the nodes, not even the markers of new
+    /// ones. Only the settings of this builder are checked. It waits for every node; a node that does not
+    /// reply is shown with the reason.
     ///
-    /// Cancel safe: a dropped future leaves no connection and no thread.
+    /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
     /// # Errors
     /// [`BuildError`] says which setting is wrong.

@@ -14,9 +14,9 @@ use crate::protocol::safety::restart::RestartGuard;
 impl LocksBuilder {
     /// Prepares to add or remove a node **while locks are held**. This builder must have the list of nodes
     /// and the [number](LocksBuilder::node_set) that the clients have before the change. To continue a change
-    /// that was begun, it may also have those from after the change.
+    /// that is in progress, it may also have those from after the change.
     ///
-    /// Connects to the nodes, and changes nothing yet. All nodes must keep markers
+    /// Connects to the nodes without changing anything yet. All nodes must keep markers
     /// ([`restart_guard`](LocksBuilder::restart_guard)), and the quorum must be a majority. To replace a
     /// node, remove it first, and add the other one when that is finished.
     ///

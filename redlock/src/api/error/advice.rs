@@ -16,9 +16,9 @@ impl AcquireError {
         matches!(self, Self::Busy { .. } | Self::NotDue(_) | Self::NoPermit { .. })
     }
 
-    /// Whether too few nodes reply or may grant, whoever holds the lock: [`AcquireError::Unavailable`]. An
-    /// error that is neither this nor [busy](AcquireError::is_busy) needs a change in the program or its
-    /// settings, or another process, as after [`AcquireError::ShutDown`].
+    /// Whether too few nodes reply or are allowed to grant, regardless of who holds the lock:
+    /// [`AcquireError::Unavailable`]. An error that is neither this nor [busy](AcquireError::is_busy) needs a
+    /// change in the program or its settings, or another process, as after [`AcquireError::ShutDown`].
     /// [`AcquireError::LostBeforeStart`] counts as unavailable.
     pub fn is_unavailable(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::LostBeforeStart { .. })
@@ -28,17 +28,17 @@ impl AcquireError {
     /// while it waited for its turn to ask. No node is at fault. Such an error is also
     /// [unavailable](AcquireError::is_unavailable).
     ///
-    /// `try_acquire` waits for capacity for up to a second, or two node timeouts if that is longer. `retries(n)`
-    /// waits that long for each attempt. Queries wait without a limit. Equal calls of `look`, `leader` or `readiness`
-    /// share requests, as do the observers of an election.
+    /// `try_acquire` waits for capacity for up to a second, or two node timeouts if that is longer.
+    /// `retries(n)` waits that long for each attempt. Queries wait without a limit. Identical calls to
+    /// `look`, `leader` or `readiness` share requests, as do the observers of an election.
     pub fn is_overloaded(&self) -> bool {
         matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
     }
 
-    /// The time until the nodes free the lock of a holder that no longer renews it, until a job is due, or until
-    /// enough quarantines have ended. For a held lock it is the upper bound for a dead holder, and no advice: a live one
-    /// usually releases much earlier, and may also renew.
-    /// `None` if the time is not known, or if waiting does not help. For an outage it is
+    /// The time until the nodes free the lock of a holder that no longer renews it, until a job is due, or
+    /// until enough quarantines have ended. For a held lock it is the upper bound for a dead holder, not a
+    /// recommended delay: a live one usually releases much earlier, and may also renew. `None` if the time is
+    /// not known, or if waiting does not help. For an outage it is
     /// [`Readiness::ready_in`](crate::Readiness::ready_in).
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
@@ -58,8 +58,8 @@ impl AcquireError {
         }
     }
 
-    /// A short text for untrusted callers, for example in an HTTP response. It contains no address, holder or name.
-    /// For logs use `Display`.
+    /// A short text for untrusted callers, for example in an HTTP response. It does not contain any address,
+    /// holder or name. For logs use `Display`.
     pub fn public_text(&self) -> &'static str {
         match self {
             Self::Busy { .. } | Self::NoPermit { .. } => "the lock is busy",

@@ -38,9 +38,9 @@ pub enum ConfigErrorKind {
     Unreadable,
     /// The file is not TOML.
     Syntax,
-    /// There is no table `[lock]`, or it contains no table of a backend.
+    /// There is no `[lock]` table, or it does not contain a backend table.
     NoBackend,
-    /// There are several tables of backends, and no `default` that selects one.
+    /// There are several backend tables, and no `default` that selects one.
     SeveralBackends,
     /// The table names a backend that does not exist.
     UnknownBackend,
@@ -50,7 +50,7 @@ pub enum ConfigErrorKind {
     WrongType,
     /// The value cannot be parsed, or is out of range.
     InvalidValue,
-    /// A key is missing that another key needs.
+    /// A key that another key depends on is missing.
     Incomplete,
     /// Two nodes are the same.
     DuplicateNodes,

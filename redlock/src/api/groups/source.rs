@@ -4,8 +4,8 @@ use super::LockGroups;
 use crate::api::lock::Lock;
 use crate::api::locks::Locks;
 
-/// Either [`Locks`] or [`LockGroups`], for generic functions. Both also have [`lock`](LockSource::lock) as a
-/// method of their own, so only generic code needs this trait.
+/// Either [`Locks`] or [`LockGroups`], for generic functions. Both also have [`lock`](LockSource::lock) as an
+/// inherent method, so only generic code needs this trait.
 ///
 /// ```
 /// use redlock::{AcquireError, LockSource};

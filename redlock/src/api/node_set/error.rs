@@ -6,8 +6,8 @@ use crate::id::{Members, debug_as_message};
 use crate::node::NodeError;
 use crate::protocol::safety::membership::change::{Refusal, Role};
 
-/// The node set was not changed, or not completely. Completed steps stay completed; they block nobody and
-/// endanger no lock. Solve the problem, and repeat the call.
+/// The node set was not changed, or not completely. Completed steps stay completed; they do not block clients
+/// or endanger locks. Fix the problem, and repeat the call.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeSetError {
@@ -19,7 +19,7 @@ pub enum NodeSetError {
         "the quorum is set to more than a majority; such a node set can be changed only while every client is stopped"
     )]
     NotMajority,
-    /// The node to be added is in the list already, and the last change did not add it.
+    /// The node to be added is already in the list, and the last change did not add it.
     #[error("{node} is one of the nodes already")]
     AlreadyIn {
         /// The node.
@@ -37,7 +37,7 @@ pub enum NodeSetError {
         /// The node.
         node: String,
     },
-    /// A node keeps no marker, so it cannot refuse clients of another set.
+    /// A node does not keep a marker, so it cannot refuse clients of another set.
     #[error("{node} has no restart guard; stop all clients to change the node set")]
     Unguarded {
         /// The node.

@@ -15,8 +15,8 @@ use crate::env::{Env, catch_panic, spawn_callback};
 /// The threads on which one node calls the provider. The second one serves while an earlier call hangs.
 pub(crate) type ProviderThreads = HelperThreads<2>;
 
-/// The result of a [credentials provider](crate::LocksBuilder::credentials_provider). `Debug` shows no
-/// password.
+/// The result of a [credentials provider](crate::LocksBuilder::credentials_provider). `Debug` does not show
+/// the password.
 #[derive(Clone)]
 pub struct Credentials {
     pub(crate) username: Option<String>,

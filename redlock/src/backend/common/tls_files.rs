@@ -2,13 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
-/// The PEM files for TLS. Without any of them the platform's roots judge the server, and the client shows no certificate.
+/// The PEM files for TLS. Without any of them, the server is verified against the platform's root
+/// certificates, and the client does not present a certificate.
 ///
 /// The files are read for each new connection, so they can be replaced while the program runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsFiles {
-    /// Certificates of the authorities that may have signed the server's certificate; `None`: the platform's.
+    /// Certificates of the authorities that may have signed the server's certificate. `None` uses the platform's roots.
     pub ca: Option<PathBuf>,
     /// The client's certificate, with its chain. Needs `key`.
     pub cert: Option<PathBuf>,
@@ -17,7 +18,7 @@ pub struct TlsFiles {
 }
 
 impl TlsFiles {
-    /// The platform's roots and no client certificate.
+    /// Uses the platform's root certificates, without a client certificate.
     pub fn platform() -> Self {
         Self::default()
     }
@@ -29,7 +30,7 @@ impl TlsFiles {
         Self { ca: Some(path.into()), ..self }
     }
 
-    /// Shows this certificate to the server.
+    /// Presents this certificate to the server.
     #[must_use]
     pub fn cert(self, path: impl Into<PathBuf>) -> Self {
         Self { cert: Some(path.into()), ..self }

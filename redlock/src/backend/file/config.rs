@@ -10,7 +10,7 @@ use crate::backend::common::url::decode_strictly;
 use crate::id::debug_as_message;
 use crate::protocol::safety::replacement::QuarantineTimer;
 
-/// Which directory, and how its locks are named.
+/// The lock directory, and how its locks are named.
 #[derive(Debug, Clone, PartialEq)]
 pub struct FileConfig {
     pub(crate) directory: PathBuf,
@@ -58,16 +58,16 @@ pub enum FileConfigError {
 debug_as_message!(FileConfigError);
 
 impl FileConfig {
-    /// The prefix of names if none is given.
+    /// The default prefix.
     pub const DEFAULT_PREFIX: &'static str = "redlock";
     /// The longest prefix, in bytes. A record has to fit into one page, whatever the prefix and the name consist of.
     pub const MAX_PREFIX: usize = 400;
 
     /// Keeps locks in this directory. The node creates it, for this user alone, if it is missing. A relative
-    /// path begins in the working directory at the node's start.
+    /// path is resolved against the working directory when the node starts.
     ///
-    /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are refused, and what a person has in
-    /// `/dev/shm` is removed when they log out.
+    /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are refused, and a
+    /// user's files in `/dev/shm` are removed when they log out.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self {
             directory: directory.into(),
@@ -87,7 +87,8 @@ impl FileConfig {
         !self.must_exist
     }
 
-    /// Reads a URL: `file:///directory`. What a URL cannot have in a path is percent-encoded (`%20` for a space).
+    /// Parses a URL: `file:///directory`. Characters that are not allowed in a URL path must be
+    /// percent-encoded (`%20` for a space).
     ///
     /// # Errors
     /// [`FileConfigError::Url`].
@@ -117,9 +118,9 @@ impl FileConfig {
         Ok(Self::new(directory))
     }
 
-    /// The names of locks in the directory are `prefix:name`, or `name` where it is empty; `redlock` by default. Clients of one
-    /// lock must agree on it. Prefix `a` with name `b:c` is the same lock as prefix `a:b` with name `c`. At most
-    /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
+    /// The names of locks in the directory are `prefix:name`, or `name` if the prefix is empty; `redlock` by
+    /// default. Clients of one lock must agree on it. Prefix `a` with name `b:c` is the same lock as prefix
+    /// `a:b` with name `c`. At most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }

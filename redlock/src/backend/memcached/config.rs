@@ -16,8 +16,8 @@ use crate::backend::common::typos;
 use crate::env::Env;
 use crate::id::debug_as_message;
 
-/// How to reach one memcached, or several over which locks are spread as due spreads them. Neither errors nor
-/// `Debug` show a password.
+/// How to reach one memcached, or several across which locks are sharded as in the Go framework *due*.
+/// Neither errors nor `Debug` show a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MemcachedConfig {
     /// At least one.
@@ -30,7 +30,7 @@ pub struct MemcachedConfig {
 }
 
 impl MemcachedConfig {
-    /// The port of a memcached.
+    /// The default port.
     pub const DEFAULT_PORT: u16 = 11_211;
     /// The prefix of keys.
     pub const DEFAULT_PREFIX: &'static str = "redlock";
@@ -52,11 +52,11 @@ impl MemcachedConfig {
         }
     }
 
-    /// Reads `memcached://[user:password@]host[:port]`, or `memcacheds://` for TLS. User and password are percent-encoded, an IPv6
-    /// host stands in brackets.
+    /// Parses `memcached://[user:password@]host[:port]`, or `memcacheds://` for TLS. User and password are
+    /// percent-encoded, and an IPv6 host is enclosed in brackets.
     ///
     /// # Errors
-    /// [`MemcachedConfigError`]; never with a part of the URL, which may hold a password.
+    /// [`MemcachedConfigError`], which never includes any part of the URL, which may hold a password.
     pub fn from_url(url: &str) -> Result<Self, MemcachedConfigError> {
         url::parse(url).map_err(|error| match typos::mistake_in_url(url) {
             Some(reason) => MemcachedConfigError::Url { reason },
@@ -65,13 +65,13 @@ impl MemcachedConfig {
     }
 
     /// One node over several servers. The CRC-32 (IEEE) of a lock's key modulo their number decides which
-    /// server keeps it, as in due. So the order of the list matters. Each address is `host`, `host:port` or
+    /// server keeps it, as in *due*, so the order of the list matters. Each address is `host`, `host:port` or
     /// `[IPv6]:port`. A list of one is the same as [`new`](Self::new).
     ///
     /// Several servers have no restart guard: see [`MemcachedNode`](super::MemcachedNode).
     ///
     /// # Errors
-    /// [`MemcachedConfigError`] if there is no address, one cannot be read, or one is given twice.
+    /// [`MemcachedConfigError`] if there is no address, one cannot be parsed, or one is given twice.
     pub fn sharded<I: IntoIterator<Item: AsRef<str>>>(addresses: I) -> Result<Self, MemcachedConfigError> {
         // A blank last address is refused too: without that server, names would map to other ones.
         let servers = Endpoint::parse_list(addresses, Self::DEFAULT_PORT).map_err(|error| match error {
@@ -93,8 +93,9 @@ impl MemcachedConfig {
         self
     }
 
-    /// The keys of locks are `prefix:name`, or `name` where it is empty. At most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
-    /// Prefix `a` with name `b:c` is the same key as prefix `a:b` with name `c`.
+    /// The keys of locks are `prefix:name`, or `name` if the prefix is empty. At most
+    /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes. Prefix `a` with name `b:c` is the same key as prefix `a:b`
+    /// with name `c`.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
@@ -114,14 +115,14 @@ impl MemcachedConfig {
         self.login(user, password)
     }
 
-    /// Speaks TLS with every server.
+    /// Enables TLS for every server.
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);
         self
     }
 
-    /// Sets the timeout of each step of connecting (2 s); see
+    /// Sets the timeout for each connection step (2 s by default); see
     /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
     pub fn connect_timeout(mut self, limit: Duration) -> Self {
@@ -130,8 +131,8 @@ impl MemcachedConfig {
     }
 
     /// Whether a server that may have forgotten locks is kept from granting: see
-    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard), which sets this. Without it no marker is read or written. Several servers
-    /// have none in any case.
+    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard), which sets this. Without it no
+    /// marker is read or written. A sharded node never has one.
     #[must_use]
     pub fn restart_guard(self, on: bool) -> Self {
         Self { restart_guard: on, ..self }
@@ -141,7 +142,7 @@ impl MemcachedConfig {
         Self { for_reader, ..self }
     }
 
-    /// Where it is, without credentials: `host:port`; several are joined by commas.
+    /// The node's address, without credentials: `host:port`; several are joined by commas.
     pub fn address(&self) -> String {
         endpoint::join(&self.servers)
     }
@@ -151,7 +152,7 @@ impl MemcachedConfig {
         self.servers.len() > 1
     }
 
-    /// Checks what can be checked without a file or a server.
+    /// Validates the settings without reading files or contacting a server.
     ///
     /// # Errors
     /// [`MemcachedConfigError`].
@@ -228,7 +229,7 @@ pub enum MemcachedConfigError {
         /// The problem, without any part of the URL.
         reason: String,
     },
-    /// One of several addresses is none.
+    /// One of the addresses is invalid.
     #[error(
         "address {number} of the memcached servers is not host:port; an IPv6 address is in brackets as in \
          [::1]:11211, and user and password do not belong in it"
@@ -252,10 +253,10 @@ pub enum MemcachedConfigError {
         /// Its length in bytes.
         len: usize,
     },
-    /// The time for a connection attempt is zero.
+    /// The connect timeout is zero.
     #[error("the connect timeout is zero; no connection could ever be made (2 s is the default)")]
     ZeroConnectTimeout,
-    /// User or password cannot be those of a memcached.
+    /// The user or password is not valid for memcached.
     #[error(
         "the {part} is empty, or has a character that memcached's file of users cannot have (a blank or a control character, and in the user a colon)"
     )]
@@ -263,7 +264,7 @@ pub enum MemcachedConfigError {
         /// `user` or `password`.
         part: &'static str,
     },
-    /// TLS is asked for and not built in.
+    /// TLS was requested, but this build does not support it.
     #[error(
         "TLS is configured, but this program was built without the cargo feature `tls` of redlock-quorum"
     )]
@@ -281,12 +282,12 @@ pub enum MemcachedConfigError {
     /// The client's certificate comes without its key, or the other way round.
     #[error("the client's {given} is given without its {missing}; mutual TLS needs both")]
     TlsIncomplete {
-        /// The one that is there.
+        /// The part that is set.
         given: &'static str,
-        /// The one that is not.
+        /// The part that is missing.
         missing: &'static str,
     },
-    /// Certificates, key, host and the platform do not go together.
+    /// The certificates, key, host and platform are incompatible.
     #[error("TLS cannot be set up: {reason}")]
     Tls {
         /// Why.

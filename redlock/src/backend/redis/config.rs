@@ -23,7 +23,7 @@ use crate::protocol::safety::replacement::QuarantineTimer;
 pub use error::RedisConfigError;
 
 /// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as a whole
-/// [Cluster](RedisConfig::cluster). The last two guarantee less.
+/// [Cluster](RedisConfig::cluster). The last two offer weaker guarantees.
 ///
 /// ```
 /// # use redlock::backend::redis::RedisConfig;
@@ -55,11 +55,11 @@ pub struct RedisConfig {
 impl RedisConfig {
     /// The longest prefix, in bytes.
     pub const MAX_PREFIX: usize = 64;
-    /// The prefix unless another is set.
+    /// The default prefix.
     pub const DEFAULT_PREFIX: &'static str = "redlock";
-    /// The port unless another is set.
+    /// The default port.
     pub const DEFAULT_PORT: u16 = 6379;
-    /// How long each step of connecting may take unless another time is set.
+    /// The default timeout for each connection step.
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = DEFAULT_CONNECT_TIMEOUT;
 
     /// A Redis on `host` (a name or an IP address, IPv6 without brackets), with defaults for everything else.
@@ -86,12 +86,13 @@ impl RedisConfig {
     }
 
     /// The master that Redis Sentinel calls `master_name`. `sentinels` are `host[:port]`, with 26379 as the
-    /// default port; name all of them. [`tls`](RedisConfig::tls) applies to the sentinels and the master.
-    /// [`username`](RedisConfig::username) and [`password`](RedisConfig::password) are those of the master.
+    /// default port; list all of them. [`tls`](RedisConfig::tls) applies to the sentinels and the master.
+    /// [`username`](RedisConfig::username) and [`password`](RedisConfig::password) apply to the master.
     /// [`port`](RedisConfig::port) has no effect.
     ///
-    /// All sentinels are asked at every connection attempt, and now and then while connected. The node
-    /// connects to the master that most of them name, and uses it only if it says itself that it is a master.
+    /// All sentinels are asked at every connection attempt, and periodically while connected. The node
+    /// connects to the master that most of them name, and uses it only if the server confirms that it is a
+    /// master.
     ///
     /// A grant counts only if no replica of the master has been promoted, which costs one more round trip. A renewal
     /// also waits for the replicas, which takes a second connection. So in a planned failover the holder follows the
@@ -100,13 +101,13 @@ impl RedisConfig {
     ///
     /// # What it does not guarantee
     /// Replication is asynchronous, so **a failover can lose a lock that was granted**. With the [restart
-    /// guard](crate::LocksBuilder::restart_guard) the promoted replica grants nothing new until such locks
+    /// guard](crate::LocksBuilder::restart_guard) the promoted replica refuses new locks until such locks
     /// have ended; a failover then costs `maxExpiration`. Without it the lock can have two holders for up to
     /// the TTL.
     ///
-    /// In either case, a replaced master that still runs, cut off from its replicas, goes on granting locks
-    /// to clients that reach only it. Where that must not happen, use a quorum of independent masters
-    /// ([`nodes`](crate::LocksBuilder::nodes)), or let the resource compare fencing tokens.
+    /// In either case, a replaced master that still runs, cut off from its replicas, keeps granting locks to
+    /// clients that reach only it (split brain). Where that must not happen, use a quorum of independent
+    /// masters ([`nodes`](crate::LocksBuilder::nodes)), or let the resource compare fencing tokens.
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;
@@ -119,8 +120,8 @@ impl RedisConfig {
     /// ```
     ///
     /// # Errors
-    /// [`RedisConfigError`] if the name has characters that Sentinel does not allow, if there is no address, one is given
-    /// twice, or one is no address.
+    /// [`RedisConfigError`] if the name has characters that Sentinel does not allow, or if the list is empty
+    /// or contains a duplicate or invalid address.
     pub fn sentinel(
         master_name: impl Into<String>,
         sentinels: impl IntoIterator<Item = impl AsRef<str>>,
@@ -139,20 +140,20 @@ impl RedisConfig {
     ///
     /// # What it does not guarantee
     /// Replication is asynchronous, so **a failover can lose a lock that was granted**. The lock can then
-    /// have two holders for up to the TTL. A Cluster is no quorum: only one of its masters knows a name.
+    /// have two holders for up to the TTL. A Cluster is not a quorum: only one of its masters knows a name.
     /// Where that must not happen, use a quorum of independent masters
     /// ([`nodes`](crate::LocksBuilder::nodes)), or let the resource compare fencing tokens.
     ///
     /// # Errors
-    /// [`RedisConfigError`] if there is no address, one is given twice, or one is no address.
+    /// [`RedisConfigError`] if the list is empty, or contains a duplicate or invalid address.
     pub fn cluster(seeds: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, RedisConfigError> {
         Ok(Self { topology: Topology::cluster(seeds.into_iter().collect())?, ..Self::new("") })
     }
 
-    /// Reads `redis://[user[:password]@]host[:port][/db]`, or `rediss://...` for TLS. `redis://:password@host` is the
-    /// default user. Characters that have a meaning in URLs are percent-encoded in user and password. The host becomes
-    /// lower case. `valkey://` and `valkeys://` mean the same. A Unix socket is
-    /// `unix://[user[:password]@]/path[?db=N]`.
+    /// Parses `redis://[user[:password]@]host[:port][/db]`, or `rediss://...` for TLS.
+    /// `redis://:password@host` is the default user. Characters that have a meaning in URLs are
+    /// percent-encoded in user and password. The host is converted to lower case. `valkey://` and
+    /// `valkeys://` mean the same. A Unix socket is `unix://[user[:password]@]/path[?db=N]`.
     ///
     /// # Errors
     /// [`RedisConfigError`] says what is wrong with it; no error repeats any part of the URL that may be a secret.
@@ -170,7 +171,7 @@ impl RedisConfig {
         Self { port, ..self }
     }
 
-    /// Sets the number of the database (0).
+    /// Sets the database number (0 by default).
     #[must_use]
     pub fn db(self, db: u32) -> Self {
         Self { db: Some(db), ..self }
@@ -204,42 +205,43 @@ impl RedisConfig {
         self.username(user).password(password)
     }
 
-    /// Sets the ACL user at the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
+    /// Sets the ACL user for the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
     #[must_use]
     pub fn sentinel_username(mut self, username: impl Into<String>) -> Self {
         self.sentinel_login.username = Some(username.into());
         self
     }
 
-    /// Sets the password at the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
+    /// Sets the password for the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
     #[must_use]
     pub fn sentinel_password(mut self, password: impl Into<String>) -> Self {
         self.sentinel_login.password = Some(Password::Text(password.into()));
         self
     }
 
-    /// As [`password_file`](RedisConfig::password_file), for the password at the sentinels.
+    /// As [`password_file`](RedisConfig::password_file), for the sentinels' password.
     #[must_use]
     pub fn sentinel_password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.sentinel_login.password = Some(Password::File(PasswordFile::new(path)));
         self
     }
 
-    /// Sets what comes before `:name` in a key (`redlock`), up to [`RedisConfig::MAX_PREFIX`] bytes. With an empty
-    /// prefix the key is the name itself. Prefix `a` with name `b:c` is the same key as prefix `a:b` with name `c`.
+    /// Sets the prefix that precedes `:name` in a key (`redlock` by default), up to
+    /// [`RedisConfig::MAX_PREFIX`] bytes. With an empty prefix the key is the name itself. Prefix `a` with
+    /// name `b:c` is the same key as prefix `a:b` with name `c`.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
     }
 
-    /// Speaks TLS, with these files. Needs the cargo feature `tls`, or [another for TLS](crate#tls).
+    /// Enables TLS with these files. Needs the cargo feature `tls`, or [another TLS feature](crate#tls).
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);
         self
     }
 
-    /// Sets the timeout of each step of connecting (2 s); see
+    /// Sets the timeout for each connection step (2 s by default); see
     /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
     pub fn connect_timeout(mut self, connect_timeout: Duration) -> Self {
@@ -247,23 +249,23 @@ impl RedisConfig {
         self
     }
 
-    /// Whether the server keeps a restart marker, and grants nothing without it (no). This is for nodes
-    /// that are started by hand; [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard) sets it
-    /// for its own.
+    /// Whether the server keeps a restart marker, and refuses locks without it (disabled by default). This is
+    /// for nodes that are started manually;
+    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard) sets it for the builder's nodes.
     #[must_use]
     pub fn restart_guard(self, restart_guard: bool) -> Self {
         Self { restart_guard, ..self }
     }
 
-    /// Whether a server that writes through to disk forgets nothing when it restarts (no); see
-    /// [`LocksBuilder::trust_aof`](crate::LocksBuilder::trust_aof).
+    /// Whether a server that writes through to disk is trusted to keep its locks across a restart (disabled
+    /// by default); see [`LocksBuilder::trust_aof`](crate::LocksBuilder::trust_aof).
     #[must_use]
     pub fn trust_aof(self, trust_aof: bool) -> Self {
         Self { trust_aof, ..self }
     }
 
-    /// The permissions that the ACL user needs on this node, as words for `ACL SETUSER`. They suit every version from
-    /// Redis 6.0 on. See [`RedisNode`](super::RedisNode#rights).
+    /// The permissions that the ACL user needs on this node, as arguments for `ACL SETUSER`. They work on
+    /// every version from Redis 6.0 onwards. See [`RedisNode`](super::RedisNode#rights).
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;
@@ -277,7 +279,7 @@ impl RedisConfig {
 
     /// The node's address: `host:port` or `host:port/db`, without credentials. An IPv6 host is in brackets.
     /// With sentinels it is `sentinel:NAME@host:port,...`, and for a Cluster `cluster:host:port,...`, with
-    /// the given addresses. So it does not depend on who is the master. A Unix socket has its URL.
+    /// the given addresses, so it does not depend on which server is the master. A Unix socket has its URL.
     pub fn address(&self) -> String {
         let server = match &self.topology {
             Topology::Fixed => self.server_address(),

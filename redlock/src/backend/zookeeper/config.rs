@@ -18,7 +18,7 @@ const MIN_DURATION: Duration = Duration::from_millis(10);
 /// The upper limit of the connect timeout and of the touch delay.
 const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 
-/// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` shows no password.
+/// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` does not show the password.
 #[derive(Clone, PartialEq)]
 pub struct ZooKeeperConfig {
     pub(super) members: Vec<Endpoint>,
@@ -39,13 +39,13 @@ pub struct ZooKeeperConfig {
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ZooKeeperConfigError {
-    /// The URL has another scheme.
+    /// The URL has an unsupported scheme.
     #[error("expected zookeeper://[user:password@]host[:port],... or zookeepers:// for TLS")]
     Scheme,
     /// There is no member.
     #[error("no member is named; expected host[:port], several of them separated by commas")]
     MissingHost,
-    /// A member is no `host[:port]`, or named twice.
+    /// A member is not a valid `host[:port]`, or is listed twice.
     #[error("member {position}: {reason}; expected host[:port], such as 10.0.0.1:2181 or [::1]:2181")]
     Member {
         /// Which one, from 1.
@@ -53,7 +53,7 @@ pub enum ZooKeeperConfigError {
         /// The problem.
         reason: &'static str,
     },
-    /// A part of a URL that has no meaning here.
+    /// The URL contains an unsupported component.
     #[error("the URL has a {part}, which has no meaning here")]
     Trailing {
         /// Which part.
@@ -90,7 +90,7 @@ pub enum ZooKeeperConfigError {
         /// The range.
         expected: &'static str,
     },
-    /// TLS without the authorities that are to be trusted.
+    /// TLS was requested without any trusted certificate authorities.
     #[error("TLS needs a file with the certificates of the authorities to trust (caFile)")]
     TlsWithoutCa,
     /// A client certificate without its key, or a key without its certificate.
@@ -112,7 +112,7 @@ pub enum ZooKeeperConfigError {
         /// Why.
         reason: String,
     },
-    /// This build has no TLS.
+    /// This build does not support TLS.
     #[error("TLS is configured, but this program was built without the cargo feature `tls`")]
     NoTls,
 }
@@ -131,9 +131,9 @@ impl From<TlsProblem> for ZooKeeperConfigError {
 }
 
 impl ZooKeeperConfig {
-    /// The port where none is named.
+    /// The default port.
     pub const DEFAULT_PORT: u16 = 2181;
-    /// The prefix where none is set.
+    /// The default prefix.
     pub const DEFAULT_PREFIX: &'static str = "redlock";
     /// The longest prefix, and the longest path in a URL, in bytes.
     pub const MAX_PREFIX: usize = 1_024;
@@ -141,8 +141,8 @@ impl ZooKeeperConfig {
     /// ZooKeeper's own example.
     pub const DEFAULT_TOUCH_DELAY: Duration = Duration::from_secs(12);
 
-    /// Names an ensemble by its members, each `host[:port]`. Name all of them: the node finds no others by
-    /// itself.
+    /// Configures an ensemble from its members, each `host[:port]`. List all of them, because the node does
+    /// not discover others.
     ///
     /// # Errors
     /// [`ZooKeeperConfigError::MissingHost`] and [`ZooKeeperConfigError::Member`].
@@ -167,24 +167,24 @@ impl ZooKeeperConfig {
         })
     }
 
-    /// Reads `zookeeper://[user:password@]host[:port],host2[:port][/path]`, or `zookeepers://` for TLS. User and password are
-    /// percent-encoded. Everything is kept below the path.
+    /// Parses `zookeeper://[user:password@]host[:port],host2[:port][/path]`, or `zookeepers://` for TLS. User
+    /// and password are percent-encoded. Everything is kept below the path.
     ///
     /// # Errors
-    /// [`ZooKeeperConfigError`]; it never repeats what the URL says.
+    /// [`ZooKeeperConfigError`]; it never includes the URL's contents.
     pub fn from_url(url: &str) -> Result<Self, ZooKeeperConfigError> {
         url::parse(url)
     }
 
-    /// The znodes of locks are `/prefix/name`, or `/name` where it is empty. Slashes make several levels of it. Default `redlock`.
-    /// At most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
+    /// The znodes of locks are `/prefix/name`, or `/name` if the prefix is empty. Slashes in the prefix
+    /// create nested znodes. The default is `redlock`. At most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
     }
 
-    /// Authenticates by the scheme `digest`. Every znode that is created then belongs to this user alone (`CREATOR_ALL`);
-    /// without it, znodes are open to everybody (`world:anyone`).
+    /// Authenticates with the `digest` scheme. Every znode that is created then belongs to this user alone
+    /// (`CREATOR_ALL`); without it, znodes are open to everybody (`world:anyone`).
     #[must_use]
     pub fn login(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
         self.access.login = Login::new(user, password);
@@ -193,15 +193,16 @@ impl ZooKeeperConfig {
 
     /// Connects with TLS, and trusts the authorities whose certificates are in this PEM file. There is no default for it.
     ///
-    /// ZooKeeper's client library knows no crypto provider but the process's default. Where the program has installed none in
-    /// rustls by the time the node starts, that of the cargo feature becomes it, and a later `install_default()` fails.
+    /// ZooKeeper's client library can only use the process's default crypto provider. If the program has not
+    /// installed one in rustls by the time the node starts, the cargo feature's provider is installed, and a
+    /// later `install_default()` fails.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.tls.get_or_insert_default().ca = Some(path.into());
         self
     }
 
-    /// Connects with TLS, and shows this client certificate: PEM files of the certificate and its private key.
+    /// Connects with TLS, and presents this client certificate: PEM files of the certificate and its private key.
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let tls = self.access.tls.get_or_insert_default();
@@ -210,8 +211,9 @@ impl ZooKeeperConfig {
         self
     }
 
-    /// The session timeout to request. By default the longest TTL and twice [`touch_delay`](Self::touch_delay). The servers grant
-    /// what lies within their `minSessionTimeout` and `maxSessionTimeout` (by default 2 and 20 ticks, that is 4 s and 40 s).
+    /// The session timeout to request. It defaults to the longest TTL plus twice
+    /// [`touch_delay`](Self::touch_delay). The servers clamp it between their `minSessionTimeout` and
+    /// `maxSessionTimeout` (by default 2 and 20 ticks, that is 4 s and 40 s).
     ///
     /// With a shorter timeout the locks of a crashed client are free sooner. The longest TTL is 1.5 x
     /// `touch_delay` less than the timeout.
@@ -220,18 +222,18 @@ impl ZooKeeperConfig {
         Self { session_timeout: Some(timeout), ..self }
     }
 
-    /// How long a heartbeat may take from the member that we are connected to until it has certainly
-    /// reached the leader. It must be more than `tickTime` x (`syncLimit` + 1/2) of the servers'
-    /// configuration. The default is 12 s.
+    /// How long a heartbeat may take, at most, to travel from the connected member to the leader. It must be
+    /// more than `tickTime` x (`syncLimit` + 1/2) of the servers' configuration. The default is 12 s.
     ///
-    /// A smaller value is unsafe. A leader that stands still for a while may then end the session sooner than
-    /// this client expects ([`ZooKeeperNode`](super::ZooKeeperNode), "Sessions").
+    /// A smaller value is unsafe. A leader that stalls for a while may then end the session sooner than this
+    /// client expects ([`ZooKeeperNode`](super::ZooKeeperNode), "Sessions").
     #[must_use]
     pub fn touch_delay(self, delay: Duration) -> Self {
         Self { touch_delay: delay, ..self }
     }
 
-    /// How long a member may take to reply until another one is tried: 3 s by default. One that reports a backlog gets longer.
+    /// How long a member may take to reply before another one is tried: 3 s by default. One that reports a
+    /// backlog gets longer.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = timeout;
@@ -248,7 +250,7 @@ impl ZooKeeperConfig {
         Self { for_reader, ..self }
     }
 
-    /// Where it is, without credentials: `host:port,host2:port/path`.
+    /// The node's address, without credentials: `host:port,host2:port/path`.
     pub fn address(&self) -> String {
         format!("{}{}", endpoint::join(&self.members), self.folder)
     }

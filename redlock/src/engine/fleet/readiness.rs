@@ -57,11 +57,10 @@ pub enum ObstacleKind {
     Failed(NodeError),
     /// The node has lost its data, and may have forgotten locks that are still held.
     Quarantined {
-        /// How long its quarantine still lasts. Zero if it is over, and the node only waits for other nodes
-        /// to reply.
+        /// The remaining quarantine time. Zero if it is over, and the node only waits for other nodes to reply.
         left: Duration,
-        /// How long it takes until the node grants even if too few other nodes reply. They would have to say
-        /// how far fencing tokens have come. `None` if it waits for them without limit.
+        /// How long it takes until the node grants even if too few other nodes reply. Their replies are
+        /// needed to find the highest fencing token. `None` if it waits for them without limit.
         alone: Option<Duration>,
     },
     /// The node is new or has lost its data, and has no marker. Its quarantine begins with the next client.
@@ -208,8 +207,8 @@ impl Readiness {
         self.start_error.is_some() || self.quorum.blocked_by(permanent)
     }
 
-    /// Whether these nodes are all unused, as far as they reply, and a quorum of them does. A client only
-    /// has to begin using them. `false` if they store locks or periods, or if this client has seen them in use.
+    /// Whether a quorum of these nodes replies, and all that reply are unused. A client only has to begin
+    /// using them. `false` if they store locks or periods, or if this client has seen them in use.
     pub fn is_new(&self) -> bool {
         if self.start_error.is_some() || self.usage() == Usage::Used {
             return false;

@@ -27,9 +27,9 @@ pub enum ExtendError {
 
 debug_as_message!(ExtendError);
 
-/// The lock was not held any more when it was released, or the release could not be confirmed. You need not
-/// do anything: whatever is left on the nodes is released in the background, and expires at the latest with
-/// its TTL.
+/// The lock was no longer held when it was released, or the release could not be confirmed. You need not do
+/// anything: whatever is left on the nodes is released in the background, and expires after its TTL at the
+/// latest.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReleaseError {

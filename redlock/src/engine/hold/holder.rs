@@ -10,9 +10,9 @@ use crate::node::Description;
 const MAX_HOST_BYTES: usize = 255;
 
 /// The holder of a lock, as it describes itself. Use it for information only, never for decisions: clocks
-/// differ, host names repeat, and clients of other libraries describe nothing.
+/// differ, host names repeat, and clients of other libraries do not describe themselves.
 ///
-/// Every acquisition stores this on the nodes beside the lock, unless
+/// Every acquisition stores this on the nodes alongside the lock, unless
 /// [`LocksBuilder::describe_holder`](crate::LocksBuilder::describe_holder) is off. It is removed with the
 /// lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -93,7 +93,7 @@ impl fmt::Debug for Check {
     }
 }
 
-/// When a check applies. `Display` says it in words.
+/// When a check applies. `Display` describes the condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Need {
@@ -197,7 +197,7 @@ impl fmt::Display for Need {
 pub enum Outcome {
     /// The check has found no violation of the clause.
     Ok,
-    /// The clause is not about a node with these abilities, or the subject lacks a hook. Says which.
+    /// The clause does not apply to a node with these abilities, or the subject lacks a hook. The text says which.
     NotApplicable(String),
     /// The clause is broken.
     Failed {

@@ -19,8 +19,8 @@ pub(super) type Hook = Arc<dyn Fn() + Send + Sync>;
 
 /// A store to be checked, as its clients see it, and what the test can do to it.
 ///
-/// Only the way to make clients is needed. Every hook that is given makes more checks possible; those that
-/// lack theirs are reported as not applicable, with the hook that they lack.
+/// Only a function that creates clients is required. Each optional hook enables more checks. Checks whose
+/// hook is missing are reported as not applicable, together with the name of that hook.
 #[derive(Clone)]
 pub struct Subject {
     pub(super) env: Arc<dyn Env>,
@@ -64,8 +64,8 @@ impl Subject {
         Self { simulation: Some(simulation), ..Self::new(env, open) }
     }
 
-    /// The test can stop the store, for all of its clients, as SIGSTOP does, and let it go on: what was sent
-    /// meanwhile queues up and is run then. Both must have happened when the functions return.
+    /// Sets hooks that pause the store for all of its clients, as SIGSTOP does, and resume it. Requests sent
+    /// in between queue up, and run when it resumes. Each hook must have taken effect when it returns.
     #[must_use]
     pub fn pausing(
         self,
@@ -75,19 +75,19 @@ impl Subject {
         Self { pause: Some((Arc::new(pause), Arc::new(resume))), ..self }
     }
 
-    /// The test can restart the store's processes: killed, and started again on the same data.
+    /// Sets a hook that kills the store's processes and restarts them on the same data.
     #[must_use]
     pub fn restarting(self, restart: impl Fn() + Send + Sync + 'static) -> Self {
         Self { restart: Some(Arc::new(restart)), ..self }
     }
 
-    /// The test can have the store forget everything, its marker too, as FLUSHALL does.
+    /// Sets a hook that makes the store forget everything, including its marker, as FLUSHALL does.
     #[must_use]
     pub fn forgetting(self, forget: impl Fn() + Send + Sync + 'static) -> Self {
         Self { forget: Some(Arc::new(forget)), ..self }
     }
 
-    /// More names to lock in one namespace: those that look like keys of the backend's own.
+    /// Adds names to lock in one namespace. Use names that resemble the backend's internal keys.
     #[must_use]
     pub fn names<N: Into<Vec<u8>>>(self, names: impl IntoIterator<Item = N>) -> Self {
         Self { names: names.into_iter().map(Into::into).collect(), ..self }

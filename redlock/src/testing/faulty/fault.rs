@@ -53,7 +53,7 @@ impl Fault {
         Self::of(Fate::DropReply)
     }
 
-    /// No connection: fails at once with [`NodeErrorKind::Unreachable`] and [`Effect::None`].
+    /// No connection: fails immediately with [`NodeErrorKind::Unreachable`] and [`Effect::None`].
     pub fn refuse() -> Self {
         Self::of(Fate::Refuse)
     }

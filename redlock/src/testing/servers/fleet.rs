@@ -13,7 +13,7 @@ impl RedisFleet {
     /// Starts `count` servers at the same time, without persistence.
     ///
     /// # Errors
-    /// As [`RedisServer::start`]. All servers are stopped then.
+    /// As [`RedisServer::start`]. All servers are stopped in that case.
     pub fn start(count: usize) -> Result<Self, ServerError> {
         Self::start_with(count, &RedisServer::options())
     }
@@ -21,7 +21,7 @@ impl RedisFleet {
     /// Starts `count` servers with the same options, which must not set a port.
     ///
     /// # Errors
-    /// As [`RedisServer::start`]. All servers are stopped then.
+    /// As [`RedisServer::start`]. All servers are stopped in that case.
     pub fn start_with(count: usize, options: &RedisOptions) -> Result<Self, ServerError> {
         let servers = thread::scope(|scope| {
             let starting: Vec<_> = (0..count).map(|_| scope.spawn(|| options.start())).collect();

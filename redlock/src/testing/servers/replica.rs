@@ -60,7 +60,7 @@ impl RedisServer {
         self.command(&["REPLICAOF", "NO", "ONE"]).map(drop)
     }
 
-    /// Kills the other server, and listens on its port from now on, also after restarts. The process of this
+    /// Kills the other server, and listens on its port from now on, even after restarts. The process of this
     /// server continues, so clients of the other one find a different `run_id`. Needs Redis 7.0 or later.
     ///
     /// # Errors

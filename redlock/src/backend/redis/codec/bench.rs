@@ -7,8 +7,8 @@ use crate::protections::Protections;
 
 /// The scripts for acquire, extend and release, for benchmarks that run them without this library.
 ///
-/// The key is the lock's. With a fencing token another one beside it follows. The argument is the owner's 40
-/// characters for a release, and else [`script_argument`]. A number is a success.
+/// The key is the lock's. With a fencing token a second key follows. The argument is the owner's 40
+/// characters for a release, and otherwise [`script_argument`]. A numeric reply means success.
 pub fn script_texts() -> [String; 3] {
     const UNPACK: &str = "cmsgpack.unpack(ARGV[1])";
     [(Script::Acquire, UNPACK), (Script::Extend, UNPACK), (Script::Release, "ARGV[1]")].map(

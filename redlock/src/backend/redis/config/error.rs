@@ -17,7 +17,7 @@ pub enum RedisConfigError {
         /// The parser's error, without any part of the URL.
         reason: String,
     },
-    /// The URL has another scheme.
+    /// The URL has an unsupported scheme.
     #[error("a Redis URL must begin with redis:// or rediss://")]
     Scheme,
     /// A Unix socket has a host, no path, an unknown option, or TLS.
@@ -33,13 +33,13 @@ pub enum RedisConfigError {
         "what follows the host in a Redis URL must be the number of a database, as in redis://host:6379/2"
     )]
     Database,
-    /// User or password do not decode.
+    /// The user or password cannot be decoded.
     #[error("the {part} in the Redis URL is not percent-encoded UTF-8")]
     Encoding {
         /// `user` or `password`.
         part: &'static str,
     },
-    /// The URL goes on after the database.
+    /// The URL has extra text after the database.
     #[error(
         "a Redis URL takes no {part}; remove it. Write rediss:// for TLS, and /2 for database 2. Certificates \
          are always verified: name a private authority or a self-signed certificate in caFile"
@@ -48,7 +48,7 @@ pub enum RedisConfigError {
         /// `query (?)` or `fragment (#)`.
         part: &'static str,
     },
-    /// A Cluster member or a sentinel is given by something that is no address.
+    /// The address of a Cluster member or sentinel is invalid.
     #[error(
         "address {number} of the {of} is not host:port; an IPv6 address is in brackets as in [::1]:6379, \
          and user and password do not belong in it"
@@ -73,12 +73,12 @@ pub enum RedisConfigError {
         /// `sentinels` or `Cluster members`.
         of: &'static str,
     },
-    /// Sentinel could not have a master of this name.
+    /// The name is not a valid Sentinel master name.
     #[error(
         "the name of the master is not one that Sentinel allows; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`), of letters, digits and . - _"
     )]
     MasterName,
-    /// A user or password for sentinels, and no sentinels.
+    /// A Sentinel user or password was set, but there are no sentinels.
     #[error("a user or password for sentinels is given, but no sentinels; see RedisConfig::sentinel")]
     NoSentinels,
     /// A Cluster has no databases.
@@ -87,13 +87,13 @@ pub enum RedisConfigError {
         /// The database.
         db: u32,
     },
-    /// A Cluster keeps no restart marker, since every master would need one.
+    /// A Cluster cannot keep a restart marker, since every master would need one.
     #[error(
         "the restart guard is configured, but a Redis Cluster does not support it; use independent \
          masters, or a master behind Sentinel"
     )]
     ClusterGuard,
-    /// A Cluster is given where one master is wanted, or the other way round.
+    /// A Cluster is given where one master is expected, or the other way round.
     #[error("expected the configuration of {expected}")]
     Topology {
         /// The expected topology, and the type that serves the other one.
@@ -105,10 +105,10 @@ pub enum RedisConfigError {
         /// Its length in bytes.
         len: usize,
     },
-    /// The time for a connection attempt is zero.
+    /// The connect timeout is zero.
     #[error("the connect timeout is zero; no connection could ever be made (2 s is the default)")]
     ZeroConnectTimeout,
-    /// TLS is asked for and not built in.
+    /// TLS was requested, but this build does not support it.
     #[error(
         "TLS is configured, but this program was built without the cargo feature `tls` of redlock-quorum"
     )]
@@ -126,12 +126,12 @@ pub enum RedisConfigError {
     /// The client's certificate comes without its key, or the other way round.
     #[error("the client's {given} is given without its {missing}; mutual TLS needs both")]
     TlsIncomplete {
-        /// The one that is there.
+        /// The part that is set.
         given: &'static str,
-        /// The one that is not.
+        /// The part that is missing.
         missing: &'static str,
     },
-    /// Certificates, key and the platform do not go together.
+    /// The certificates, key and platform are incompatible.
     #[error("TLS cannot be set up: {reason}")]
     Tls {
         /// Why.

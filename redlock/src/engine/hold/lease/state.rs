@@ -8,9 +8,9 @@ use crate::protocol::LostReason;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum LockState {
-    /// Held, and the last renewal went well.
+    /// Held, and the last renewal succeeded.
     Held,
-    /// Held, but renewals are failing; it is lost at `until` unless one gets through.
+    /// Held, but renewals are failing; it is lost at `until` unless one succeeds.
     Suspect {
         /// The end of the validity.
         until: Instant,

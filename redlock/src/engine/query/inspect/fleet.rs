@@ -10,7 +10,7 @@ use crate::env::Env;
 use crate::node::{Identity, MemoryStatus, Node, NodeError};
 use crate::protocol::Quorum;
 
-/// The state of all nodes, and what they say about some locks. From
+/// The state of all nodes, and what they say about some locks. Returned by
 /// [`LocksBuilder::view`](crate::LocksBuilder::view).
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -39,7 +39,7 @@ pub struct NodeState {
     pub identity: Result<Identity, NodeError>,
     /// The known state of the node's data, which decides whether it may grant.
     pub standing: MemoryStatus,
-    /// For how long it still grants no new locks, by its own clock; `None` if it is not in quarantine.
+    /// The remaining quarantine time, by its own clock; `None` if it is not in quarantine.
     pub quarantined_for: Option<Duration>,
     /// How far its clock is ahead of this machine's wall clock, in microseconds. The error is up to half a
     /// round trip. `None` if the node does not report the time of day.

@@ -17,8 +17,7 @@ pub struct Holding {
     pub holder: Option<Holder>,
     /// How long it has held the lock. Compares the holder's wall clock with ours.
     pub held_for: Option<Duration>,
-    /// How long a quorum of nodes will keep the lock if it is not renewed; `None` if they keep it without an
-    /// end.
+    /// How long a quorum of nodes will keep the lock if it is not renewed; `None` if it never expires.
     pub remaining: Option<Duration>,
     /// The highest fencing counter that a quorum of the holder's nodes has reached. The holder's token is
     /// this number, or a smaller one if the holder may hand the lock over within its process. The next
@@ -26,9 +25,9 @@ pub struct Holding {
     pub token: Option<FencingToken>,
     /// How many of the nodes that replied have granted the lock to this holder.
     pub votes: usize,
-    /// Nobody holds the lock: its holder was [revoked](crate::Locks::revoke), and others are kept out until its
-    /// validity would have ended. [`Holding::holder`] and [`Holding::held_for`] tell who has revoked it, and how long
-    /// ago.
+    /// If true, nobody holds the lock: its holder was [revoked](crate::Locks::revoke), and others are kept
+    /// out until its validity would have ended. [`Holding::holder`] and [`Holding::held_for`] then tell who
+    /// revoked it, and how long ago.
     pub is_revoked: bool,
     /// The number of [readers](LockView::readers) that this value stands for; 0 for an exclusive holder.
     pub readers: usize,

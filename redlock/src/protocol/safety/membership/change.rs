@@ -18,7 +18,7 @@ use crate::protocol::Quorum;
 use crate::protocol::safety::restart::{RestartGuard, most_frequent};
 pub(crate) use finish::Quarantines;
 
-/// How far a change of the node set has come, according to the markers of the nodes.
+/// The progress of a node set change, according to the markers of the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Progress {

@@ -5,8 +5,8 @@ use crate::protocol::InvalidQuorum;
 /// The number of nodes, and how many of them must agree: at least a majority.
 ///
 /// Any two quorums of a node set share a node. The safety of the lock depends on that, so a smaller quorum
-/// cannot be created. An even number of nodes works, but tolerates no more failures than one node less: with
-/// 4 nodes, 3 must grant.
+/// cannot be created. An even number of nodes works, but tolerates no more failures than the next smaller odd
+/// number: with 4 nodes, 3 must grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Quorum {
     nodes: usize,

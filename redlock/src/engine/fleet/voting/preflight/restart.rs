@@ -17,7 +17,7 @@ pub struct RestartCost {
     pub node: Arc<str>,
     /// The consequence of a restart.
     pub effect: RestartEffect,
-    /// The cause of the effect, in words that follow the address.
+    /// The cause of the effect, phrased to follow the address.
     pub reason: String,
     /// The change that avoids the cost, with all its parts. `None` if there is no cost, or if it is unknown.
     pub advice: Option<String>,
@@ -27,16 +27,16 @@ pub struct RestartCost {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RestartEffect {
-    /// The node keeps its locks, and grants at once.
+    /// The node keeps its locks, and grants new ones immediately.
     Nothing,
-    /// The node grants no new locks for some time.
+    /// The node refuses new locks for some time.
     Quarantine {
         /// The length of the quarantine.
         lasts: Duration,
         /// Its length while too few other nodes reply.
         at_most: Duration,
     },
-    /// The node can forget locks, and grants at once. So a lock can get a second holder.
+    /// The node can forget locks, and grants new ones immediately, so a lock can get a second holder.
     LostLocks,
     /// Clients with `trustAof` cannot use the node even before a restart, because they cannot read its settings.
     Unusable,
