@@ -44,8 +44,8 @@ fn survival_text(survival: Option<Survival>) -> &'static str {
     match survival {
         Some(Survival::Kept) => "no: the lock is kept",
         Some(Survival::Guarded) => "no: quarantine",
-        Some(Survival::Restored) => "**possible**; the lock can survive",
-        Some(Survival::Lost) => "**possible**; the lock is lost",
+        Some(Survival::Restored) => "**yes**, until renewal, which can succeed",
+        Some(Survival::Lost) => "**yes**, until renewal, which fails",
         None => NOT_APPLICABLE,
     }
 }
