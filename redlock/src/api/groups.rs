@@ -210,6 +210,7 @@ impl LockGroups {
         ShutdownReport {
             open_guards: reports.iter().map(|report| report.open_guards).sum(),
             unsettled: reports.iter().map(|report| report.unsettled).sum(),
+            unprotected_work: reports.iter().map(|report| report.unprotected_work).sum(),
         }
     }
 

@@ -527,7 +527,8 @@ impl Lock {
     /// the lock is released.
     ///
     /// **Threads and tasks that the work has spawned are not cancelled,** not even if it awaits them. Give each a
-    /// token from [`Held::working`], which keeps the lock, and let it check [`Held::is_valid`].
+    /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also end at
+    /// [`Held::stop_requested`], or it keeps the lock forever after this call has ended.
     ///
     /// Returns once a majority of the nodes has confirmed the release. A failed release is no error here.
     ///

@@ -277,23 +277,31 @@ impl Locks {
     /// Open guards are still renewed while this waits. Guards that are open when it returns are no longer
     /// renewed. They stay valid until their `valid_until`, then report the loss, and their locks expire on
     /// the nodes. A lock is never released while its guard is open, because the holder may still be acting.
-    /// A [work token](crate::Working) counts as an open guard.
+    /// A [work token](crate::Working) counts as an open guard, so choose a timeout that outlasts its work.
     ///
     /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
     /// [`Election::run`](crate::Election::run) returns when their work has ended.
-    /// The work is dropped after its [`grace`](crate::Election::grace), however long `timeout` is.
+    /// The future of the work is dropped after its [`grace`](crate::Election::grace), however long `timeout` is.
+    /// Holders of ordinary locks are not told to stop, so cancel their endless work first.
     ///
     /// This applies to all clones and cannot be undone. Cancel safe: after a dropped future acquiring stays
     /// off, and open guards are still renewed.
     pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
         if self.core.driver.is_forked() {
             // Everything that is open belongs to the parent.
-            return ShutdownReport { open_guards: 0, unsettled: 0 };
+            return ShutdownReport { open_guards: 0, unsettled: 0, unprotected_work: 0 };
         }
 
         let core = &self.core;
+        let earlier_overruns = core.renewal.ended_overruns();
         core.drain(timeout).await;
-        let report = ShutdownReport { open_guards: core.renewal.len(), unsettled: core.driver.unsettled() };
+
+        let report = ShutdownReport {
+            open_guards: core.renewal.len(),
+            unsettled: core.driver.unsettled(),
+            unprotected_work: core.renewal.leases_with_work() + core.renewal.ended_overruns()
+                - earlier_overruns,
+        };
 
         // Open guards expire. A release would let others in while their holders may still act.
         core.renewal.freeze();
@@ -358,4 +366,11 @@ pub struct ShutdownReport {
     /// Releases that a quorum, or a node that is up, has yet to confirm. They go on in the background, and the
     /// locks expire at the latest with their TTL.
     pub unsettled: usize,
+    /// Locks that were not kept until their [work tokens](crate::Working) were dropped, so that their work may
+    /// overlap with the next holder.
+    ///
+    /// Either a token was still alive at the timeout, and its lock also counts in `open_guards`. Or the token was
+    /// dropped during the shutdown but after the loss of its lock, for example because it outlasted a leader's
+    /// [`grace`](crate::Election::grace).
+    pub unprotected_work: usize,
 }

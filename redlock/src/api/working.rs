@@ -1,12 +1,14 @@
 //! A token for work that a dropped future does not stop.
 
 use std::fmt;
+use std::panic::Location;
 use std::sync::Arc;
 
 use crate::api::guard::Held;
 use crate::engine::hold::lease::Hold;
-use crate::engine::hold::work::Work;
-use crate::id::LockName;
+use crate::engine::hold::work::{Origin, Work};
+use crate::id::{Instant, LockName};
+use crate::protocol::LostReason;
 
 /// Marks work that runs under a lock, in another thread or task. From [`Held::working`] or
 /// [`Term::working`](crate::Term::working).
@@ -26,6 +28,25 @@ use crate::id::LockName;
 /// # }
 /// ```
 ///
+/// A loop must also end when its owner has gone, so let it check [`Held::is_stop_requested`] or await
+/// [`Held::stop_requested`]. **Do not loop on [`Held::is_valid`] or wait for [`Held::lost`]:** the token itself keeps the
+/// lock valid, so that work would never end.
+///
+/// ```no_run
+/// # fn consume_next() {}
+/// # async fn example(held: redlock::Held) -> Result<(), Box<dyn std::error::Error>> {
+/// let working = held.working().ok_or("the lock is lost")?;
+/// let consumer = tokio::task::spawn_blocking(move || {
+///     let _working = working;
+///     while !held.is_stop_requested() {
+///         consume_next();
+///     }
+/// });
+/// consumer.await?;
+/// # Ok(())
+/// # }
+/// ```
+///
 /// While a token lives:
 ///
 /// * **The lock is renewed, and neither released nor handed off.** The guard may be dropped or released, and `run`
@@ -35,12 +56,19 @@ use crate::id::LockName;
 /// * After a loss, its keys stay on the nodes until they expire.
 /// * A leadership has [further rules](crate::Term::working).
 ///
-/// **A token stops no work, and prevents no loss.** Let the work check [`Held::is_valid`] between its steps, and use
-/// the [fencing token](Held::fencing_token). A token that is never dropped keeps the lock until the process ends, or
-/// until the limit of [`Lock::renew_at_most`](crate::Lock::renew_at_most).
+/// A token cannot prevent a loss, or interrupt a step that is running. Protect your data with the
+/// [fencing token](Held::fencing_token).
+///
+/// # Tokens that live too long
+/// Only a limit that you have set ends the renewal: [`Lock::renew_at_most`](crate::Lock::renew_at_most), the timeout
+/// of a shutdown, or a leader's [`grace`](crate::Election::grace) or
+/// [heartbeat timeout](crate::Election::heartbeat_timeout). Otherwise, a token that is never dropped keeps the lock
+/// until the process ends. Once tokens have outlived their guard by a TTL, the warning "lock is kept only by a work
+/// token" names the places in your code that took them.
 #[must_use = "the work counts as ended as soon as its token is dropped"]
 pub struct Working {
     name: LockName,
+    _origin: Origin,
     /// One for each hold.
     _work: Vec<Arc<Work>>,
 }
@@ -49,8 +77,9 @@ impl Held {
     /// Returns a token that keeps the lock while work runs in another thread or task: see [`Working`].
     /// Returns `None` once the lock is lost or released. The work must not begin then.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
+    #[track_caller]
     pub fn working(&self) -> Option<Working> {
-        let work = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
+        let work: Vec<_> = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
         self.keep_until_stopped();
 
         // A loss between these two steps has released the keys.
@@ -58,7 +87,51 @@ impl Held {
             return None;
         }
 
-        Some(Working { name: self.name().clone(), _work: work })
+        // Only the first hold records the origin, so a lock in two groups of nodes logs one warning.
+        let origin = Origin::record(&work[0], Location::caller());
+        Some(Working { name: self.name().clone(), _origin: origin, _work: work })
+    }
+
+    /// Completes when spawned work should stop: with the reason if the lock was lost, or with `None` if its owner
+    /// has gone. The owner has gone once the guard is dropped, released or left to expire. With
+    /// [`Lock::run`](crate::Lock::run), that happens when the work's future returns, panics or is cancelled.
+    ///
+    /// Unlike [`lost`](Held::lost), this also completes while a [work token](Working) keeps the lock. The work can
+    /// then finish its current step under the lock, and drop its token.
+    ///
+    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the owner, and does not request a stop. To stop ahead of
+    /// a loss while renewals fail, also await [`at_risk`](Held::at_risk).
+    ///
+    /// Cancel safe and level-triggered: a request to stop is never withdrawn.
+    pub async fn stop_requested(&self) -> Option<LostReason> {
+        tokio::select! {
+            biased;
+            reason = self.lost() => reason,
+            () = self.left_to_tokens() => None,
+        }
+    }
+
+    /// Whether the lock was lost or its owner has gone: see [`stop_requested`](Held::stop_requested). It does not
+    /// wait and needs no runtime, so a thread can call it between its steps.
+    pub fn is_stop_requested(&self) -> bool {
+        // A forked child must not take the mutex. The validity is read last, because a handoff ends it permanently,
+        // whereas the next holder replaces the record of the tokens.
+        self.holds[0].lease.is_forked() || self.is_left_to_tokens() || !self.is_valid()
+    }
+
+    /// Whether the guard has ended while a token lived.
+    pub(crate) fn is_left_to_tokens(&self) -> bool {
+        self.holds[0].is_left_to_tokens()
+    }
+
+    /// Completes when the guard has ended while a token lived.
+    pub(crate) async fn left_to_tokens(&self) {
+        self.holds[0].left_to_tokens().await;
+    }
+
+    /// The time at which tokens alone will have kept the lock for a TTL. `None` unless it was left to them.
+    pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
+        self.holds[0].tokens_overdue_at()
     }
 
     /// Whether a token lives. Each token covers all holds.

@@ -40,6 +40,8 @@ pub(crate) struct ClientState {
     /// Whether leaders must stop. It is separate from `closed`, because the leaders of a replaced default go
     /// on.
     pub(crate) shutdown: watch::Sender<bool>,
+    /// Each shutdown holds a clone while it waits.
+    drains: Arc<()>,
 }
 
 impl ClientState {
@@ -71,6 +73,7 @@ impl ClientState {
             closed: AtomicBool::new(false),
             closing: Notify::new(),
             shutdown: watch::Sender::new(false),
+            drains: Arc::default(),
         })
     }
 
@@ -78,6 +81,8 @@ impl ClientState {
     /// guards are dropped and all releases are settled, for `timeout` at most.
     pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
+            let _draining = Arc::clone(&self.drains);
+
             // An election candidate that finds the locks closed must see that a shutdown is the reason.
             self.shutdown.send_replace(true);
             self.close();
@@ -95,6 +100,11 @@ impl ClientState {
             before(env, Some(env.now().saturating_add(timeout)), drained).await;
             log::flush();
         })
+    }
+
+    /// Whether a shutdown is waiting: it has neither returned nor been cancelled.
+    pub(crate) fn is_draining(&self) -> bool {
+        Arc::strong_count(&self.drains) > 1
     }
 
     /// Stops all acquisitions.

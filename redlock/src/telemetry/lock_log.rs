@@ -22,10 +22,18 @@ pub(crate) enum LockEvent {
     NotHeld,
     /// Too few nodes have replied to a release.
     Unconfirmed,
+    /// Work tokens alone have kept a lock for a TTL.
+    KeptByToken,
 }
 
 /// The name of each [`LockEvent`] in the log, in the order of the variants.
-const NAMES: [&str; 4] = ["renewal fails", "lock is lost", "lock was not held", "release is not confirmed"];
+const NAMES: [&str; 5] = [
+    "renewal fails",
+    "lock is lost",
+    "lock was not held",
+    "release is not confirmed",
+    "lock is kept by a token",
+];
 
 /// For each kind of event, the start of its window and its count.
 #[derive(Debug, Default)]

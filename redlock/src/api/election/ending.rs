@@ -3,8 +3,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 
-use tokio::sync::watch;
-
 use super::eligibility::Candidacy;
 use super::term::Term;
 use crate::env::lock;
@@ -20,10 +18,8 @@ pub(crate) struct Ending {
     cause: OnceLock<TermEnd>,
     /// Whether the work has awaited the request to stop. Other work expects to be dropped.
     has_clean_up: AtomicBool,
-    /// Set by the first request to step down, if there is a grace.
+    /// Set by the first request to step down, if the user has set a grace.
     pub(super) grace_ends: OnceLock<Instant>,
-    /// Whether the leader has resigned while work tokens lived.
-    pub(super) is_left_to_tokens: watch::Sender<bool>,
 }
 
 impl Ending {

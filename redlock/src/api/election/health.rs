@@ -42,8 +42,11 @@ pub enum Health {
     /// Unhealthy: the work has sent no heartbeat within
     /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and still leads or is still stuck.
     /// Or it has stalled in two terms in a row, and has not recovered.
+    ///
+    /// Or [work tokens](crate::Term::working) alone have kept the leadership for a TTL, and neither a
+    /// [`grace`](crate::Election::grace) that you have set nor the timeout of a shutdown is running.
     Stalled {
-        /// How long ago the heartbeat was due.
+        /// How long ago the heartbeat, or the end of the tokens, was due.
         since: Duration,
     },
     /// Unhealthy: the work of the leader has panicked, and the candidate has not campaigned since.
@@ -111,7 +114,7 @@ impl Election {
         if self.locks.lost_task().is_some() {
             return Health::Panicked;
         }
-        if let Some(at) = repeated_stall {
+        if let Some(at) = repeated_stall.or_else(|| self.tokens_stuck_since(now)) {
             return Health::Stalled { since: now.saturating_since(at) };
         }
 
@@ -133,6 +136,15 @@ impl Election {
         Some(at)
     }
 
+    /// The time since which work tokens count as stuck, unless a shutdown still waits for them.
+    fn tokens_stuck_since(&self, now: Instant) -> Option<Instant> {
+        if self.locks.core.is_draining() {
+            return None;
+        }
+
+        self.shared.tokens_stuck_since(now)
+    }
+
     /// Why this candidate cannot win until somebody acts. Contacts no node.
     ///
     /// * Too many nodes refuse its login or have other settings, or its own settings are invalid.
@@ -142,7 +154,7 @@ impl Election {
     /// * `run` has ended with `Break`, and the candidate has neither retired nor campaigned since. It stays
     ///   [healthy](Election::health), because a program may want to lead only once.
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
-    /// * A [work token](crate::Term::working) has outlived its leadership.
+    /// * A [work token](crate::Term::working) has outlived its leadership, or [is stuck](Health::Stalled).
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
         if let Err(error) = self.refuse_if_forked() {
@@ -155,6 +167,11 @@ impl Election {
         if self.shared.has_overdue_token() {
             return Some(
                 "the work of a lost leadership still runs: its work token was not dropped".to_owned(),
+            );
+        }
+        if self.tokens_stuck_since(self.locks.env().now()).is_some() {
+            return Some(
+                "a work token has kept the leadership for over a TTL after a request to stop".to_owned(),
             );
         }
         if let Some((_, why)) = self.obstacle() {

@@ -37,6 +37,7 @@ impl Election {
     ///   is usually an endless loop.
     /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
     ///   [`grace`](Election::grace) is 1 s by default. To end in good order, await [`Term::stop_requested`].
+    ///   That default does not limit a [work token](Term::working).
     ///
     /// Returns after [`retire`](Election::retire) or a shutdown. A panic of the work and a dropped future have the
     /// same effects as with `run`.
@@ -52,8 +53,8 @@ impl Election {
         F: FnMut(Term) -> W,
         W: Future<Output = Result<(), E>>,
     {
-        let election = self.clone().grace(self.grace.unwrap_or(DEFAULT_GRACE));
-        election.lead_each_term(work, always_continue::<E>).map(|result| result.map(drop))
+        let grace = self.grace.unwrap_or(DEFAULT_GRACE);
+        self.clone().lead_each_term(work, Some(grace), always_continue::<E>).map(|result| result.map(drop))
     }
 
     /// Campaigns again and again, and calls `work` for every leadership, until the work ends the loop.
@@ -75,7 +76,8 @@ impl Election {
     /// * **The leadership is lost**: the future of the work is dropped at once.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that blocks its thread, or
-    /// threads and tasks that the work has spawned. Give each of those a token from [`Term::working`]. Only
+    /// threads and tasks that the work has spawned. Give each of those a token from [`Term::working`], and let
+    /// loops end at [`Term::stop_requested`]. Only
     /// [`abort_on_overrun`](Election::abort_on_overrun) can stop such work after a loss. Check [`Term::remaining`]
     /// before a side effect, and pass [`Term::epoch`] to resources that can refuse an older one.
     ///
@@ -123,13 +125,14 @@ impl Election {
         F: FnMut(Term) -> W,
         W: Future<Output = ControlFlow<T>>,
     {
-        self.clone().lead_each_term(work, |flow| flow.map_continue(|()| WorkEnd::Done))
+        self.clone().lead_each_term(work, self.grace, |flow| flow.map_continue(|()| WorkEnd::Done))
     }
 
     /// Polls the work. The other steps are in [`Runner`], so that they are not compiled again for each caller.
     async fn lead_each_term<T, F, W>(
         self,
         mut work: F,
+        grace: Option<Duration>,
         classify: fn(W::Output) -> ControlFlow<T, WorkEnd>,
     ) -> Result<Option<T>, CampaignError>
     where
@@ -140,7 +143,7 @@ impl Election {
         let campaigning = self.shared.activity.begin(Some(Interruption::Cancelled));
 
         let terms = async {
-            let mut runner = Runner::new(&self);
+            let mut runner = Runner::new(&self, grace);
             loop {
                 let Some(mut leadership) = runner.next_leadership().await? else { return Ok(None) };
                 let work = Box::pin(work(leadership.term()));

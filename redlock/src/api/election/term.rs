@@ -113,6 +113,7 @@ pub struct Term {
     pub(super) eligibility: Eligibility,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) stop_margin: Duration,
+    /// The grace that the user has set, and never the default of `keep_running`.
     pub(super) grace: Option<Duration>,
     pub(super) shared: Arc<super::ElectionState>,
     pub(crate) ending: Arc<Ending>,
@@ -238,8 +239,12 @@ impl Term {
         }
 
         self.in_use = None;
+        let was_left_to_tokens = self.held.is_left_to_tokens();
         if self.held.end_guard() {
-            self.leave_to_tokens();
+            // A leadership that has resigned comes here again when it is dropped.
+            if !was_left_to_tokens {
+                self.limit_tokens();
+            }
         } else if let Some(heartbeat) = &self.heartbeat {
             heartbeat.end();
         }
@@ -267,7 +272,8 @@ impl Term {
 
     /// Completes with the reason when the leader must stop working:
     ///
-    /// * The leadership was lost or resigned.
+    /// * The leadership was lost, resigned or dropped, or the future of its work has returned, panicked or been
+    ///   cancelled. This also applies while a [work token](Term::working) defers the resignation.
     /// * Renewals are failing, and less validity is left than
     ///   [`Election::stop_margin`](crate::Election::stop_margin).
     /// * A [heartbeat](Term::heartbeat) is overdue.
@@ -306,7 +312,7 @@ impl Term {
             reason = lost => reason,
             reason = self.step_down_requested() => reason,
             reason = at_risk => reason,
-            () = self.left_to_tokens() => StopReason::Resigned,
+            () = self.held.left_to_tokens() => StopReason::Resigned,
         }
     }
 

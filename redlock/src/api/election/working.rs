@@ -13,26 +13,26 @@ impl Term {
     /// A token can outlast the future of the work, or the [`Leadership`](crate::Leadership). Until it is dropped:
     ///
     /// * The leadership is not resigned, and this `Election` and its clones do not campaign again.
-    /// * [`stop_requested`](Term::stop_requested) completes at once. [Heartbeats](Term::heartbeat) are still due.
-    ///   Without a heartbeat timeout, work that hangs leads on, even if its future has failed.
-    /// * The leadership is renewed until the [`grace`](crate::Election::grace) after a request to step down has
-    ///   passed. Then it is left to expire, and is lost as [`Stalled`](crate::LostReason::Stalled). So choose a grace
-    ///   that outlasts the work.
+    /// * [`stop_requested`](Term::stop_requested) completes immediately. A loop must end on that signal, because its
+    ///   own token keeps [`is_valid`](Term::is_valid) true. [Heartbeats](Term::heartbeat) are still due.
+    /// * The leadership is renewed, unless a limit that you have set ends that. If you have set a
+    ///   [`grace`](crate::Election::grace) and it passes after a request to step down, the leadership is left to
+    ///   expire, and is lost as [`Stalled`](crate::LostReason::Stalled). The default grace of `keep_running` only
+    ///   cancels the future.
+    /// * After a TTL, a warning is logged, and [`health`](crate::Election::health) is
+    ///   [`Stalled`](crate::Health::Stalled). The candidate stays healthy while your grace or the timeout of a
+    ///   [shutdown](crate::Locks::shutdown) is running.
     /// * After a loss, [`health`](crate::Election::health) is [`Overdue`](crate::Health::Overdue), and the
     ///   [overrun hook](crate::Election::on_overrun) is called.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
+    #[track_caller]
     pub fn working(&self) -> Option<Working> {
         self.refuse_if_stalled().ok()?;
         self.held.working()
     }
 
-    /// Leaves the term to its tokens. A task applies the grace, because no future of the program does any more.
-    pub(super) fn leave_to_tokens(&self) {
-        let was_left = self.ending.is_left_to_tokens.send_replace(true);
-        if was_left {
-            return;
-        }
-
+    /// Applies the user's grace to the tokens. That takes a task, because no future of the program does it any more.
+    pub(super) fn limit_tokens(&self) {
         let Some(grace) = self.grace else { return };
         let term = self.clone();
         self.env().spawn(Box::pin(async move {
@@ -55,21 +55,19 @@ impl Term {
         events::work_outlasts_grace(self.name(), self.epoch, grace);
     }
 
-    /// Completes when the grace has passed. It counts from the first call.
+    /// Completes when the grace has passed. The user's grace counts from the first call, and also limits the tokens.
     pub(super) async fn grace_passed(&self, grace: Duration) {
-        let end = self.ending.grace_ends.get_or_init(|| self.held.now().saturating_add(grace));
-        self.env().sleep_until(*end).await;
+        let mut end = self.held.now().saturating_add(grace);
+        if self.grace.is_some() {
+            end = *self.ending.grace_ends.get_or_init(|| end);
+        }
+
+        self.env().sleep_until(end).await;
     }
 
-    /// Whether a token has kept the term beyond its grace.
+    /// Whether a token has kept the term beyond the user's grace.
     pub(super) fn is_left_to_expire(&self) -> bool {
-        let is_left_to_tokens = *self.ending.is_left_to_tokens.borrow();
-        is_left_to_tokens && self.ending.grace_ends.get().is_some_and(|&end| end <= self.held.now())
-    }
-
-    /// Completes when only tokens keep the term.
-    pub(super) async fn left_to_tokens(&self) {
-        // The channel cannot close while this term exists.
-        let _ = self.ending.is_left_to_tokens.subscribe().wait_for(|is_left| *is_left).await;
+        self.ending.grace_ends.get().is_some_and(|&end| end <= self.held.now())
+            && self.held.is_left_to_tokens()
     }
 }

@@ -60,7 +60,8 @@ pub(crate) struct Lease {
     /// Whether a shutdown must wait for the release, once that has begun.
     delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
-    /// Signals a change of the state, a late reply to a failed acquire, and the end of the last token.
+    /// Signals a change of the state, a late reply to a failed acquire, the end of a guard that has tokens, and
+    /// the end of the last token.
     changed: Notify,
 }
 

@@ -62,6 +62,8 @@ struct Schedule {
     frozen: bool,
     /// Whether the scheduler must end.
     closed: bool,
+    /// The number of leases whose last work token was dropped after their loss.
+    ended_overruns: usize,
 }
 
 /// The scheduler's work for one turn.
@@ -134,6 +136,7 @@ impl Renewal {
             armed: None,
             frozen: false,
             closed: false,
+            ended_overruns: 0,
         };
         let renewal =
             Arc::new(Self { schedule: Mutex::new(schedule), wake: Notify::new(), emptied: Notify::new() });
@@ -197,11 +200,28 @@ impl Renewal {
 
     /// Ends every lease as lost.
     pub(crate) fn lose_all(&self, reason: LostReason) {
-        // A step locks its lease and sends requests, so the schedule must be unlocked first.
-        let leases: Vec<_> = self.schedule().plan.iter().map(Arc::clone).collect();
-        for lease in leases {
+        for lease in self.leases() {
             lease.step(Event::Lose(reason));
         }
+    }
+
+    /// Copies the list of leases, because the schedule must be unlocked before one of them is locked.
+    fn leases(&self) -> Vec<Arc<Lease>> {
+        self.schedule().plan.iter().map(Arc::clone).collect()
+    }
+
+    /// The number of leases that have a work token.
+    pub(crate) fn leases_with_work(&self) -> usize {
+        self.leases().iter().filter(|lease| lease.has_work()).count()
+    }
+
+    /// The number of leases whose last work token was dropped after their loss.
+    pub(crate) fn ended_overruns(&self) -> usize {
+        self.schedule().ended_overruns
+    }
+
+    pub(super) fn count_ended_overrun(&self) {
+        self.schedule().ended_overruns += 1;
     }
 
     /// Makes every renewal due now, so that a node that lacks the keys gets them back.
@@ -297,7 +317,7 @@ impl Renewal {
     }
 
     /// Schedules the next renewal of each lease, unless it has ended or its guard was dropped meanwhile.
-    fn finish(&self, finished: &mut Vec<Finished>, outage: &mut OutageWatch) {
+    fn finish(self: &Arc<Self>, finished: &mut Vec<Finished>, outage: &mut OutageWatch) {
         if finished.is_empty() {
             return;
         }
@@ -316,7 +336,7 @@ impl Renewal {
                     schedule.plan.remove(renewal.ticket);
                     continue;
                 }
-                // A shutdown must wait for the work. The entry stays until its guard is dropped, and is never due.
+                // A shutdown must wait for the work. The entry stays until that has ended, and is never due.
                 RenewalResult::Overrun => continue,
             };
 
@@ -335,7 +355,22 @@ impl Renewal {
                 outage.add(driver, node, retry_at);
             }
         }
-        finished.clear();
+
+        for renewal in finished.drain(..) {
+            if matches!(renewal.result, RenewalResult::Overrun) {
+                self.remove_after_work(renewal.ticket, &renewal.lease);
+            }
+        }
+    }
+
+    /// Removes a lost lease when its last work token is dropped. Its guard may live for much longer.
+    fn remove_after_work(self: &Arc<Self>, ticket: RenewalTicket, lease: &Arc<Lease>) {
+        let renewal = Arc::clone(self);
+        let hold = lease.hold();
+        lease.env().spawn(Box::pin(async move {
+            hold.work_ended().await;
+            renewal.remove(ticket);
+        }));
     }
 }
 

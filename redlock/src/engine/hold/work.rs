@@ -3,11 +3,18 @@
 //! All tokens of a hold share one [`Work`]. A guard that ends before them leaves its lease there. The lease is still
 //! renewed, and the last token ends the hold in the guard's place.
 
-use std::sync::Mutex;
+use std::panic::Location;
+use std::sync::{Arc, Mutex, Weak};
 
-use crate::engine::hold::lease::Hold;
+use slab::Slab;
+
+use crate::engine::hold::lease::{Hold, LockState};
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::env::lock;
+use crate::telemetry::{LockEvent, events};
+
+/// The place in the program that took each living token.
+type Origins = Arc<Mutex<Slab<&'static Location<'static>>>>;
 
 /// The end that a guard has asked for.
 #[derive(Clone, Copy)]
@@ -22,16 +29,21 @@ pub(crate) struct Work {
     hold: Hold,
     /// The lease, once its guard has ended.
     inherited: Mutex<Option<(Box<LeaseGuard>, DeferredEnd)>>,
+    origins: Origins,
 }
 
 impl Work {
     pub(super) fn new(hold: Hold) -> Self {
-        Self { hold, inherited: Mutex::new(None) }
+        Self { hold, inherited: Mutex::new(None), origins: Origins::default() }
     }
 
     /// Takes over the lease of a guard that ends.
     pub(super) fn inherit(&self, lease: Box<LeaseGuard>, end: DeferredEnd) {
         *lock(&self.inherited) = Some((lease, end));
+
+        // The task has no reference to this value, which would count as a token.
+        let warning = warn_after_ttl(self.hold.clone(), Arc::clone(&self.origins));
+        self.hold.lease.env().spawn(Box::pin(warning));
     }
 }
 
@@ -40,6 +52,13 @@ impl Drop for Work {
         // After a fork the lease belongs to the parent, whose threads may have held the mutexes.
         if self.hold.lease.is_forked() {
             return;
+        }
+
+        // This precedes the release, which lets a shutdown return its report.
+        if matches!(self.hold.state(), LockState::Lost(_))
+            && let Some(renewal) = self.hold.lease.driver.renewal.get().and_then(Weak::upgrade)
+        {
+            renewal.count_ended_overrun();
         }
 
         let inherited = lock(&self.inherited).take();
@@ -51,4 +70,54 @@ impl Drop for Work {
 
         self.hold.notify_work_ended();
     }
+}
+
+/// Records where a token was taken, for as long as that token lives.
+pub(crate) struct Origin {
+    work: Arc<Work>,
+    key: usize,
+}
+
+impl Origin {
+    pub(crate) fn record(work: &Arc<Work>, location: &'static Location<'static>) -> Self {
+        let key = lock(&work.origins).insert(location);
+        Self { work: Arc::clone(work), key }
+    }
+}
+
+impl Drop for Origin {
+    fn drop(&mut self) {
+        // A thread of the parent may have held the mutex at the fork.
+        if !self.work.hold.lease.is_forked() {
+            lock(&self.work.origins).try_remove(self.key);
+        }
+    }
+}
+
+/// Logs a warning if tokens still keep the hold after a TTL, because one of them may have been forgotten.
+async fn warn_after_ttl(hold: Hold, origins: Origins) {
+    let lease = &hold.lease;
+    let Some(overdue_at) = hold.tokens_overdue_at() else { return };
+    tokio::select! {
+        biased;
+        _ = hold.lost() => return,
+        () = lease.env().sleep_until(overdue_at) => {}
+    }
+
+    let taken_at = describe(&origins);
+    if !taken_at.is_empty() && lease.may_log(LockEvent::KeptByToken) {
+        events::kept_by_token(&lease.name, &taken_at);
+    }
+}
+
+/// Lists the places that took the living tokens, without duplicates.
+fn describe(origins: &Origins) -> String {
+    let mut locations = Vec::new();
+    for (_, &location) in lock(origins).iter() {
+        if !locations.contains(&location) {
+            locations.push(location);
+        }
+    }
+
+    locations.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

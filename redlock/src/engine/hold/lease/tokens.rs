@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 
 use super::{Hold, Lease};
 use crate::engine::hold::work::Work;
+use crate::id::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Tokens {
@@ -11,11 +12,19 @@ pub(super) struct Tokens {
     work: Weak<Work>,
     /// The number of holds whose guard has ended.
     ended_guards: usize,
+    /// The number of the latest hold whose guard ended before its tokens, and the time of that end.
+    left_to_tokens: Option<(usize, Instant)>,
 }
 
 impl Tokens {
     fn exist(&self) -> bool {
         self.work.strong_count() > 0
+    }
+
+    /// The time at which the guard of this hold left it to its tokens.
+    fn left_at(&self, hold: usize) -> Option<Instant> {
+        let (number, at) = self.left_to_tokens?;
+        (number == hold).then_some(at)
     }
 }
 
@@ -23,6 +32,18 @@ impl Lease {
     /// Whether a token of the current hold lives.
     pub(crate) fn has_work(&self) -> bool {
         self.inner().tokens.exist()
+    }
+
+    /// Completes when `condition` holds. It is checked now, and after every change.
+    async fn until_true(&self, condition: impl Fn() -> bool) {
+        loop {
+            // Subscribe before checking, so that a change in between is not missed.
+            let changed = self.changed.notified();
+            if condition() {
+                return;
+            }
+            changed.await;
+        }
     }
 }
 
@@ -53,7 +74,32 @@ impl Hold {
     pub(crate) fn end_guard(&self) -> Option<Arc<Work>> {
         let mut inner = self.lease.inner();
         inner.tokens.ended_guards = self.number + 1;
-        inner.tokens.work.upgrade()
+        let work = inner.tokens.work.upgrade()?;
+
+        // A leadership ends its guard more than once.
+        if inner.tokens.left_at(self.number).is_none() {
+            inner.tokens.left_to_tokens = Some((self.number, self.lease.now()));
+        }
+        drop(inner);
+
+        self.lease.changed.notify_waiters();
+        Some(work)
+    }
+
+    /// Whether the guard has ended while a token lived.
+    pub(crate) fn is_left_to_tokens(&self) -> bool {
+        self.lease.inner().tokens.left_at(self.number).is_some()
+    }
+
+    /// Completes when the guard has ended while a token lived.
+    pub(crate) async fn left_to_tokens(&self) {
+        self.lease.until_true(|| self.is_left_to_tokens()).await;
+    }
+
+    /// The time at which tokens alone will have kept this hold for a TTL. `None` unless it was left to them.
+    pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
+        let left_at = self.lease.inner().tokens.left_at(self.number)?;
+        Some(left_at.saturating_add(self.ttl.get()))
     }
 
     /// Whether a token of this hold lives.
@@ -64,14 +110,7 @@ impl Hold {
 
     /// Completes when no token of this hold lives.
     pub(crate) async fn work_ended(&self) {
-        loop {
-            // Subscribe before checking, so that a drop in between is not missed.
-            let changed = self.lease.changed.notified();
-            if !self.has_work() {
-                return;
-            }
-            changed.await;
-        }
+        self.lease.until_true(|| !self.has_work()).await;
     }
 
     pub(crate) fn notify_work_ended(&self) {

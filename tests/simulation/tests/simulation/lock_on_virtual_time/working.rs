@@ -1,6 +1,7 @@
 //! Work tokens of locks and permits.
 
-use futures::FutureExt as _;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use redlock::testing::faulty::Fault;
 use redlock::{LockGroups, LockGuard, LockState, LostReason, ReleaseError};
 
@@ -35,6 +36,7 @@ fn last_token_ends_the_hold_however_the_guard_has_ended() {
             let next = world.within(SECOND, waiter).unwrap();
             let _of_next = next.working().unwrap();
             assert!(held.working().is_none());
+            assert!(held.is_stop_requested() && !next.is_stop_requested());
         }
     }
 }
@@ -141,4 +143,62 @@ fn token_of_a_lost_lock_counts_as_open() {
     assert_eq!(world.sim.block_on(client.locks.shutdown(SECOND)).open_guards, 1);
     drop(token);
     assert_eq!(world.sim.block_on(client.locks.shutdown(SECOND)).open_guards, 0);
+}
+
+#[test]
+fn shutdown_does_not_wait_for_a_lost_guard_after_its_token() {
+    for work_left in [None, Some(SECOND)] {
+        let world = World::new(3);
+        let locks = world.client().locks;
+        let guard = world.within(SECOND, locks.lock("a").ttl(SECOND).renew_at_most(MS).acquire()).unwrap();
+        let mut token = guard.working();
+        world.sim.advance(2 * SECOND);
+
+        if work_left.is_none() {
+            drop(token.take());
+        }
+        let work = world.sim.sleep(work_left.unwrap_or_default()).map(|()| drop(token));
+        let (report, ()) = world.within(2 * SECOND, futures::future::join(locks.shutdown(30 * SECOND), work));
+        assert_eq!((report.open_guards, report.unprotected_work), (0, usize::from(work_left.is_some())));
+    }
+}
+
+#[test]
+fn every_end_of_the_guard_wakes_its_work() {
+    let ends: [fn(&World, LockGuard); 3] = [
+        |_, guard| drop(guard),
+        |_, guard| guard.let_expire(),
+        |world, guard| world.within(SECOND, guard.finish()),
+    ];
+
+    for end in ends {
+        for has_token in [true, false] {
+            let world = World::new(3);
+            let guard = world.acquire(&world.client(), "a", SECOND);
+            let held = guard.held();
+            let _token = if has_token { held.working() } else { None };
+
+            // This set polls its future again only after a wake-up.
+            let mut stop = FuturesUnordered::from_iter([held.stop_requested()]);
+            assert!(stop.next().now_or_never().is_none());
+            assert!(!held.is_stop_requested());
+
+            end(&world, guard);
+            assert_eq!(stop.next().now_or_never(), Some(Some(None)));
+            assert!(held.is_stop_requested());
+            assert_eq!(held.is_valid(), has_token);
+        }
+    }
+}
+
+#[test]
+fn loss_asks_the_work_to_stop() {
+    let world = World::new(3);
+    let client = world.client();
+    let guard = world.acquire(&client, "a", SECOND);
+    let _token = guard.working();
+
+    client.meets(&Fault::refuse());
+    assert_eq!(world.within(SECOND, guard.stop_requested()), Some(LostReason::Expired));
+    assert!(guard.is_stop_requested());
 }
