@@ -96,7 +96,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
     for (file, code) in sources() {
         let module = file.split(['/', '.']).next().unwrap().to_owned();
         let Some((_, below)) = LAYERS.iter().find(|(name, _)| *name == module) else {
-            assert!(["lib", "testing"].contains(&&*module), "{file}: its module is in no layer");
+            assert!(["lib", "manual", "testing"].contains(&&*module), "{file}: its module is in no layer");
             continue;
         };
         // A backend applies these rules itself, because only it has the evidence.

@@ -10,6 +10,8 @@ use std::path::{Path, PathBuf};
 use redlock::config::{Config, ConfigError, ConfigErrorKind};
 use redlock_testkit::markdown::{self, code};
 
+use crate::layers::sources;
+
 /// The pages outside `docs/`.
 const OTHER_PAGES: [&str; 10] = [
     "README.md",
@@ -122,6 +124,22 @@ fn configuration_links_work_in_rustdoc() {
     }
     for (label, _) in page.lines().filter_map(|line| line.strip_prefix('[')?.split_once("]: ")) {
         assert!(module.contains(&format!("//! [{label}]: ")), "config.rs has no target for {label}");
+    }
+}
+
+/// The reference is also built from the package, where a link into the repository would be dead. It names pages instead.
+#[test]
+fn reference_names_existing_pages_without_linking_to_them() {
+    for (file, _) in sources() {
+        let source = read(&root().join("redlock/src").join(&file));
+        let comments = source.lines().filter(|line| line.trim_start().starts_with("//"));
+
+        for line in comments {
+            assert!(!line.contains("../docs/"), "{file} links into the repository: {line}");
+            for page in code(line).filter(|text| text.starts_with("docs/")) {
+                assert!(root().join(page).exists(), "{file} names {page}");
+            }
+        }
     }
 }
 
