@@ -14,6 +14,13 @@ use redlock::testing::real_env;
 
 use crate::support::eventually;
 
+/// A way in which lookups get no answer.
+#[derive(Debug, Clone, Copy)]
+pub enum Outage {
+    Hangs,
+    Fails,
+}
+
 #[derive(Debug)]
 pub struct Resolver {
     real: Arc<dyn Env>,
@@ -22,6 +29,7 @@ pub struct Resolver {
     /// The hosts that have an address of their own.
     hosts: Mutex<HashMap<String, SocketAddr>>,
     lookups: AtomicUsize,
+    outage: Mutex<Option<Outage>>,
 }
 
 impl Resolver {
@@ -36,6 +44,7 @@ impl Resolver {
             addresses: Mutex::default(),
             hosts: Mutex::default(),
             lookups: 0.into(),
+            outage: Mutex::default(),
         };
         resolver.set(addresses);
         Arc::new(resolver)
@@ -44,6 +53,10 @@ impl Resolver {
     /// Without addresses the lookups fail.
     pub fn set(&self, addresses: &[&str]) {
         *self.addresses.lock().unwrap() = addresses.iter().map(|address| address.parse().unwrap()).collect();
+    }
+
+    pub fn begin_outage(&self, outage: Outage) {
+        *self.outage.lock().unwrap() = Some(outage);
     }
 
     pub fn set_host(&self, host: &str, address: &str) {
@@ -81,6 +94,12 @@ impl Env for Resolver {
 
     fn resolve(&self, host: &str, _: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
         self.lookups.fetch_add(1, Ordering::SeqCst);
+        match *self.outage.lock().unwrap() {
+            Some(Outage::Hangs) => return Box::pin(std::future::pending()),
+            Some(Outage::Fails) => return Box::pin(async { Err(io::ErrorKind::TimedOut.into()) }),
+            None => {}
+        }
+
         let own = self.hosts.lock().unwrap().get(host).copied();
         let addresses = own.map_or_else(|| self.addresses.lock().unwrap().clone(), |own| vec![own]);
         let delay = self.sleep_until(self.now().saturating_add(self.delay));

@@ -145,7 +145,7 @@ async fn sample<'a, T: Send + 'a>(
     address: &'a Endpoint,
     identify: &Identify<'a, T>,
 ) -> Sample<T> {
-    let resolved = dialer.resolve(address).await.unwrap_or_default();
+    let resolved = dialer.resolve_fresh(address).await.unwrap_or_default();
     let count = CONNECTIONS.div_ceil(resolved.len().max(1));
     let queries = resolved.iter().map(|&target| identify_repeatedly(address, target, count, identify));
 

@@ -1,11 +1,12 @@
 //! Opens connections for every kind of server: name lookup, TCP and TLS, each with its own timeout.
 
 mod moves;
+mod names;
 mod secrets;
 mod stream;
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -25,6 +26,7 @@ use super::tls::Tls;
 use super::tls_files::{TlsProblem, TlsProfile};
 use crate::env::Env;
 use crate::node::{Cause, FindingKind, NodeErrorKind};
+use names::Names;
 use secrets::{Rotation, SecretThreads};
 pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
 
@@ -43,6 +45,7 @@ pub(crate) struct Dialer {
     /// Counts steps that timed out. The next attempt begins with another address, because a frozen server
     /// still accepts connections.
     timeouts: AtomicUsize,
+    names: Names,
     rotation: Mutex<Rotation>,
     threads: SecretThreads,
 }
@@ -63,6 +66,7 @@ impl Dialer {
             #[cfg(feature = "_tls")]
             tls: access.tls.as_ref().map(|files| Tls::load(files, profile).map(Arc::new)).transpose()?,
             timeouts: AtomicUsize::new(0),
+            names: Names::default(),
             rotation: Mutex::default(),
             threads: SecretThreads::default(),
         }))
@@ -114,30 +118,6 @@ impl Dialer {
         let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
         let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {step}");
         Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
-    }
-
-    /// The addresses of a server; at least one.
-    pub(crate) fn resolve<'a>(
-        &'a self,
-        server: &'a Endpoint,
-    ) -> BoxFuture<'a, Result<Vec<SocketAddr>, Failure>> {
-        Box::pin(async move {
-            let Endpoint { host, port } = server;
-            if let Ok(ip) = host.parse::<IpAddr>() {
-                return Ok(vec![SocketAddr::new(ip, *port)]);
-            }
-
-            let lookup = async {
-                let reason = match self.env.resolve(host, *port).await {
-                    Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
-                    Ok(_) => "it has no address".to_owned(),
-                    Err(error) => io_message(&error),
-                };
-                let detail = format!("the host {host} does not resolve ({reason})");
-                Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
-            };
-            self.step_or(LOOKUP_FACTOR, &format!("the DNS lookup of {host}"), lookup, no_contact).await
-        })
     }
 
     /// Connects, with TLS if that is configured. Also returns the address that was reached.

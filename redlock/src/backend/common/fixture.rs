@@ -9,6 +9,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use tokio::io::BufReader;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::sync::oneshot;
 
 use super::endpoint::Endpoint;
 use crate::env::{Env, RandomError, lock};
@@ -43,11 +44,19 @@ pub(crate) struct ManualEnv {
     pub(crate) wall_lead_micros: Mutex<i64>,
     /// The results of the next lookups of any host name. The last one stays.
     pub(crate) lookups: Mutex<Vec<Vec<SocketAddr>>>,
+    held_lookup: Mutex<Option<oneshot::Receiver<io::Result<Vec<SocketAddr>>>>>,
 }
 
 impl ManualEnv {
     pub(crate) fn new() -> Arc<Self> {
         Arc::default()
+    }
+
+    /// Makes the next lookup wait until the test sends its result.
+    pub(crate) fn hold_lookup(&self) -> oneshot::Sender<io::Result<Vec<SocketAddr>>> {
+        let (sender, receiver) = oneshot::channel();
+        *lock(&self.held_lookup) = Some(receiver);
+        sender
     }
 
     pub(crate) fn advance(&self, time: Duration) {
@@ -80,6 +89,10 @@ impl Env for ManualEnv {
     }
 
     fn resolve(&self, _: &str, _: u16) -> BoxFuture<'static, io::Result<Vec<SocketAddr>>> {
+        if let Some(held) = lock(&self.held_lookup).take() {
+            return Box::pin(async { held.await.map_err(io::Error::other)? });
+        }
+
         let mut lookups = lock(&self.lookups);
         let addresses = if lookups.len() > 1 { lookups.remove(0) } else { lookups[0].clone() };
         Box::pin(async { Ok(addresses) })

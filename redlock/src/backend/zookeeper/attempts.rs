@@ -5,6 +5,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
 use tokio::sync::{oneshot, watch};
@@ -32,24 +33,25 @@ struct Gate {
 
 impl Attempts {
     /// Runs `attempt` after the earlier ones at its address. Once begun, it outlasts its caller. Its result is then
-    /// dropped, which closes the session.
+    /// dropped, which closes the session. Each connection to the target gets `lookup_time` on top of its timeout.
     pub(super) async fn run(
         &self,
         dialer: &Arc<Dialer>,
         target: &Target,
+        lookup_time: Duration,
         attempt: BoxFuture<'static, Result<Connection, ConnectError>>,
     ) -> Result<Connection, ConnectError> {
         let gate = self.gate(target);
         let turn = Arc::clone(&gate.turn).lock_owned().await;
 
         // A frozen server would collect the requests, and grant them all when it resumes.
-        if gate.is_silent.load(Ordering::Relaxed) && !reacts(dialer, target).await {
+        if gate.is_silent.load(Ordering::Relaxed) && !reacts(dialer, target, lookup_time).await {
             return Err(ConnectError::TimedOut);
         }
 
         let open = self.open.subscribe();
         let (sender, receiver) = oneshot::channel();
-        let hopeless = until_hopeless(Arc::clone(dialer), target.clone());
+        let hopeless = until_hopeless(Arc::clone(dialer), target.clone(), lookup_time);
         dialer.env.spawn(Box::pin(async move {
             let result = tokio::select! {
                 biased;
@@ -98,9 +100,10 @@ pub(super) async fn until_closed(mut states: StateWatcher) {
 }
 
 /// Whether the server reacts within the connect timeout. A test from an outage may hang beyond its end, so a second one follows.
-async fn reacts(dialer: &Dialer, target: &Target) -> bool {
+async fn reacts(dialer: &Dialer, target: &Target, lookup_time: Duration) -> bool {
     let third = dialer.access.connect_timeout / 3;
     for timeout in [2 * third, third] {
+        let timeout = timeout.saturating_add(lookup_time);
         if within(&*dialer.env, timeout, load(dialer, target)).await.is_some_and(|load| load != Load::Silent)
         {
             return true;
@@ -110,10 +113,10 @@ async fn reacts(dialer: &Dialer, target: &Target) -> bool {
 }
 
 /// Completes after the connect timeout, or later while the server may be working on the request.
-async fn until_hopeless(dialer: Arc<Dialer>, target: Target) {
+async fn until_hopeless(dialer: Arc<Dialer>, target: Target, lookup_time: Duration) {
     let env = &*dialer.env;
     let third = dialer.access.connect_timeout / 3;
-    sleep(env, 2 * third).await;
+    sleep(env, lookup_time.saturating_add(2 * third)).await;
 
     let mut was_idle = false;
     loop {

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use futures::future::join;
 use zookeeper_client::{Client, Error};
 
-use super::connect::{ConnectError, connect};
+use super::connect::{ConnectError, connect, resolve};
 use super::heartbeats::Heartbeats;
 use super::identity::EnsembleIdentity;
 use super::opening::{Marker, create_marker, set_up_step};
@@ -45,9 +45,8 @@ impl Opener {
         let credentials = self.credentials.as_ref();
         let server = &shared.config.members[member];
 
-        // The diagnosis reports a name that does not resolve.
-        let resolved = shared.dialer.resolve(server).await.unwrap_or_default();
-        let connection = connect(shared, server, &resolved, credentials).await?;
+        let (resolved, lookup_time) = resolve(&shared.dialer, server).await?;
+        let connection = connect(shared, server, &resolved, lookup_time, credentials).await?;
 
         let timeout = connection.client.session_timeout();
         let heartbeats = Heartbeats::new(connection.opened, timeout, shared.config.touch_delay);

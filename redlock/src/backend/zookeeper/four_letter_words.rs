@@ -65,12 +65,14 @@ impl Load {
 
 /// Asks a server for its load, which needs neither its disk nor its leader. Hangs while the server is frozen.
 pub(super) async fn load(dialer: &Dialer, target: &Target) -> Load {
-    let opened = match target.address {
-        Some(address) => dialer.open_at(&target.member, vec![address]).await,
-        None => dialer.open(&target.member).await,
+    let resolved = match target.address {
+        Some(address) => Ok(vec![address]),
+        // A new session would need a lookup too, so the server is out of reach without one.
+        None => dialer.resolve_fresh(&target.member).await,
     };
+    let Ok(addresses) = resolved else { return Load::Silent };
 
-    match opened {
+    match dialer.open_at(&target.member, addresses).await {
         Ok((stream, _)) => load_on(stream).await,
         Err(failure) if failure.cause == Cause::Refused => Load::Refused,
         Err(failure) if failure.cause.is_reaction() => Load::Unknown,

@@ -175,7 +175,7 @@ async fn serve(shared: &ZooKeeperState, chosen: &mut Chosen<'_>) -> End {
         end = until_idle(shared, session) => end,
         contradicted = survey.until_contradicted(session.member) => End::Unusable(contradicted),
         failure = send_heartbeats(shared, session) => End::Unusable(failure),
-        silent = until_silent(shared, session) => End::Broken(silent),
+        silent = until_silent(shared, session, resolved) => End::Broken(silent),
         moved = until_moved(shared, session, resolved) => End::Unusable(moved),
     }
 }

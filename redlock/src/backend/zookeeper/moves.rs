@@ -1,6 +1,7 @@
 //! Detects that the name of a member has moved to another ensemble.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use futures::future::{FutureExt as _, select_all};
 
@@ -44,7 +45,7 @@ async fn until_own_moved(
 
 /// A member that restarts at a new address does not serve at once. That is no reason to leave another one.
 async fn until_other_moved(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -> Failure {
-    let known = shared.dialer.resolve(member).await.unwrap_or_default();
+    let known = shared.dialer.resolve_fresh(member).await.unwrap_or_default();
     let is_same = |addresses| async move {
         let check = shows_marker(shared, session, member, addresses);
         let shown = within(&*shared.env, shared.config.access.connect_timeout, check).await;
@@ -61,7 +62,7 @@ async fn shows_marker(
     addresses: Vec<SocketAddr>,
 ) -> Result<bool, ConnectError> {
     let credentials = credentials(shared).await?;
-    let client = connect(shared, member, &addresses, credentials.as_ref()).await?.client;
+    let client = connect(shared, member, &addresses, Duration::ZERO, credentials.as_ref()).await?.client;
 
     client.sync(&session.marker).await.map_err(Failure::from)?;
     let marker = client.check_stat(&session.marker).await.map_err(Failure::from)?;

@@ -3,6 +3,7 @@
 //! A client stays with a member that has a backlog, and leaves a frozen one after about 1.5 s. Its locks move with their
 //! next renewals, so it can have two connections for one TTL.
 
+use std::net::SocketAddr;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -23,11 +24,16 @@ const HEAD_START: Duration = Duration::from_millis(400);
 /// A request waits for the flush that is under way, and for its own.
 const MAX_FLUSHES: u32 = 2;
 
-/// Completes when the node should leave the session.
-pub(super) async fn until_silent(shared: &ZooKeeperState, session: &Session) -> Failure {
+/// Completes when the node should leave the session. `resolved` has the addresses of its member's name.
+pub(super) async fn until_silent(
+    shared: &ZooKeeperState,
+    session: &Session,
+    resolved: &[SocketAddr],
+) -> Failure {
     // A long node timeout must not keep the node from its other members.
     let mut access = shared.config.access.clone();
-    if shared.config.members.len() > 1 || session.target.address.is_some() {
+    let has_other_address = resolved.len() > 1 && session.target.address.is_some();
+    if shared.config.members.len() > 1 || has_other_address {
         access.node_timeout = access.node_timeout.map(|timeout| timeout.min(access.connect_timeout));
     }
 

@@ -2,6 +2,7 @@
 
 mod builder;
 mod dead_ends;
+mod dns_outage;
 mod moves;
 mod rotation;
 mod same_server;

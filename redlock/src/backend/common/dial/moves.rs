@@ -31,9 +31,15 @@ impl Dialer {
             return pending().await;
         }
 
+        // A remembered address may be outdated already, so it is checked immediately.
+        let mut is_due = self.names.used_fallback(server);
         loop {
-            sleep(&*self.env, self.access.resolve_interval).await;
-            let Ok(addresses) = self.resolve(server).await else { continue };
+            if !is_due {
+                sleep(&*self.env, self.access.resolve_interval).await;
+            }
+            is_due = false;
+
+            let Ok(addresses) = self.resolve_fresh(server).await else { continue };
             if addresses.iter().any(|address| known.contains(address)) {
                 continue;
             }

@@ -128,7 +128,7 @@ fn report(reply: &SentinelReply, master: &Endpoint, suspect: &Endpoint) -> Senti
 
 /// Asks a suspect whether it has succeeded its master.
 async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
-    let connect = async { state.dialer.open_tcp(state.dialer.resolve(replica).await?).await };
+    let connect = async { state.dialer.open_tcp(state.dialer.resolve_fresh(replica).await?).await };
     let address = match within_running_time(state, connect).await {
         Some(Ok((_, address))) => address,
         Some(Err(failure)) if failure.cause == Cause::Refused => return Inquiry::Stopped,

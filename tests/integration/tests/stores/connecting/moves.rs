@@ -99,11 +99,7 @@ fn etcd_follows_its_name() {
 #[test]
 fn zookeeper_opens_a_new_session_only_for_another_ensemble() {
     let [old, new] = [(); 2].map(|()| ZooKeeperEnsemble::start(1).unwrap());
-    // The client library resolves the name itself. It gets the addresses of the fake resolver only if there
-    // are several.
-    let closed = closed_port();
-    let config =
-        ZooKeeperConfig::new([format!("localhost:{}", closed.local_addr().unwrap().port())]).unwrap();
+    let config = ZooKeeperConfig::new(["node.test"]).unwrap();
     let resolver = Resolver::new(&[&*old.addresses()[0]; 2]);
     let config = config.touch_delay(Duration::from_secs(2)).session_timeout(Duration::from_secs(30));
     let _guard = hold(resolving(without_nodes().zookeeper(config), &resolver).restart_guard(false));

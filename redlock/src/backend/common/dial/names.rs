@@ -1,0 +1,243 @@
+//! Resolves host names, and falls back on the last answer while DNS is slow or down.
+//!
+//! A resolver repeats a lost query only after 5 s, which is long enough to lose a lock. The fallback is not a cache,
+//! though: the resolver is always asked first, and each answer replaces the previous one, including "no such name".
+//!
+//! Remembered addresses are only used while one of them accepts connections. The server may be running elsewhere by now,
+//! so a refusal at its old address must not suggest to a safety rule that it has stopped.
+
+use std::collections::VecDeque;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared, WeakShared};
+
+use super::{Dialer, LOOKUP_FACTOR, no_contact};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::{Failure, io_message};
+use crate::backend::common::task::{sleep, within};
+use crate::env::lock;
+use crate::id::Instant;
+use crate::node::NodeErrorKind;
+
+/// How long a lookup runs before the remembered addresses are tried as well.
+const HEAD_START: Duration = Duration::from_millis(250);
+/// The time between two attempts at the remembered addresses.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Reconnects share an unfinished lookup of up to this age, because each one that hangs occupies a thread.
+const MAX_SHARED_AGE: Duration = Duration::from_secs(5);
+/// Sentinels and Clusters can keep announcing new names, so only this many are remembered.
+const MAX_NAMES: usize = 256;
+
+type Resolved = Result<Vec<SocketAddr>, Failure>;
+
+/// The names that a node has looked up, with the most recently used one last.
+#[derive(Default)]
+pub(super) struct Names(Mutex<VecDeque<(Endpoint, Arc<Mutex<Name>>)>>);
+
+#[derive(Default)]
+struct Name {
+    /// The latest answer. Empty before the first one, and after "no such name".
+    addresses: Vec<SocketAddr>,
+    /// The start of the lookup that gave this answer.
+    asked_at: Instant,
+    /// The newest lookup and its start.
+    latest: Option<(WeakShared<BoxFuture<'static, Resolved>>, Instant)>,
+    /// Whether the latest connection had to use remembered addresses.
+    used_fallback: bool,
+}
+
+struct Lookup {
+    result: Shared<BoxFuture<'static, Resolved>>,
+    started: Instant,
+}
+
+impl Names {
+    fn entry(&self, server: &Endpoint) -> Arc<Mutex<Name>> {
+        let mut names = lock(&self.0);
+        let position = names.iter().position(|(known, _)| known == server);
+        let known = position.and_then(|position| names.remove(position));
+        let name = known.map(|(_, name)| name).unwrap_or_default();
+
+        if names.len() == MAX_NAMES {
+            names.pop_front();
+        }
+        names.push_back((server.clone(), Arc::clone(&name)));
+        name
+    }
+
+    pub(super) fn used_fallback(&self, server: &Endpoint) -> bool {
+        lock(&self.entry(server)).used_fallback
+    }
+}
+
+impl Name {
+    fn record(&mut self, result: &io::Result<Vec<SocketAddr>>, asked_at: Instant) {
+        // A slow lookup must not undo the answer to a later one.
+        if asked_at < self.asked_at {
+            return;
+        }
+
+        match result {
+            Ok(addresses) => self.addresses.clone_from(addresses),
+            Err(error) if is_temporary(error) => return,
+            Err(_) => self.addresses.clear(),
+        }
+        self.asked_at = asked_at;
+    }
+
+    fn lookup_to_share(&self, now: Instant) -> Option<Lookup> {
+        let (result, started) = self.latest.as_ref()?;
+        if now.saturating_since(*started) > MAX_SHARED_AGE {
+            return None;
+        }
+
+        let result = result.upgrade()?;
+        if result.peek().is_some() {
+            return None;
+        }
+        Some(Lookup { result, started: *started })
+    }
+}
+
+impl Dialer {
+    /// The addresses that the resolver gives for a server now; at least one.
+    pub(crate) fn resolve_fresh<'a>(&'a self, server: &'a Endpoint) -> BoxFuture<'a, Resolved> {
+        Box::pin(async move {
+            if let Ok(ip) = server.host.parse::<IpAddr>() {
+                return Ok(vec![SocketAddr::new(ip, server.port)]);
+            }
+
+            self.await_lookup(server, &self.start_lookup(server)).await
+        })
+    }
+
+    /// The addresses at which to connect to a server; at least one. They may come from an earlier lookup.
+    pub(crate) fn resolve<'a>(&'a self, server: &'a Endpoint) -> BoxFuture<'a, Resolved> {
+        Box::pin(async move {
+            let name = self.names.entry(server);
+            if lock(&name).addresses.is_empty() {
+                return self.resolve_fresh(server).await;
+            }
+
+            let now = self.env.now();
+            let running = lock(&name).lookup_to_share(now);
+            let lookup = running.unwrap_or_else(|| self.start_lookup(server));
+            let result = tokio::select! {
+                biased;
+                result = self.await_lookup(server, &lookup) => result,
+                addresses = self.until_remembered_accepts(&name, lookup.started) => {
+                    self.finish_in_background(&lookup);
+                    return Ok(addresses);
+                }
+            };
+
+            let Err(mut failure) = result else {
+                lock(&name).used_fallback = false;
+                return result;
+            };
+            match self.try_remembered(&name).await {
+                Some(Ok(addresses)) => return Ok(addresses),
+                Some(Err(last)) => failure.detail += &format!("; at its last known address: {last}"),
+                None => {}
+            }
+            Err(failure)
+        })
+    }
+
+    fn start_lookup(&self, server: &Endpoint) -> Lookup {
+        let started = self.env.now();
+        let query = self.env.resolve(&server.host, server.port);
+        let name = self.names.entry(server);
+        let host = server.host.clone();
+
+        let recorded = query.map(move |result| {
+            lock(&name).record(&result, started);
+            describe(&host, result)
+        });
+        let result = recorded.boxed().shared();
+
+        lock(&self.names.entry(server)).latest = result.downgrade().map(|result| (result, started));
+        Lookup { result, started }
+    }
+
+    async fn await_lookup(&self, server: &Endpoint, lookup: &Lookup) -> Resolved {
+        let step = format!("the DNS lookup of {}", server.host);
+        self.step_or(LOOKUP_FACTOR, &step, lookup.result.clone(), no_contact).await
+    }
+
+    /// Records a late answer. Otherwise a resolver that is always slow could never correct the remembered addresses.
+    fn finish_in_background(&self, lookup: &Lookup) {
+        let timeout = self.access.connect_timeout.saturating_mul(LOOKUP_FACTOR);
+        self.env.spawn(within(&*self.env, timeout, lookup.result.clone()).map(drop).boxed());
+    }
+
+    async fn until_remembered_accepts(&self, name: &Mutex<Name>, lookup_start: Instant) -> Vec<SocketAddr> {
+        self.env.sleep_until(lookup_start.saturating_add(HEAD_START)).await;
+
+        loop {
+            let pause = sleep(&*self.env, RETRY_INTERVAL);
+            if let Some(Ok(addresses)) = self.try_remembered(name).await {
+                return addresses;
+            }
+            pause.await;
+        }
+    }
+
+    /// Returns the remembered addresses if one of them accepts a connection, or `None` if there are none.
+    async fn try_remembered(&self, name: &Mutex<Name>) -> Option<Resolved> {
+        let addresses = lock(name).addresses.clone();
+        if addresses.is_empty() {
+            return None;
+        }
+
+        let reached = match self.open_tcp(addresses).await {
+            Ok((_, reached)) => reached,
+            Err(failure) => return Some(Err(failure)),
+        };
+
+        // Another lookup may have been answered in the meantime.
+        let mut name = lock(name);
+        if !name.addresses.contains(&reached) {
+            return None;
+        }
+        name.used_fallback = true;
+        Some(Ok(name.addresses.clone()))
+    }
+}
+
+fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {
+    let reason = match result {
+        Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
+        Ok(_) => "it has no address".to_owned(),
+        Err(error) if is_temporary(&error) => format!("no answer from DNS: {}", io_message(&error)),
+        Err(error) => io_message(&error),
+    };
+
+    let detail = format!("the host {host} does not resolve ({reason})");
+    Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
+}
+
+/// Whether a lookup has failed without an answer about the name. An unknown error counts as "no such name".
+fn is_temporary(error: &io::Error) -> bool {
+    /// `WSAHOST_NOT_FOUND` and `WSANO_DATA`. Other systems report a missing name without a code.
+    const NO_SUCH_NAME: [i32; 2] = [11_001, 11_004];
+    /// `EAI_AGAIN` in glibc and musl. On Unix, the standard library keeps only the text of that code.
+    const TRY_AGAIN: [&str; 2] = ["temporary failure in name resolution", "try again"];
+
+    if let Some(code) = error.raw_os_error() {
+        return !NO_SUCH_NAME.contains(&code);
+    }
+    if matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock) {
+        return true;
+    }
+
+    let message = error.to_string().to_ascii_lowercase();
+    TRY_AGAIN.iter().any(|text| message.ends_with(text))
+}
+
+#[cfg(test)]
+mod tests;

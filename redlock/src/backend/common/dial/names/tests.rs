@@ -1,0 +1,97 @@
+use tokio::sync::oneshot;
+
+use super::*;
+use crate::backend::common::fixture::*;
+use crate::node::Cause;
+
+type Answer = io::Result<Vec<SocketAddr>>;
+
+fn server() -> Endpoint {
+    Endpoint { host: "server.test".to_owned(), port: 1 }
+}
+
+fn lookup_error(text: &str) -> io::Error {
+    io::Error::other(format!("failed to lookup address information: {text}"))
+}
+
+async fn accepting() -> SocketAddr {
+    socket_address(&listen(|_| async { None }).await)
+}
+
+async fn dialer_that_knows(address: SocketAddr) -> (Arc<Dialer>, Arc<ManualEnv>) {
+    let env = ManualEnv::new();
+    let dialer = Dialer::new(&Default::default(), Default::default(), &(env.clone() as _)).unwrap();
+
+    env.hold_lookup().send(Ok(vec![address])).unwrap();
+    dialer.resolve(&server()).await.unwrap();
+    (dialer, env)
+}
+
+/// Resolves the name while its lookup hangs. Returns the sender for the late answer.
+async fn fall_back(dialer: &Dialer, env: &ManualEnv, expected: SocketAddr) -> oneshot::Sender<Answer> {
+    let answer = env.hold_lookup();
+    let _running = dialer.start_lookup(&server());
+    env.advance(HEAD_START);
+
+    assert_eq!(in_time(dialer.resolve(&server())).await, Ok(vec![expected]));
+    answer
+}
+
+#[tokio::test]
+async fn temporary_failure_keeps_the_address_but_no_such_name_removes_it() {
+    let address = accepting().await;
+    let (dialer, env) = dialer_that_knows(address).await;
+
+    for (error, expected) in [
+        (lookup_error("Temporary failure in name resolution"), Some(vec![address])),
+        (lookup_error("Try again"), Some(vec![address])),
+        (io::Error::from_raw_os_error(11_002), Some(vec![address])),
+        (lookup_error("Name or service not known"), None),
+        (lookup_error("Try again"), None),
+    ] {
+        env.hold_lookup().send(Err(error)).unwrap();
+        assert_eq!(dialer.resolve(&server()).await.ok(), expected);
+    }
+}
+
+#[tokio::test]
+async fn refusal_at_a_remembered_address_does_not_show_a_stopped_server() {
+    let (closed, _socket) = refusing().await;
+    let (dialer, env) = dialer_that_knows(socket_address(&closed)).await;
+
+    env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+    let failure = dialer.open(&server()).await.map(drop).unwrap_err();
+    assert_eq!(failure.cause, Cause::NoContact);
+    assert!(failure.detail.contains("DNS") && failure.detail.contains("connection refused"), "{failure}");
+}
+
+#[tokio::test]
+async fn late_answer_replaces_the_remembered_address() {
+    let old = accepting().await;
+    let new = accepting().await;
+    let (dialer, env) = dialer_that_knows(old).await;
+
+    fall_back(&dialer, &env, old).await.send(Ok(vec![new])).unwrap();
+    tokio::task::yield_now().await;
+    fall_back(&dialer, &env, new).await;
+}
+
+#[tokio::test]
+async fn name_is_checked_for_a_move_right_after_a_fallback() {
+    let old = accepting().await;
+    let (dialer, env) = dialer_that_knows(old).await;
+    let _unanswered = fall_back(&dialer, &env, old).await;
+
+    env.hold_lookup().send(Ok(vec![accepting().await])).unwrap();
+    assert!(dialer.until_moved(&server(), vec![old], |_| async { Ok(false) }).now_or_never().is_some());
+}
+
+#[test]
+fn slow_lookup_does_not_undo_a_later_answer() {
+    let [old, new] = [1, 2].map(|port| socket_address(&local(port)));
+    let mut name = Name::default();
+
+    name.record(&Ok(vec![new]), START + HEAD_START);
+    name.record(&Ok(vec![old]), START);
+    assert_eq!(name.addresses, [new]);
+}

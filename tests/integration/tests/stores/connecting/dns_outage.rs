@@ -1,0 +1,71 @@
+//! A running client reconnects to its servers while lookups hang or fail.
+
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{MemcachedServer, RedisSentinels, ZooKeeperEnsemble};
+use redlock_testkit::network::{Network, Protocol};
+use redlock_testkit::resolver::{Outage, Resolver};
+use redlock_testkit::support::{Certificates, steady_sentinels};
+
+use super::*;
+
+fn assert_reconnects(builder: LocksBuilder, address: String) {
+    let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
+    let proxy = network.proxy(0, 0);
+    let resolver = Resolver::new(&[&proxy.reached_at()]);
+    let node = node(&builder.env(resolver.clone()));
+    eventually("the node connects", || probe(&node).is_ok());
+
+    for outage in [Outage::Fails, Outage::Hangs] {
+        resolver.begin_outage(outage);
+        proxy.reset();
+        eventually("the node reconnects", || probe(&node).is_ok());
+    }
+
+    resolver.begin_outage(Outage::Fails);
+    drop(network);
+    eventually("the error names DNS", || probe(&node).is_err_and(|error| error.detail.contains("DNS")));
+}
+
+#[test]
+fn redis_reconnects_with_tls() {
+    let files = Certificates::for_server("node.test");
+    let server = RedisServer::options().tls(files.server(true)).start().unwrap();
+    set_password(&server, "secret");
+
+    let builder = client("rediss://node.test").login("locker", "secret").tls(files.mutual());
+    assert_reconnects(builder, tls_address(&server));
+}
+
+#[test]
+fn memcached_reconnects() {
+    let server = MemcachedServer::start().unwrap();
+    assert_reconnects(client("memcached://node.test"), server.address());
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn etcd_reconnects() {
+    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
+    assert_reconnects(client("etcd://node.test"), ensemble.addresses().remove(0));
+}
+
+/// Only the fake resolver knows the name, so this also shows that the client library does not repeat the lookup.
+#[test]
+fn zookeeper_reconnects() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    assert_reconnects(client("zookeeper://node.test"), ensemble.addresses().remove(0));
+}
+
+#[test]
+fn sentinel_is_still_asked_for_its_master() {
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let resolver = Resolver::new(&[&group.sentinel_addresses()[0]]);
+    let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, ["sentinel.test"]).unwrap();
+    let guard = hold(without_nodes().redis(config).env(resolver.clone()));
+
+    for outage in [Outage::Fails, Outage::Hangs] {
+        resolver.begin_outage(outage);
+        group.server(0).command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
+        assert_renews(&guard);
+    }
+}
