@@ -41,6 +41,8 @@ pub struct Examination {
     pub(crate) diagnosis: Option<Diagnosis>,
     /// Tests whether all addresses and connections lead to one store.
     pub(crate) address_check: Option<Diagnosis>,
+    /// Replaces general advice that would be wrong for this node's topology.
+    pub(crate) advise: Option<fn(&FindingKind) -> Option<&'static str>>,
 }
 
 /// Further checks that wait for other servers. They run only for operators, so they delay no client's start.

@@ -389,7 +389,7 @@ impl FindingKind {
             Self::Unidentified { .. } => "use it only for work that may run twice",
             Self::RefusesWrites { setting: Some(setting), .. } | Self::LacksReplicas { setting } => {
                 return Some(format!(
-                    "set {setting} to 0 there, or give it replicas: a lock node needs none"
+                    "bring its replicas back; or set {setting} to 0 there, but only if no replica can ever replace it"
                 ));
             }
             Self::RefusesWrites { setting: None, .. } => {

@@ -1,6 +1,7 @@
 //! Redis Sentinel and Redis Cluster as one node each, against real servers. A Cluster passes the conformance
 //! suite. The scenarios `stale-sentinel` and `moved-slot` show why their safeguards are needed.
 
+mod advice;
 mod clocks;
 mod cluster;
 mod disagreement;

@@ -262,7 +262,8 @@ fn remedy(text: &str) -> &'static str {
         Some(("OOM", _)) => "; its memory is full: raise maxmemory, or move other data elsewhere",
         Some(("MISCONF", _)) => "; it cannot write to its disk: make room there, its log has the reason",
         Some(("NOREPLICAS", _)) => {
-            "; min-replicas-to-write requires more replicas than it has: set it to 0, a lock node needs none"
+            "; min-replicas-to-write requires more replicas than it has: bring them back, and keep that setting if a \
+             replica can replace this master"
         }
         Some((_, NodeErrorKind::ReadOnly)) => "; the node takes no writes now",
         Some(("CROSSSLOT", _)) => {

@@ -4,8 +4,11 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
+use futures::future::join;
+
 use super::agreement::WORDING;
 use super::diagnosis::warning;
+use super::failover_check::check_failover;
 use super::{claims, query_one};
 use crate::backend::common::addresses;
 use crate::backend::common::diagnosis;
@@ -37,7 +40,12 @@ impl StoreIdentity for Sample {
 
 pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
     diagnosis::on_io_thread(&state.env, state, |state, _| {
-        Box::pin(async move { compare_sentinels(&state).await })
+        Box::pin(async move {
+            // Both wait for a silent sentinel, so they run concurrently.
+            let (mut findings, of_failover) = join(compare_sentinels(&state), check_failover(&state)).await;
+            findings.extend(of_failover);
+            findings
+        })
     })
 }
 

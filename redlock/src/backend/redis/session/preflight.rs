@@ -5,6 +5,7 @@ mod aof;
 mod check;
 mod judge;
 mod permissions;
+mod replicated;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,6 +31,7 @@ use crate::node::{ClockReading, Examination, FindingKind};
 use check::CheckResult;
 pub(crate) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
+pub(crate) use replicated::adapt_to_replication;
 
 /// Settings that INFO does not report. None of them is a secret, and no other setting may be read.
 const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "stop-writes-on-bgsave-error"];

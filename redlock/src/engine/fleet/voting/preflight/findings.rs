@@ -12,16 +12,27 @@ const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 
 /// All findings: first those about the nodes together, then those of each node.
 pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
-    let mut findings: Vec<Finding> =
-        fleet_findings(examined, criteria).map(|kind| Finding::new(None, kind)).collect();
+    let mut findings = Vec::new();
+    for kind in fleet_findings(examined, criteria) {
+        let fitted_advice = if let [only] = examined { own_advice(only, &kind) } else { None };
+        findings.push(Finding { node: None, kind, fitted_advice });
+    }
 
     let median = MedianClock::of(examined);
     for node in examined {
         for kind in node_findings(node, median.as_ref(), criteria) {
-            findings.push(Finding::new(Some(Arc::clone(&node.address)), kind));
+            let fitted_advice = own_advice(node, &kind);
+            findings.push(Finding { node: Some(Arc::clone(&node.address)), kind, fitted_advice });
         }
     }
     findings
+}
+
+/// The node's replacement for the general advice on a finding, if it has one.
+fn own_advice(node: &ExaminedNode, kind: &FindingKind) -> Option<String> {
+    let (_, examination) = node.reply.as_ref().ok()?;
+    let advise = examination.advise?;
+    advise(kind).map(str::to_owned)
 }
 
 /// The findings about one node's settings, clock and speed, or about its failure.
@@ -93,11 +104,17 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
     }
 
     if !criteria.restart_guard && replies.iter().any(NodeFacts::may_lose_data) {
+        // The guard does not cover a node of several servers, such as a Cluster.
+        let advice = if replies.iter().any(|node| node.examination.host.is_some()) {
+            "set restartGuard = true if two holders would do harm"
+        } else {
+            "use independent servers with restartGuard = true if two holders would do harm"
+        };
         kinds.push(FindingKind::Other {
             severity: Severity::Note,
             what: "the restart guard is off: a node that loses its data can grant a held lock again"
                 .to_owned(),
-            advice: Some("set restartGuard = true if two holders would do harm".to_owned()),
+            advice: Some(advice.to_owned()),
         });
     }
 

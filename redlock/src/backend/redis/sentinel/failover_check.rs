@@ -1,0 +1,89 @@
+//! Checks for an operator what a healthy master hides: whether this client reaches the servers that a failover involves,
+//! and whether an isolated master would stop granting.
+//!
+//! All findings are warnings, because locks work until that failover.
+
+use futures::future::join;
+
+use super::claims::query_info;
+use super::diagnosis::warning;
+use super::listing::{MasterInfo, read_info};
+use super::{Wait, query_all};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::config::topology::Topology;
+use crate::backend::redis::session::state::NodeState;
+use crate::compact::join_all;
+use crate::node::{FindingKind, Severity};
+use crate::protocol::safety::failover::MAX_REPLICAS;
+
+pub(super) async fn check_failover(state: &NodeState) -> Vec<FindingKind> {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
+    let (replies, info) =
+        join(query_all(state, master_name, sentinels, true, Wait::ForAll), read_replication(state)).await;
+
+    let mut findings = Vec::new();
+    for (sentinel, failure) in &replies.rest.failed {
+        findings.push(out_of_reach("sentinel", sentinel, failure));
+    }
+
+    // Sentinels find a new replica only after some seconds, and the master forgets one that has lost its link.
+    let monitored = replies.namings.into_iter().flat_map(|naming| naming.replicas);
+    let mut replicas: Vec<_> = monitored.map(|replica| replica.address).collect();
+    if let Some(info) = info
+        && let Ok(master) = MasterInfo::parse(&info)
+    {
+        findings.extend(check_write_limit(&info, master.replicas.len()));
+        replicas.extend(master.replicas.into_iter().map(|replica| replica.address));
+    }
+
+    findings.extend(check_replicas(state, replicas).await);
+    findings
+}
+
+/// Returns `None` if the master does not reply, which the diagnosis reports.
+async fn read_replication(state: &NodeState) -> Option<String> {
+    let session = state.connectivity.now().session().cloned()?;
+    state.dialer.step("INFO", read_info(&session.connection, vec!["replication".into()])).await.ok()
+}
+
+async fn check_replicas(state: &NodeState, listed: Vec<Endpoint>) -> Vec<FindingKind> {
+    let mut replicas = Vec::new();
+    for replica in listed {
+        if replicas.len() < MAX_REPLICAS && !replicas.contains(&replica) {
+            replicas.push(replica);
+        }
+    }
+
+    let checks = replicas.iter().map(|replica| async move {
+        let failure = query_info(state, replica).await.err()?;
+        Some(out_of_reach("replica", replica, &failure))
+    });
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+fn out_of_reach(role: &str, server: &Endpoint, failure: &Failure) -> FindingKind {
+    let advice = "if it is running, let every client connect and log in; \
+        until then, a planned failover may give a lock a second holder";
+    warning(format!("cannot query the {role} {server}: {failure}"), advice)
+}
+
+fn check_write_limit(info: &str, replicas: usize) -> Option<FindingKind> {
+    // INFO has this line only while both settings are in force.
+    if field(info, "min_slaves_good_slaves").is_some() {
+        return None;
+    }
+
+    // With a single replica, the setting would stop all locks whenever either server is down.
+    let first_step = if replicas < 2 { "run at least two replicas, and then " } else { "" };
+    Some(FindingKind::Other {
+        severity: Severity::Warning,
+        what:
+            "has no min-replicas-to-write, so an isolated master keeps granting locks alongside its successor"
+                .to_owned(),
+        advice: Some(format!(
+            "{first_step}set `min-replicas-to-write 1` and `min-replicas-max-lag 10` on the master and every replica"
+        )),
+    })
+}

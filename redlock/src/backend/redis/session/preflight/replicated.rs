@@ -1,0 +1,44 @@
+//! Adapts an examination to a master that a replica can replace, behind Sentinel or in a Cluster.
+//!
+//! The general advice assumes independent masters. Here it would remove the replicas, or the setting that stops an
+//! isolated master from granting locks alongside its successor.
+
+use crate::backend::redis::codec::failure::has_reason;
+use crate::node::{Examination, FindingKind};
+
+const RESTORE_REPLICAS: &str = "bring its replicas back, and keep min-replicas-to-write: it stops an isolated master \
+    from granting locks alongside its successor";
+
+pub(crate) fn adapt_to_replication(examination: &mut Examination) {
+    examination.advise = Some(advice);
+
+    // Missing replicas are an outage and not a wrong setting, so clients must keep waiting.
+    for finding in &mut examination.findings {
+        if let FindingKind::RefusesWrites { setting, .. } = finding {
+            *setting = None;
+        }
+    }
+}
+
+fn advice(finding: &FindingKind) -> Option<&'static str> {
+    let advice = match finding {
+        FindingKind::RefusesWrites { reason, .. } if has_reason(reason, "NOREPLICAS") => RESTORE_REPLICAS,
+        FindingKind::LacksReplicas { .. } => RESTORE_REPLICAS,
+        FindingKind::HasReplicas { .. } => {
+            "a failover needs replicas; if work must never overlap, move the locks to independent masters"
+        }
+        FindingKind::SingleNode => {
+            "locks resume after a failover; to avoid that pause, move them to three independent masters"
+        }
+        FindingKind::Evicts { maxmemory: 0, .. } | FindingKind::EvictionAllowed { .. } => {
+            "set maxmemory-policy to noeviction on every master and replica"
+        }
+        // Emptying the server would drop held locks, and no other node has a copy of them.
+        FindingKind::Evicts { .. } | FindingKind::MayEvict { .. } => {
+            "set maxmemory-policy to noeviction on every master and replica; \
+             or accept lost locks: allowEviction = true (allow_eviction(true), --allow-eviction)"
+        }
+        _ => return None,
+    };
+    Some(advice)
+}

@@ -1,0 +1,73 @@
+//! Findings and errors fit a master that a replica can replace.
+
+use super::switchover::{await_replicas, slow_sentinels};
+use super::*;
+
+fn doctor(config: &RedisConfig) -> String {
+    let builder = patient().restart_guard(false).redis(config.clone());
+    let nodes = block_on(builder.look()).unwrap();
+    block_on(builder.preflight(&nodes)).unwrap().to_string()
+}
+
+fn assert_is_unavailable_without_replicas(config: &RedisConfig, master: &RedisServer, needed: &str) {
+    master.command(&["CONFIG", "SET", "min-replicas-to-write", needed]).unwrap();
+
+    let locks = locks(config.clone());
+    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+    assert!(matches!(error, redlock::AcquireError::Unavailable { .. }), "{error}");
+
+    for text in [format!("{error:#}"), doctor(config)] {
+        assert!(text.contains("back, and keep"), "{text}");
+        assert!(!text.contains("to 0") && !text.contains("remove the replicas"), "{text}");
+    }
+
+    // Redis offers its data to any client that asks as a replica, also in a Cluster.
+    let replica = RedisServer::start().unwrap();
+    master.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]).unwrap();
+    replica.command(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+}
+
+#[test]
+fn client_waits_for_the_replicas_of_a_sentinel_master() {
+    let group = slow_sentinels();
+    assert_is_unavailable_without_replicas(&by_sentinels(&group), group.server(0), "3");
+}
+
+#[test]
+fn client_waits_for_the_replicas_of_a_cluster_master() {
+    let cluster = steady_cluster(RedisCluster::start(1).unwrap());
+    assert_is_unavailable_without_replicas(&of_cluster(&cluster), cluster.master(0), "1");
+
+    let report = doctor(&of_cluster(&cluster));
+    assert!(!report.contains("set restartGuard"), "{report}");
+}
+
+#[test]
+fn doctor_warns_of_what_a_failover_would_lack() {
+    let group = slow_sentinels();
+    group.servers().for_each(add_locker);
+    let config = by_sentinels(&group).login("locker", "pw");
+
+    let report = doctor(&config);
+    assert!(!report.contains("cannot query"), "{report}");
+    let advice = report.lines().find(|line| line.contains("-> set `min-replicas-to-write")).unwrap();
+    for setting in advice.split('`').skip(1).step_by(2) {
+        let (name, value) = setting.split_once(' ').unwrap();
+        group.server(0).command(&["CONFIG", "SET", name, value]).unwrap();
+    }
+
+    group.sentinel(2).kill();
+    group.server(1).command(&["ACL", "DELUSER", "locker"]).unwrap();
+    group.server(2).kill();
+    await_replicas(group.server(0), 1);
+
+    let report = doctor(&config);
+    assert!(!report.contains("min-replicas-to-write") && !report.contains("\nerror"), "{report}");
+    for (role, server) in
+        [("sentinel", group.sentinel(2)), ("replica", group.server(1)), ("replica", group.server(2))]
+    {
+        let warning = format!("cannot query the {role} {}:", server.address());
+        assert_eq!(report.matches(&warning).count(), 1, "{report}");
+    }
+}
