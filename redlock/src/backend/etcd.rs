@@ -31,6 +31,7 @@ mod wake;
 
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::TryFutureExt;
@@ -146,6 +147,8 @@ pub struct EtcdNode {
     shared: Arc<EtcdState>,
     dispatch: Arc<Dispatch>,
     wakeups: Arc<Wakeups>,
+    /// Whether the next examination delays the start of a client.
+    is_starting: AtomicBool,
 }
 
 impl EtcdNode {
@@ -170,7 +173,8 @@ impl EtcdNode {
         let quarantine = Quarantine::new(&address, &env, config.quarantine);
         let shared = EtcdState::new(ensemble, quarantine, config.prefix, timeout, protections, env);
         let wakeups = Arc::new(Wakeups::new(&shared));
-        let node = Arc::new(Self { address, shared, dispatch, wakeups });
+        let is_starting = AtomicBool::new(config.is_examined_at_start);
+        let node = Arc::new(Self { address, shared, dispatch, wakeups, is_starting });
 
         // This only opens a connection for the first request.
         let probe = Arc::clone(&node).probe();
@@ -327,7 +331,8 @@ impl Node for EtcdNode {
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         let until = self.shared.env.now().saturating_add(self.shared.timeout.max(MIN_SCAN_TIMEOUT));
-        self.run(None, until, EtcdState::examine)
+        let is_start = self.is_starting.swap(false, Ordering::Relaxed);
+        self.run(None, until, |shared, until| shared.examine(until, is_start))
     }
 
     fn incarnation(&self) -> Option<Incarnation> {

@@ -1,6 +1,7 @@
 //! Reads the settings of an ensemble, and reports those that endanger locks.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
 use futures::future::{join, join3};
@@ -12,6 +13,7 @@ use super::state::EtcdState;
 use super::txn;
 use crate::backend::common::addresses::STRAY_ADVICE;
 use crate::backend::common::diagnosis;
+use crate::backend::common::task::within;
 use crate::backend::common::version_numbers;
 use crate::compact::join_all;
 use crate::id::Instant;
@@ -25,6 +27,8 @@ const MAX_KNOWN_MAJOR: u32 = 3;
 const DEFAULT_QUOTA: u64 = 2 << 30;
 /// How many round trips are measured.
 const ROUND_TRIPS: usize = 3;
+/// How long a starting client waits for each member. The ensemble has replied by then, so locks do not need the others.
+const START_WAIT: Duration = Duration::from_millis(250);
 
 impl EtcdState {
     /// Identifies the ensemble. Success shows that a majority replies, and that the user may read.
@@ -35,6 +39,9 @@ impl EtcdState {
 
         let top = top.map_err(Failure::harmless)?;
         self.record_position(at_request, top.origin(), false);
+
+        // The checks that follow apply to this incarnation. Without it, the first grant would look like a new cluster's.
+        self.record_cluster(top.origin());
 
         let counter_bound = match top.kvs().first() {
             Some(key) => txn::number(key.value())?,
@@ -50,7 +57,8 @@ impl EtcdState {
         self.ensemble.call(until, read_status).await.map_err(Failure::harmless)
     }
 
-    pub(super) async fn examine(self: Arc<Self>, until: Instant) -> Result<Examination> {
+    /// `is_start`: a client waits for this examination before it takes its first lock.
+    pub(super) async fn examine(self: Arc<Self>, until: Instant, is_start: bool) -> Result<Examination> {
         let status = self.status(until).await?;
         let version = match &status {
             Some(status) => self.version(status),
@@ -62,7 +70,7 @@ impl EtcdState {
         let durability = "a majority of the members has a lock on disk before it is granted";
         let mut findings = vec![version, other(Severity::Good, durability.to_owned(), None)];
 
-        let members = self.check_members(until, &mut findings);
+        let members = self.check_members(until, is_start, &mut findings);
         let (absent_members, permissions, alarms) =
             join3(members, self.check_permissions(until), self.check_alarms(until)).await;
         findings.push(permissions);
@@ -109,7 +117,12 @@ impl EtcdState {
     }
 
     /// Finds out how many members there are, and which of the configured ones reply. Returns the reasons of the others.
-    async fn check_members(&self, until: Instant, findings: &mut Vec<FindingKind>) -> Vec<String> {
+    async fn check_members(
+        &self,
+        until: Instant,
+        is_start: bool,
+        findings: &mut Vec<FindingKind>,
+    ) -> Vec<String> {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {
             // `etcd grpc-proxy` lists itself, and names no cluster.
@@ -124,9 +137,22 @@ impl EtcdState {
             Err(failure) => findings.push(unreadable("its members", &failure)),
         }
 
-        let checks = (0..self.ensemble.members().len()).map(|index| self.member_problem(index, until));
+        let members = self.ensemble.members();
+        let wait = if is_start { START_WAIT } else { Duration::MAX };
+        let checks =
+            (0..members.len()).map(|index| within(&*self.env, wait, self.member_problem(index, until)));
+
         let mut absent = Vec::new();
-        for (what, advice) in join_all(checks).await.into_iter().flatten() {
+        for (member, checked) in members.iter().zip(join_all(checks).await) {
+            // The member may only be distant, so this is not a warning.
+            let Some(problem) = checked else {
+                let what = format!("its member {} has not answered yet", member.address);
+                findings.push(other(Severity::Unknown, what.clone(), None));
+                absent.push(what);
+                continue;
+            };
+
+            let Some((what, advice)) = problem else { continue };
             findings.push(other(Severity::Warning, what.clone(), Some(advice.to_owned())));
 
             // Waiting brings no stray back, so `redlock wait` must show the remedy.

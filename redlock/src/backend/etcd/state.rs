@@ -198,6 +198,12 @@ impl EtcdState {
         *lock(&self.cluster)
     }
 
+    pub(super) fn record_cluster(&self, header: Option<&ResponseHeader>) {
+        if let Some(header) = header {
+            *lock(&self.cluster) = Some(Incarnation::new(header.cluster_id()));
+        }
+    }
+
     pub(super) fn timeline(&self) -> Timeline<Cluster> {
         *lock(&self.timeline)
     }
@@ -236,9 +242,7 @@ impl EtcdState {
         let (reply, copies_sent) = self.ensemble.call_counted(until, request).await?;
 
         self.record_position(at_request, reply.origin(), txn::has_put(&reply));
-        if let Some(header) = reply.header() {
-            *lock(&self.cluster) = Some(Incarnation::new(header.cluster_id()));
-        }
+        self.record_cluster(reply.header());
         Ok((reply, copies_sent))
     }
 

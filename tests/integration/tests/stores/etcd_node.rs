@@ -14,6 +14,7 @@ mod races;
 mod relay;
 mod replies;
 mod silence;
+mod starting;
 mod versions;
 mod votes;
 mod wake;
