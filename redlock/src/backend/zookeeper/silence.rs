@@ -2,6 +2,9 @@
 //!
 //! A client stays with a member that has a backlog, and leaves a frozen one after about 1.5 s. Its locks move with their
 //! next renewals, so it can have two connections for one TTL.
+//!
+//! A follower that is cut off from its leader has a backlog too, and `srvr` cannot tell that from a slow disk. If another
+//! member looks better, the client requests a single session there. A slow ensemble serves our earlier request first.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -9,7 +12,9 @@ use std::time::Duration;
 
 use futures::future::{FutureExt as _, pending};
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::watch;
 
+use super::connect::{Target, grants_session, targets};
 use super::four_letter_words::{Backlog, Load, load};
 use super::session::Session;
 use super::state::ZooKeeperState;
@@ -18,11 +23,35 @@ use crate::backend::common::silence::{self, Ttls};
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
 use crate::id::Ttl;
+use crate::node::{Cause, NodeErrorKind};
 
 /// The wait for the session's own server, before the others are asked.
 const HEAD_START: Duration = Duration::from_millis(400);
 /// A request waits for the flush that is under way, and for its own.
 const MAX_FLUSHES: u32 = 2;
+/// How long our own reply may trail a session at another member. One flush can complete both.
+const REPLY_GRACE: Duration = Duration::from_millis(250);
+/// The pause after a trial session that has shown the whole ensemble to be slow.
+const TRIAL_PAUSE: Duration = Duration::from_secs(30);
+
+/// A report of a backlog that has not advanced.
+#[derive(Clone, Copy, Default)]
+struct Stall {
+    zxid: u64,
+    /// The session's number of replies before the report.
+    replies: u64,
+}
+
+impl Stall {
+    /// Whether a member with this load seems unaffected. An unused member of a slow ensemble does too.
+    fn spares(self, other: Load) -> bool {
+        match other {
+            Load::Idle => true,
+            Load::Busy(backlog) => backlog.zxid > self.zxid,
+            _ => false,
+        }
+    }
+}
 
 /// Completes when the node should leave the session. `resolved` has the addresses of its member's name.
 pub(super) async fn until_silent(
@@ -53,12 +82,62 @@ pub(super) async fn until_silent(
     };
 
     let has_waiting = || session.has_running_requests();
-    let pings = (ping, || is_overtaken(shared, session, &progress).boxed());
-    silence::until_silent(&*shared.env, &access, &ttls, has_waiting, || session.replies(), pings).await
+    let stalls = watch::Sender::new(Stall::default());
+    let pings = (ping, || is_overtaken(shared, session, &progress, &stalls).boxed());
+    let silent =
+        silence::until_silent(&*shared.env, &access, &ttls, has_waiting, || session.replies(), pings);
+    tokio::select! {
+        biased;
+        failure = silent => failure,
+        failure = until_cut_off(shared, session, stalls.subscribe()).boxed() => failure,
+    }
+}
+
+/// Completes when another member has served a later write, while the session's own member is still stalled.
+async fn until_cut_off(
+    shared: &ZooKeeperState,
+    session: &Session,
+    mut stalls: watch::Receiver<Stall>,
+) -> Failure {
+    let env = &*shared.env;
+    while stalls.changed().await.is_ok() {
+        let stall = *stalls.borrow_and_update();
+        let has_ended = || session.replies() != stall.replies;
+        if has_ended() {
+            continue;
+        }
+
+        let search = find_other(shared, session, |load| stall.spares(load));
+        let Some(Some(other)) = within(env, shared.config.access.connect_timeout, search).await else {
+            continue;
+        };
+        if has_ended() {
+            continue;
+        }
+
+        let is_granted = grants_session(shared, other).await;
+        sleep(env, REPLY_GRACE).await;
+        if is_granted && !has_ended() {
+            let detail = format!(
+                "the member {} seems cut off from its ensemble; another one is tried",
+                session.target.member
+            );
+            return Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent);
+        }
+
+        sleep(env, TRIAL_PAUSE).await;
+    }
+    pending().await
 }
 
 /// Whether a new session would be served sooner. The caller repeats a test that hangs less often than one that fails.
-async fn is_overtaken(shared: &ZooKeeperState, session: &Session, progress: &Mutex<Progress>) -> bool {
+async fn is_overtaken(
+    shared: &ZooKeeperState,
+    session: &Session,
+    progress: &Mutex<Progress>,
+    stalls: &watch::Sender<Stall>,
+) -> bool {
+    let replies = session.replies();
     let pause = sleep(&*shared.env, HEAD_START);
     let mut own = load(&shared.dialer, &session.target).boxed();
 
@@ -67,7 +146,7 @@ async fn is_overtaken(shared: &ZooKeeperState, session: &Session, progress: &Mut
         None => tokio::select! {
             biased;
             own = own => own,
-            true = is_any_other(shared, session, Load::is_serving) => {
+            Some(_) = find_other(shared, session, Load::is_serving) => {
                 shared.attempts.note_silent(&session.target);
                 return true;
             }
@@ -80,14 +159,17 @@ async fn is_overtaken(shared: &ZooKeeperState, session: &Session, progress: &Mut
         Load::Busy(backlog) => {
             let pace = lock(progress).record(backlog, session.replies(), shared.config.members.len());
             match pace {
-                Pace::Stalled => pending().await,
+                Pace::Stalled => {
+                    stalls.send_replace(Stall { zxid: backlog.zxid, replies });
+                    pending().await
+                }
                 Pace::Advancing => false,
                 Pace::PastOurRequest => true,
             }
         }
         // A slow server at its connection limit looks like this too. So only an idle member is a reason to leave.
         Load::Unknown | Load::Silent => {
-            if is_any_other(shared, session, |load| load == Load::Idle).await {
+            if find_other(shared, session, |load| load == Load::Idle).await.is_some() {
                 return true;
             }
             pause.await;
@@ -96,13 +178,17 @@ async fn is_overtaken(shared: &ZooKeeperState, session: &Session, progress: &Mut
     }
 }
 
-/// Whether any address but that of the session reports such a load.
-async fn is_any_other(shared: &ZooKeeperState, session: &Session, is_wanted: fn(Load) -> bool) -> bool {
+/// The first address other than the session's that reports such a load.
+async fn find_other(
+    shared: &ZooKeeperState,
+    session: &Session,
+    is_wanted: impl Fn(Load) -> bool,
+) -> Option<Target> {
     let mut lookups = FuturesUnordered::new();
     for member in &shared.config.members {
         lookups.push(async move {
             let resolved = shared.dialer.resolve(member).await.unwrap_or_default();
-            super::connect::targets(shared, member, &resolved)
+            targets(shared, member, &resolved)
         });
     }
 
@@ -110,13 +196,13 @@ async fn is_any_other(shared: &ZooKeeperState, session: &Session, is_wanted: fn(
     loop {
         tokio::select! {
             biased;
-            Some(load) = loads.next() => if is_wanted(load) { return true },
+            Some((load, target)) = loads.next() => if is_wanted(load) { return Some(target) },
             Some(targets) = lookups.next() => {
                 for target in targets.into_iter().filter(|target| *target != session.target) {
-                    loads.push(async move { load(&shared.dialer, &target).await });
+                    loads.push(async move { (load(&shared.dialer, &target).await, target) });
                 }
             }
-            else => return false,
+            else => return None,
         }
     }
 }

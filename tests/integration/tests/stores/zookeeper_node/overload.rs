@@ -16,6 +16,8 @@ enum Condition {
     Healthy,
     /// It replies only to `srvr`, and reports a backlog.
     SlowDisk,
+    /// Like `SlowDisk`, but it has no other clients and so reports no backlog.
+    UnusedSlowDisk,
     Frozen,
     /// It closes new connections.
     Full,
@@ -55,7 +57,9 @@ impl Member {
 
     fn set(&self, condition: Condition) {
         match condition {
-            Condition::SlowDisk | Condition::Frozen => self.network.proxy(0, 0).cut(Direction::Both),
+            Condition::SlowDisk | Condition::UnusedSlowDisk | Condition::Frozen => {
+                self.network.proxy(0, 0).cut(Direction::Both)
+            }
             Condition::Healthy | Condition::Full => self.network.proxy(0, 0).mend(),
         }
 
@@ -84,6 +88,7 @@ fn serve(mut client: TcpStream, gateway: &str, state: &Mutex<State>) -> io::Resu
     match state.condition {
         Condition::Full => return Ok(()),
         Condition::SlowDisk if is_probe => return client.write_all(b"Outstanding: 3\nZxid: 0x7\n"),
+        Condition::UnusedSlowDisk if is_probe => return client.write_all(b"Outstanding: 0\nZxid: 0x7\n"),
         _ => drop(state),
     }
 
@@ -107,6 +112,7 @@ fn struggling_server_gets_no_further_sessions() {
 
     thread::scope(|scope| {
         scope.spawn(|| slow_disk_keeps_its_session(&server));
+        scope.spawn(|| slow_ensemble_gets_one_trial_session(&server));
         scope.spawn(|| slow_start_takes_one_session(&server));
         scope.spawn(|| frozen_server_collects_one_request(&server));
         scope.spawn(|| start_outlasts_a_full_server(&server));
@@ -167,4 +173,51 @@ fn lasting_limit_is_named(server: &ZooKeeperEnsemble) {
 
     let error = block_on(start(member.config()).probe()).unwrap_err();
     assert!(error.kind.is_transient() && error.detail.contains("maxClientCnxns"), "{error}");
+}
+
+/// Connects a node to the first of three members, and waits until it has compared the others with it.
+fn connect_to_first(server: &ZooKeeperEnsemble) -> ([Member; 3], Arc<ZooKeeperNode>) {
+    let members =
+        [Condition::Healthy, Condition::Full, Condition::Full].map(|condition| Member::of(server, condition));
+    let addresses = members.each_ref().map(|member| member.address.clone());
+    let node = connected(config_at(&addresses, "overload").connect_timeout(millis(3_000)));
+
+    // The node keeps asking the others until each has granted a session.
+    members.iter().for_each(|member| member.set(Condition::Healthy));
+    for member in &members[1..] {
+        let gateway = member.network.proxy(0, 0);
+        eventually("the member was compared", || gateway.was_used() && gateway.connections() == 0);
+    }
+    (members, node)
+}
+
+fn slow_ensemble_gets_one_trial_session(server: &ZooKeeperEnsemble) {
+    let (members, node) = connect_to_first(server);
+    let requests = || members.iter().map(|member| member.state().session_requests).sum::<usize>();
+    counter(acquire(&node, "ensemble", 1, 50_000));
+    let before = requests();
+
+    members[1..].iter().for_each(|member| member.set(Condition::UnusedSlowDisk));
+    members[0].set(Condition::SlowDisk);
+    thread::scope(|scope| {
+        scope.spawn(|| assert!(is_granted(&extend(&node, "ensemble", 1, 50_000))));
+        members[0].await_probes(2);
+        members[0].network.proxy(0, 0).mend();
+    });
+    assert!(requests() <= before + 1);
+}
+
+#[test]
+fn member_that_is_cut_off_is_left() {
+    let server = ZooKeeperEnsemble::start(1).unwrap();
+    drop(connected(config(&server, "overload")));
+    let (members, node) = connect_to_first(&server);
+    counter(acquire(&node, "job", 1, 50_000));
+
+    // Only this member stalls. A client that waited out the silence would test it at least four times.
+    members[0].set(Condition::SlowDisk);
+    extend(&node, "job", 1, 50_000).unwrap_err();
+    let probes = members[0].state().probes;
+    assert!(probes < 4, "{probes}");
+    eventually("the lock moves", || is_granted(&extend(&node, "job", 1, 50_000)));
 }
