@@ -86,9 +86,9 @@ pub(super) async fn load_on(stream: Stream) -> Load {
 
 /// The version of the member with this index.
 pub(super) async fn version(shared: &ZooKeeperState, member: usize) -> Result<String, String> {
-    // The port takes nothing but TLS then.
-    if shared.config.access.tls.is_some() {
-        return Err("four-letter words are not asked for over TLS".to_owned());
+    // Locks do not need the version, so only an operator's check pays for another handshake.
+    if shared.config.access.tls.is_some() && !shared.config.for_reader {
+        return Err("over TLS, only `redlock doctor` asks for it".to_owned());
     }
 
     let member = &shared.config.members[member];
@@ -104,23 +104,22 @@ async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String
     }
 }
 
-/// The reasons of the members that do not serve. Empty with TLS, because the ports then take no four-letter words.
+/// The reasons of the members that do not serve.
 pub(super) async fn absent_members(shared: &ZooKeeperState) -> Vec<String> {
-    if shared.config.access.tls.is_some() {
-        return Vec::new();
-    }
-
     let reasons = shared.config.members.iter().map(|member| absence(shared, member));
     join_all(reasons).await.into_iter().flatten().collect()
 }
 
 /// The reason why a member does not serve. `None`: it serves.
 async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<String> {
-    let problem = match within(&*shared.env, TIMEOUT, send(shared, member, b"srvr")).await {
+    // A handshake doubles the number of round trips.
+    let timeout = if shared.config.access.tls.is_some() { 2 * TIMEOUT } else { TIMEOUT };
+
+    let problem = match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
         Some(Ok(text)) if text.contains(NOT_SERVING) => "has not joined the others".to_owned(),
         Some(Ok(_)) => return None,
         Some(Err(error)) => format!("does not answer: {error}"),
-        None => format!("does not answer within {TIMEOUT:?}"),
+        None => format!("does not answer within {timeout:?}"),
     };
     Some(format!("its member {member} {problem}"))
 }
@@ -132,15 +131,16 @@ pub(super) async fn lacks_leader(shared: &ZooKeeperState, member: usize) -> bool
 
 /// Whether the server at this address says that it belongs to no ensemble.
 pub(super) async fn is_standalone(shared: &ZooKeeperState, address: SocketAddr) -> bool {
+    // With TLS the client library chooses the address, so the caller's session may be at another server.
+    if shared.config.access.tls.is_some() {
+        return false;
+    }
+
     let server = Endpoint { host: address.ip().to_string(), port: address.port() };
     reports(shared, &server, "Mode: standalone").await
 }
 
 async fn reports(shared: &ZooKeeperState, server: &Endpoint, words: &str) -> bool {
-    if shared.config.access.tls.is_some() {
-        return false;
-    }
-
     let reply = within(&*shared.env, TIMEOUT, send(shared, server, b"srvr")).await;
     matches!(reply, Some(Ok(text)) if text.contains(words))
 }

@@ -3,7 +3,7 @@
 use redlock::backend::zookeeper::ZooKeeperConfigError;
 use redlock::node::{FindingKind, NodeErrorKind};
 use redlock::testing::servers::free_port;
-use redlock_testkit::support::Certificates;
+use redlock_testkit::support::{Certificates, patient};
 
 use super::*;
 
@@ -57,6 +57,14 @@ fn acl_and_mutual_tls_work_and_explain_failures() {
     assert!(ensemble.data("/some/where/redlock/a/lock").unwrap().is_some());
     let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
     assert!(found.iter().any(|finding| matches!(finding, FindingKind::Encrypted)), "{found:?}");
+
+    let stopped = format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap());
+    let builder = patient().nodes([format!("zookeepers://127.0.0.1:{port},{stopped}")]).tls(files.mutual());
+    let nodes = block_on(builder.look()).unwrap();
+    eventually("only the stopped member is absent", || {
+        let report = block_on(builder.preflight(&nodes)).unwrap();
+        matches!(report.absent_members(), [absent] if absent.detail.contains(&stopped))
+    });
 
     let error = probe(mutual(&other)).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Tls, "{error}");

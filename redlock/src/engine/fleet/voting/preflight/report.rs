@@ -85,7 +85,7 @@ impl Report {
     }
 
     /// An error for each configured member of an etcd or ZooKeeper ensemble that does not serve, although the
-    /// ensemble does. ZooKeeper's members are only checked without TLS, and on the nodes of
+    /// ensemble does. ZooKeeper's members are only checked on the nodes of
     /// [`LocksBuilder::look`](crate::LocksBuilder::look).
     pub fn absent_members(&self) -> &[NodeError] {
         &self.absent_members
