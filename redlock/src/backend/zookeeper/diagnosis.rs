@@ -4,7 +4,7 @@ use futures::future::join_all;
 use zookeeper_client::Error;
 
 use super::connect::ConnectError;
-use super::four_letter_words::{Load, TIMEOUT, load_on};
+use super::four_letter_words::{Load, TIMEOUT, load_on, speaks_other_protocol};
 use super::state::ZooKeeperState;
 use crate::backend::common::dial::{Dialer, Stream};
 use crate::backend::common::endpoint::Endpoint;
@@ -68,7 +68,7 @@ pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>)
 async fn explain(dialer: &Dialer, member: &Endpoint, error: ConnectError) -> Diagnosis {
     match error {
         ConnectError::Failed(failure) => return failure.into(),
-        ConnectError::TimedOut => return timed_out(dialer).into(),
+        ConnectError::TimedOut => return explain_timeout(dialer, member).await.into(),
         ConnectError::Unexplained => {}
     }
 
@@ -100,7 +100,12 @@ async fn explain(dialer: &Dialer, member: &Endpoint, error: ConnectError) -> Dia
     Diagnosis { failure, may_be_full: true }
 }
 
-fn timed_out(dialer: &Dialer) -> Failure {
+async fn explain_timeout(dialer: &Dialer, member: &Endpoint) -> Failure {
+    if !dialer.was_accepted() && speaks_other_protocol(dialer, member).await {
+        let detail = "it replies in another protocol; is it ZooKeeper, or does it need another scheme such as redis://?";
+        return Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::SchemeInDoubt);
+    }
+
     let timeout = dialer.access.connect_timeout;
     let detail = format!("no reply within {timeout:?} (connectTimeout) during the request for a session");
     Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)

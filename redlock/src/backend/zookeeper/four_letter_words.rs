@@ -84,6 +84,23 @@ pub(super) async fn load_on(stream: Stream) -> Load {
     exchange(stream, b"srvr").await.map_or(Load::Unknown, |text| Load::parse(&text))
 }
 
+/// Whether the server replies as Redis, memcached or a web server does. Those wait for the end of a line, so they seem
+/// frozen when they get a request for a session.
+pub(super) async fn speaks_other_protocol(dialer: &Dialer, member: &Endpoint) -> bool {
+    let first_bytes = async {
+        let (stream, _) = dialer.open(member).await.ok()?;
+        let mut stream = stream.boxed();
+        stream.write_all(b"srvr\r\n").await.ok()?;
+        stream.flush().await.ok()?;
+        stream.read_u32().await.ok().map(u32::to_be_bytes)
+    };
+
+    let Some(Some(start)) = within(&*dialer.env, dialer.access.connect_timeout / 4, first_bytes).await else {
+        return false;
+    };
+    matches!(&start, [b'-', ..] | b"ERRO" | b"CLIE" | b"HTTP")
+}
+
 /// The version of the member with this index.
 pub(super) async fn version(shared: &ZooKeeperState, member: usize) -> Result<String, String> {
     // Locks do not need the version, so only an operator's check pays for another handshake.

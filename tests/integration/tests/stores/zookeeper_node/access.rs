@@ -2,7 +2,7 @@
 
 use redlock::backend::zookeeper::ZooKeeperConfigError;
 use redlock::node::{FindingKind, NodeErrorKind};
-use redlock::testing::servers::free_port;
+use redlock::testing::servers::{RedisServer, free_port};
 use redlock_testkit::support::{Certificates, patient};
 
 use super::*;
@@ -104,4 +104,14 @@ fn tls_files_are_checked_before_anything_connects() {
     let no_key = config().ca_file(files.path("ca.crt"));
     let error = started(no_key.client_certificate(files.path("client.crt"), files.path("ca.crt")));
     assert!(error.to_string().contains("no valid private key"), "{error}");
+}
+
+#[test]
+fn redis_is_not_mistaken_for_a_frozen_member() {
+    let redis = RedisServer::start().unwrap();
+    let node = start(ZooKeeperConfig::new([redis.address()]).unwrap());
+
+    eventually("the error names the protocol", || {
+        block_on(Arc::clone(&node).probe()).unwrap_err().detail.contains("another protocol")
+    });
 }
