@@ -45,6 +45,15 @@ impl ClusterState {
         Ok(())
     }
 
+    /// Reads the members again with each examination but the first. Otherwise an idle client would miss new replicas,
+    /// and take them for a new Cluster once they have replaced the old masters.
+    pub(super) fn refresh_members(&self) {
+        let is_first = lock(&self.known.processes).is_empty();
+        if !is_first {
+            self.refresh_due.notify_one();
+        }
+    }
+
     pub(super) fn record_processes(&self, processes: &[Incarnation]) {
         if !processes.is_empty() {
             *lock(&self.known.processes) = processes.to_vec();

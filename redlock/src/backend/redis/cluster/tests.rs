@@ -234,3 +234,20 @@ async fn query_shares_only_the_timeout_of_a_reconnect() {
         assert_eq!(result.err().map(|failure| failure.cause), expected);
     }
 }
+
+#[tokio::test]
+async fn idle_client_learns_of_a_new_member_before_the_old_one_leaves() {
+    let old = single().await;
+    let new = single().await;
+    let node = start(&[&old], ManualEnv::new());
+    Arc::clone(&node).probe().await.unwrap();
+    Arc::clone(&node).examine().await.unwrap();
+
+    report(&old, &[&old, &new]);
+    Arc::clone(&node).examine().await.unwrap();
+    eventually(|| node.state.masters().len() == 2).await;
+
+    node.state.request_refresh(new.address.clone());
+    eventually(|| node.state.masters().len() == 1).await;
+    assert_eq!(node.state.quarantine.left(), None);
+}
