@@ -12,6 +12,7 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::config::acl;
+use crate::backend::redis::sentinel::confirm_writes;
 use crate::backend::redis::session::state::Session;
 use crate::id::millis_up;
 use crate::node::{Cause, Effect, NodeError, PeriodRecord, PeriodRequest};
@@ -26,7 +27,14 @@ impl RedisNode {
         // A new process has its lock before a distant node is connected. That node should get the record too.
         let session = self.state.connectivity.first().await.map_err(to_error)?;
         let send = || async { self.send_period(&session, prefix, &request).await.map_err(to_error) };
-        self.retry_on_noscript(&session, send).await
+        let stored = self.retry_on_noscript(&session, send).await?;
+
+        // In a planned failover the old master still accepts writes, but its successor never gets them.
+        if request.write.is_some() && self.state.config.topology.has_sentinels() {
+            let confirmed = confirm_writes(&self.state, &session).await;
+            confirmed.map_err(|failure| to_error(failure.with_effect(Effect::Unknown)))?;
+        }
+        Ok(stored)
     }
 
     /// Sends the read or write once. Returns the record in the server's reply.

@@ -33,6 +33,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(20);
 enum Write {
     Grant,
     Renewal,
+    /// A release, or a period record.
     Release,
 }
 
@@ -183,8 +184,8 @@ pub(super) async fn confirm_as_renewal(
     confirm(state, session, Write::Renewal, ttl.get()).await
 }
 
-/// Fails if a replica was promoted, and may lack the releases so far.
-pub(super) async fn confirm_releases(state: &NodeState, session: &Session) -> Result<(), Failure> {
+/// Fails if a replica was promoted, and may lack the releases and period records so far.
+pub(crate) async fn confirm_writes(state: &NodeState, session: &Session) -> Result<(), Failure> {
     // The waits for a stopped replica are parts of the TTL, so there are none.
     confirm(state, session, Write::Release, Duration::ZERO).await
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures::future::{FutureExt as _, join, select_ok};
 use tokio::sync::Notify;
 
-use super::confirm::confirm_releases;
+use super::confirm::confirm_writes;
 use super::listing::read_info;
 use super::suspects::is_successor;
 use crate::backend::common::endpoint::Endpoint;
@@ -135,7 +135,7 @@ async fn settle(state: &NodeState, open: &mut VecDeque<SentRelease>) -> bool {
     }
 
     let checked_at = state.env.now();
-    if confirm_releases(state, &session).await.is_err() {
+    if confirm_writes(state, &session).await.is_err() {
         // A failure leaves the releases open for the next attempt.
         let _ = repeat_on_successor(state, open).await;
         return false;

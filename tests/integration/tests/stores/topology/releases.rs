@@ -72,3 +72,18 @@ fn failing_replicas_leave_no_release_unsettled() {
     block_on(guard.release()).unwrap();
     shut_down(&locks);
 }
+
+#[test]
+fn period_that_the_promoted_replica_keeps_is_not_reported_as_given_back() {
+    let group = slow_sentinels();
+    let locks = locks(by_sentinels(&group));
+    let acquire = |name| block_on(locks.lock(name).once_per(LONG).acquire()).unwrap();
+    block_on(acquire("before").give_back_period()).unwrap();
+    let guard = acquire("during");
+
+    group.server(1).promote().unwrap();
+    await_replicas(group.server(0), 1);
+
+    let error = block_on(guard.give_back_period()).unwrap_err();
+    assert!(format!("{error:#}").contains("failover"), "{error:#}");
+}
