@@ -50,6 +50,8 @@ pub(crate) enum Cause {
     NoScript,
     /// The server refuses writes until it has more replicas.
     NoReplicas,
+    /// A replica has left the server and does not reply, so its promotion is neither known nor excluded.
+    SilentReplica,
     /// The server's Cluster serves no request.
     ClusterDown,
     /// The server is no member of any Cluster.

@@ -11,6 +11,7 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
 use super::listing::{MasterInfo, read_info};
+use super::suspects::evidence_timeout;
 use super::warnings::{Risk, report_protection, warn};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
@@ -19,7 +20,7 @@ use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
-use crate::node::{Effect, ExtendRequest, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
+use crate::node::{Cause, Effect, ExtendRequest, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
 use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
 
 /// The shortest timeout of a check.
@@ -319,6 +320,10 @@ fn conclude(
     let decision = master.replicas.decide(&grant, &state.protections, state.env.now());
     drop(master);
 
+    if checked.grant.write == Write::Release && is_stuck_on_silence(state, checked, &decision) {
+        return Some(Err(silent_replica()));
+    }
+
     match decision {
         Decision::Wait => None,
         Decision::Refuse(objection) => Some(Err(refusal(&objection))),
@@ -334,6 +339,22 @@ fn conclude(
             Some(Ok(()))
         }
     }
+}
+
+/// Whether the servers have had their time to show a failover, and have neither shown nor excluded one.
+fn is_stuck_on_silence(state: &NodeState, checked: &CheckedGrant, decision: &Decision<Endpoint>) -> bool {
+    match decision {
+        Decision::Wait => {
+            state.env.now().saturating_since(checked.position.reached_at) >= evidence_timeout(state)
+        }
+        Decision::Refuse(objection) => matches!(objection, Objection::Silent(_)),
+        Decision::Count(_) => false,
+    }
+}
+
+fn silent_replica() -> Failure {
+    let detail = "a failover may be under way: a replica has left its master, and neither it nor every sentinel replies";
+    Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::SilentReplica)
 }
 
 fn refusal(objection: &Objection<Endpoint>) -> Failure {

@@ -34,7 +34,7 @@ use crate::backend::redis::transport::login;
 use crate::compact::{boxed, join_all};
 use crate::env::lock;
 use crate::id::{Instant, LockName};
-use crate::node::{NodeErrorKind, ShutdownHold};
+use crate::node::{Cause, NodeErrorKind, ShutdownHold};
 
 /// A master can still list a replica that was just promoted. So a release gets a second check after this time.
 const SECOND_CHECK: Duration = Duration::from_secs(1);
@@ -135,17 +135,27 @@ async fn settle(state: &NodeState, open: &mut VecDeque<SentRelease>) -> bool {
     }
 
     let checked_at = state.env.now();
-    if confirm_writes(state, &session).await.is_err() {
+    if let Err(failure) = confirm_writes(state, &session).await {
+        // A silent replica could not take the releases anyway, so a shutdown does not wait for it.
+        if failure.cause == Cause::SilentReplica {
+            end_holds(open);
+            return false;
+        }
+
         // A failure leaves the releases open for the next attempt.
         let _ = repeat_on_successor(state, open).await;
         return false;
     }
 
     open.drain(..count_older(open, SECOND_CHECK, checked_at));
+    end_holds(open);
+    true
+}
+
+fn end_holds(open: &mut VecDeque<SentRelease>) {
     for release in open {
         release.hold = None;
     }
-    true
 }
 
 async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentRelease>) -> Result<(), Failure> {

@@ -178,7 +178,7 @@ pub(super) fn is_successor(info: &str, replication_id: &str) -> bool {
 }
 
 /// Ends before the timeout of any step of a connection, so that silence is not taken for a failed login.
-fn evidence_timeout(state: &NodeState) -> Duration {
+pub(super) fn evidence_timeout(state: &NodeState) -> Duration {
     query_timeout(state).min(state.config.access.connect_timeout / 2)
 }
 

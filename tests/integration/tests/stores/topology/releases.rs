@@ -87,3 +87,20 @@ fn period_that_the_promoted_replica_keeps_is_not_reported_as_given_back() {
     let error = block_on(guard.give_back_period()).unwrap_err();
     assert!(format!("{error:#}").contains("failover"), "{error:#}");
 }
+
+#[test]
+fn shutdown_does_not_wait_out_a_frozen_replica_and_sentinel() {
+    let group = slow_sentinels();
+    let builder = patient().connect_timeout(Duration::from_secs(2)).restart_guard(false).ttl(LONG);
+    let locks = block_on(builder.redis(by_sentinels(&group)).build()).unwrap();
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+
+    for server in [group.server(1), group.server(2), group.sentinel(0)] {
+        server.pause().unwrap();
+    }
+    group.server(0).command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
+
+    // After 5 s, a release no longer delays a shutdown in any case.
+    block_on(guard.release()).unwrap();
+    assert_eq!(block_on(locks.shutdown(Duration::from_millis(4_500))).unsettled, 0);
+}
