@@ -48,6 +48,7 @@ use wake::Wakeups;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::quarantine::Quarantine;
+use crate::backend::common::task::Task;
 use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
@@ -149,6 +150,7 @@ pub struct EtcdNode {
     wakeups: Arc<Wakeups>,
     /// Whether the next examination delays the start of a client.
     is_starting: AtomicBool,
+    _loss_check: Option<Task>,
 }
 
 impl EtcdNode {
@@ -173,8 +175,11 @@ impl EtcdNode {
         let quarantine = Quarantine::new(&address, &env, config.quarantine);
         let shared = EtcdState::new(ensemble, quarantine, config.prefix, timeout, protections, env);
         let wakeups = Arc::new(Wakeups::new(&shared));
-        let is_starting = AtomicBool::new(config.is_examined_at_start);
-        let node = Arc::new(Self { address, shared, dispatch, wakeups, is_starting });
+        let is_starting = AtomicBool::new(config.takes_locks);
+        let loss_check =
+            config.takes_locks.then(|| Task::start(&*shared.env, Arc::clone(&shared).check_for_loss()));
+        let node =
+            Arc::new(Self { address, shared, dispatch, wakeups, is_starting, _loss_check: loss_check });
 
         // This only opens a connection for the first request.
         let probe = Arc::clone(&node).probe();

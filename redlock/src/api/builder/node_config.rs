@@ -301,7 +301,7 @@ impl NodeConfig {
             Self::Etcd(config) => {
                 let mut config = (**config).clone();
                 config.quarantine = quarantine_timer(settings);
-                config.is_examined_at_start = protections.preflight() && !settings.is_read_only;
+                config.takes_locks = !settings.is_read_only;
                 EtcdNode::start(config, env, protections)?
             }
             #[cfg(feature = "zookeeper")]

@@ -28,8 +28,8 @@ pub struct EtcdConfig {
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(crate) quarantine: QuarantineTimer,
-    /// Whether a client waits for the first examination before it takes a lock.
-    pub(crate) is_examined_at_start: bool,
+    /// Whether the node belongs to a client that takes locks, rather than to an operator's check.
+    pub(crate) takes_locks: bool,
 }
 
 impl EtcdConfig {
@@ -59,7 +59,7 @@ impl EtcdConfig {
             prefix: Self::DEFAULT_PREFIX.to_owned(),
             access: Access::default(),
             quarantine: QuarantineTimer::with_defaults(None),
-            is_examined_at_start: false,
+            takes_locks: false,
         })
     }
 

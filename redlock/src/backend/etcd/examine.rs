@@ -13,7 +13,7 @@ use super::state::EtcdState;
 use super::txn;
 use crate::backend::common::addresses::STRAY_ADVICE;
 use crate::backend::common::diagnosis;
-use crate::backend::common::task::within;
+use crate::backend::common::task::{sleep, within};
 use crate::backend::common::version_numbers;
 use crate::compact::join_all;
 use crate::id::Instant;
@@ -29,6 +29,8 @@ const DEFAULT_QUOTA: u64 = 2 << 30;
 const ROUND_TRIPS: usize = 3;
 /// How long a starting client waits for each member. The ensemble has replied by then, so locks do not need the others.
 const START_WAIT: Duration = Duration::from_millis(250);
+/// The interval at which a client checks whether the ensemble has lost its data.
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 impl EtcdState {
     /// Identifies the ensemble. Success shows that a majority replies, and that the user may read.
@@ -50,6 +52,20 @@ impl EtcdState {
 
         let instance = top.header().map(|header| format!("{:016x}", header.cluster_id()));
         Ok(Identity { instance, version, ceiling: Some(counter_bound), ..Identity::default() })
+    }
+
+    /// Keeps reading the revision, so that an idle client serves its quarantine before its next job. Never returns.
+    pub(super) async fn check_for_loss(self: Arc<Self>) {
+        loop {
+            sleep(&*self.env, LOSS_CHECK_INTERVAL).await;
+
+            // The read must be linearizable, because a lagging member would look as if it had lost data.
+            let at_request = self.timeline();
+            let read = self.ensemble.call(self.env.now().saturating_add(self.timeout), read_top);
+            if let Some(Ok(top)) = within(&*self.env, LOSS_CHECK_INTERVAL, read).await {
+                self.record_position(at_request, top.origin(), false);
+            }
+        }
     }
 
     /// Returns `None` if the user may not read the status. Many versions require the root role for it.

@@ -1,4 +1,4 @@
-//! The start of a new client.
+//! The checks of a client at its start, and while it is idle.
 
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::{LIMIT, LONG};
@@ -23,4 +23,23 @@ fn new_client_is_checked_once_and_does_not_wait_for_a_silent_member() {
     assert!(checked.is_some());
     let _guard = block_on(locks.lock("job").try_acquire()).unwrap();
     assert_eq!(locks.nodes()[0].incarnation(), checked);
+}
+
+#[test]
+fn idle_client_notices_an_emptied_ensemble() {
+    let [old, new] = start_with_equal_ids();
+    let network = gateways(&old.addresses());
+    let locks = block_on(patient().nodes([url(&network.reached_at(0))]).max_ttl(LONG).build()).unwrap();
+    block_on(block_on(locks.lock("job").acquire()).unwrap().release()).unwrap();
+    assert_no_lease_is_left(&old);
+
+    network.proxy(0, 0).lead_to(&new.member(0).address());
+    network.proxy(0, 0).reset();
+
+    // An examination reports the quarantine, but unlike other requests it cannot begin one.
+    let has_quarantine = || {
+        let examined = block_on(Arc::clone(&locks.nodes()[0]).examine());
+        format!("{examined:?}").contains("quarantine: Some")
+    };
+    eventually("the quarantine begins", has_quarantine);
 }
