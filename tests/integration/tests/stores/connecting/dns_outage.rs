@@ -11,17 +11,20 @@ use super::*;
 fn assert_reconnects(builder: LocksBuilder, address: String) {
     let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
     let proxy = network.proxy(0, 0);
-    let resolver = Resolver::new(&[&proxy.reached_at()]);
-    let node = node(&builder.env(resolver.clone()));
-    eventually("the node connects", || probe(&node).is_ok());
 
-    for outage in [Outage::Fails, Outage::Hangs] {
+    let reconnect_during = |outage| {
+        let resolver = Resolver::new(&[&proxy.reached_at()]);
+        let node = node(&builder.clone().env(resolver.clone()));
+        eventually("the node connects", || probe(&node).is_ok());
+
         resolver.begin_outage(outage);
         proxy.reset();
         eventually("the node reconnects", || probe(&node).is_ok());
-    }
+        node
+    };
+    reconnect_during(Outage::Hangs);
+    let node = reconnect_during(Outage::Fails);
 
-    resolver.begin_outage(Outage::Fails);
     drop(network);
     eventually("the error names DNS", || probe(&node).is_err_and(|error| error.detail.contains("DNS")));
 }

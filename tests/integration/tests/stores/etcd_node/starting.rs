@@ -29,7 +29,10 @@ fn new_client_is_checked_once_and_does_not_wait_for_a_silent_member() {
 fn idle_client_notices_an_emptied_ensemble() {
     let [old, new] = start_with_equal_ids();
     let network = gateways(&old.addresses());
-    let locks = block_on(patient().nodes([url(&network.reached_at(0))]).max_ttl(LONG).build()).unwrap();
+
+    // The restart guard has probes of its own, and `[lock.etcd]` leaves it off.
+    let builder = patient().nodes([url(&network.reached_at(0))]).restart_guard(false);
+    let locks = block_on(builder.max_ttl(LONG).build()).unwrap();
     block_on(block_on(locks.lock("job").acquire()).unwrap().release()).unwrap();
     assert_no_lease_is_left(&old);
 
