@@ -1,13 +1,19 @@
 //! The recipes for blocking work, and for state that lasts across terms.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Barrier};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::FutureExt as _;
-use redlock::{Election, FencingToken, Locks};
-use tokio::sync::{Mutex, oneshot};
+use futures::future::try_join_all;
+use redlock::testing::servers::RedisFleet;
+use redlock::{FencingToken, Locks, RunError};
+use redlock_testkit::support::{self, SHORT_TTL};
+use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::task::JoinHandle;
+
+/// The limit for each wait that should end.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Send + 'static) -> Result<()> {
     let archive = locks.lock("archive").run(|held| async move {
@@ -22,43 +28,20 @@ async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Sen
     Ok(())
 }
 
-#[tokio::test]
-async fn blocking_work_keeps_the_lock_after_a_hang_up() -> Result<()> {
-    let locks = Locks::builder().memory().build().await?;
-    let (begin, begun) = oneshot::channel();
-    let end = Arc::new(Barrier::new(2));
-    let in_job = Arc::clone(&end);
-    let job = move || {
-        begin.send(()).unwrap();
-        in_job.wait();
-        Ok(())
-    };
-
-    tokio::select! {
-        result = archive(&locks, job) => unreachable!("{result:?}"),
-        _ = begun => {}
-    }
-    let rival = locks.lock("archive").try_acquire().await;
-    end.wait();
-
-    assert!(rival?.is_none());
-    archive(&locks, || Ok(())).await
-}
-
-/// Asks its leader to stop during the second job.
-struct Store {
-    election: Election,
-    jobs: AtomicUsize,
-}
-
-impl Store {
-    fn compact(&self) -> Result<()> {
-        let earlier_jobs = self.jobs.fetch_add(1, Ordering::Relaxed);
-        if earlier_jobs == 1 {
-            self.election.retire();
-        }
-        Ok(())
-    }
+async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + 'static) -> Result<()> {
+    let queue = locks.lock("queue").run(|held| async move {
+        let working = held.working().context("the lock is lost")?;
+        let consumer = tokio::task::spawn_blocking(move || {
+            let _working = working;
+            while !held.is_stop_requested() {
+                consume_next()?; // Must return regularly, even if the queue is empty.
+            }
+            anyhow::Ok(())
+        });
+        consumer.await?
+    });
+    queue.await??;
+    Ok(())
 }
 
 async fn compact_while_leading(term: redlock::Term, store: Arc<Store>) -> Result<()> {
@@ -74,14 +57,182 @@ async fn compact_while_leading(term: redlock::Term, store: Arc<Store>) -> Result
     Ok(())
 }
 
+/// A step of the work, which blocks its thread until the test sends its result.
+type Step = oneshot::Sender<Result<()>>;
+
+struct Store(mpsc::UnboundedSender<Step>);
+
+impl Store {
+    fn compact(&self) -> Result<()> {
+        let (step, result) = oneshot::channel();
+        self.0.send(step)?;
+        result.blocking_recv()?
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Recipe {
+    Job,
+    Loop,
+    Leader,
+}
+
+impl Recipe {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Job => "archive",
+            Self::Loop => "queue",
+            Self::Leader => "compactor",
+        }
+    }
+
+    async fn run(self, locks: Locks, store: Arc<Store>) -> Result<()> {
+        match self {
+            Self::Job => archive(&locks, move || store.compact()).await,
+            Self::Loop => consume(&locks, move || store.compact()).await,
+            Self::Leader => {
+                let election = locks.election(self.name());
+                Ok(election.keep_running(|term| compact_while_leading(term, store.clone())).await?)
+            }
+        }
+    }
+}
+
+/// A program that follows a recipe, and a second client of its server.
+struct Program {
+    recipe: Recipe,
+    locks: Locks,
+    other: Locks,
+    caller: JoinHandle<Result<()>>,
+    steps: mpsc::UnboundedReceiver<Step>,
+}
+
+impl Program {
+    async fn start(recipe: Recipe, servers: &RedisFleet) -> Result<Self> {
+        let locks = support::builder(servers).ttl(SHORT_TTL).build().await?;
+        let other = support::builder(servers).build().await?;
+        let (sender, steps) = mpsc::unbounded_channel();
+        let caller = tokio::spawn(recipe.run(locks.clone(), Arc::new(Store(sender))));
+
+        Ok(Self { recipe, locks, other, caller, steps })
+    }
+
+    async fn cancel(&mut self) {
+        self.caller.abort();
+        assert!((&mut self.caller).await.unwrap_err().is_cancelled());
+    }
+
+    /// Checks that the lock is still being renewed.
+    async fn assert_lock_is_kept(&self) {
+        let result = self.other.lock(self.recipe.name()).wait_at_most(SHORT_TTL * 5 / 4).acquire().await;
+        assert!(result.is_err_and(|error| error.is_busy()), "{:?} has lost its lock", self.recipe);
+    }
+
+    async fn assert_ends_without_another_step(&mut self) -> Result<()> {
+        ensure!(self.steps.recv().await.is_none(), "{:?} has begun another step", self.recipe);
+        drop(self.other.lock(self.recipe.name()).acquire().await?);
+        Ok(())
+    }
+}
+
+/// Runs `check` for all recipes at the same time, each during its first step.
+async fn check_each_recipe(check: impl AsyncFn(Program, Step) -> Result<()>) -> Result<()> {
+    let servers = RedisFleet::start(1)?;
+    let checks = [Recipe::Job, Recipe::Loop, Recipe::Leader].map(async |recipe| {
+        let mut program = Program::start(recipe, &servers).await?;
+        let step = program.steps.recv().await.context("the work has not begun")?;
+        check(program, step).await
+    });
+
+    tokio::time::timeout(TIMEOUT, try_join_all(checks)).await??;
+    Ok(())
+}
+
+#[tokio::test]
+async fn work_of_a_cancelled_caller_finishes_its_step_under_the_lock() -> Result<()> {
+    check_each_recipe(async |mut program, mut step| {
+        // The loops go on for as long as their caller waits.
+        if program.recipe != Recipe::Job {
+            step.send(Ok(())).unwrap();
+            step = program.steps.recv().await.context("the loop has ended")?;
+        }
+
+        program.cancel().await;
+        program.assert_lock_is_kept().await;
+
+        step.send(Ok(())).unwrap();
+        program.assert_ends_without_another_step().await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn failing_work_frees_the_lock() -> Result<()> {
+    check_each_recipe(async |mut program, step| {
+        step.send(Err(anyhow::anyhow!("the disk is full"))).unwrap();
+
+        // A leader can try again only after it has resigned, and has won a new term.
+        if program.recipe == Recipe::Leader {
+            return program.steps.recv().await.map(drop).context("the candidate has left");
+        }
+
+        assert_eq!((&mut program.caller).await?.unwrap_err().to_string(), "the disk is full");
+        program.assert_ends_without_another_step().await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn shutdown_keeps_the_lock_until_the_step_has_ended() -> Result<()> {
+    check_each_recipe(async |mut program, step| {
+        let locks = program.locks.clone();
+        let shutdown = tokio::spawn(async move { locks.shutdown(TIMEOUT).await });
+        match program.recipe {
+            Recipe::Job => {}
+            Recipe::Loop => program.cancel().await,
+            // The default grace cancels the future of the work.
+            Recipe::Leader => (&mut program.caller).await??,
+        }
+        program.assert_lock_is_kept().await;
+        assert!(!shutdown.is_finished());
+
+        step.send(Ok(())).unwrap();
+        let report = shutdown.await?;
+        assert_eq!((report.open_guards, report.unprotected_work), (0, 0));
+        program.assert_ends_without_another_step().await
+    })
+    .await
+}
+
+#[tokio::test]
+async fn no_step_begins_after_a_loss() -> Result<()> {
+    check_each_recipe(async |mut program, step| {
+        program.other.revoke(program.recipe.name()).await?;
+        assert_eq!(program.locks.shutdown(Duration::ZERO).await.unprotected_work, 1);
+
+        let result = (&mut program.caller).await?;
+        if program.recipe != Recipe::Leader {
+            assert!(matches!(result.unwrap_err().downcast()?, RunError::Lost(_)));
+        }
+
+        step.send(Ok(())).unwrap();
+        program.assert_ends_without_another_step().await
+    })
+    .await
+}
+
 #[tokio::test]
 async fn leader_starts_no_job_after_a_request_to_stop() -> Result<()> {
     let locks = Locks::builder().memory().build().await?;
-    let election = locks.election("compactor").grace(Duration::from_secs(5));
-    let store = Arc::new(Store { election: election.clone(), jobs: AtomicUsize::new(0) });
+    let election = locks.election("compactor").grace(TIMEOUT);
+    let (sender, mut steps) = mpsc::unbounded_channel();
+    let store = Arc::new(Store(sender));
+    tokio::spawn(election.keep_running(move |term| compact_while_leading(term, store.clone())));
 
-    election.keep_running(|term| compact_while_leading(term, store.clone())).await?;
-    assert_eq!(store.jobs.load(Ordering::Relaxed), 2);
+    let step = steps.recv().await.context("the work has not begun")?;
+    election.retire();
+    step.send(Ok(())).unwrap();
+    assert!(steps.recv().await.is_none());
     Ok(())
 }
 

@@ -12,4 +12,5 @@ mod overload;
 mod queries;
 mod shared;
 mod stalled_leaders;
+mod token_races;
 mod wakeups;

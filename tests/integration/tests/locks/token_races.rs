@@ -1,0 +1,126 @@
+//! Races work tokens against the end of their guards on real threads. The simulation has only one thread.
+
+use std::collections::HashMap;
+use std::sync::Mutex;
+use std::thread::{self, Scope};
+use std::time::Duration;
+
+use futures::executor::block_on;
+use redlock::testing::held_of;
+use redlock::testing::servers::RedisFleet;
+use redlock::{FencingToken, Held, Locks, Working};
+use redlock_testkit::support;
+
+const NAME: &str = "contended";
+const CALLERS_PER_CLIENT: usize = 3;
+const HOLDS_PER_CALLER: usize = 100;
+
+/// The protected resource. It records each use that the lock should have prevented.
+#[derive(Default)]
+struct Resource {
+    /// The number of running steps of each hold.
+    users: Mutex<HashMap<FencingToken, usize>>,
+    violations: Mutex<Vec<&'static str>>,
+}
+
+impl Resource {
+    fn check(&self, condition: bool, violation: &'static str) {
+        if !condition {
+            self.violations.lock().unwrap().push(violation);
+        }
+    }
+
+    fn step(&self, held: &Held) {
+        let hold = held.fencing_token().unwrap();
+        *self.users.lock().unwrap().entry(hold).or_default() += 1;
+        pause();
+        self.check(held.is_valid(), "a step ran without the lock");
+
+        let mut users = self.users.lock().unwrap();
+        self.check(users.len() == 1, "two holders overlapped");
+        *users.get_mut(&hold).unwrap() -= 1;
+        users.retain(|_, steps| *steps > 0);
+    }
+}
+
+/// Varies the order in which the threads run.
+fn pause() {
+    match rand::random_range(0..3) {
+        0 => {}
+        1 => thread::yield_now(),
+        _ => thread::sleep(Duration::from_micros(rand::random_range(0..300))),
+    }
+}
+
+/// Takes tokens while the guard, or another thread's last token, may just be ending.
+fn work_with_late_tokens(resource: &Resource, held: &Held) {
+    for _ in 0..3 {
+        let Some(_working) = held.working() else { return };
+        resource.step(held);
+    }
+}
+
+/// Runs a last step after the owner has gone.
+fn work_until_stopped(resource: &Resource, held: &Held, _working: Working) {
+    let loss = block_on(held.stop_requested());
+    resource.check(loss.is_none() && held.is_stop_requested(), "the request to stop was wrong");
+    resource.step(held);
+}
+
+fn spawn_work<'a>(scope: &'a Scope<'a, '_>, resource: &'a Resource, held: &Held) {
+    for _ in 0..2 {
+        let held = held.clone();
+        if rand::random_ratio(1, 3) {
+            let working = held.working().unwrap();
+            scope.spawn(move || work_until_stopped(resource, &held, working));
+        } else {
+            scope.spawn(move || work_with_late_tokens(resource, &held));
+        }
+    }
+
+    resource.check(!held.is_stop_requested(), "an owner was asked to stop");
+    resource.step(held);
+}
+
+/// Holds the lock repeatedly, and ends the holds in different ways without waiting for their work.
+async fn call<'a>(scope: &'a Scope<'a, '_>, resource: &'a Resource, locks: &Locks) {
+    let lock = locks.lock(NAME);
+    let election = locks.election(NAME);
+
+    for turn in 0..HOLDS_PER_CALLER {
+        match turn % 4 {
+            0 => lock.run(async |held| spawn_work(scope, resource, &held)).await.unwrap(),
+            1 => {
+                let leadership = election.campaign().await.unwrap();
+                spawn_work(scope, resource, &held_of(&leadership));
+            }
+            _ => {
+                let guard = lock.acquire().await.unwrap();
+                spawn_work(scope, resource, &guard);
+            }
+        }
+    }
+}
+
+#[test]
+fn work_with_a_token_never_overlaps_the_next_holder() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let clients = [(); 2].map(|()| block_on(support::builder(&fleet).build()).unwrap());
+    let resource = &Resource::default();
+
+    thread::scope(|scope| {
+        for locks in &clients {
+            for _ in 0..CALLERS_PER_CLIENT {
+                scope.spawn(move || block_on(call(scope, resource, locks)));
+            }
+        }
+    });
+
+    let violations = resource.violations.lock().unwrap();
+    assert_eq!(violations.first(), None, "{} violations", violations.len());
+    for locks in &clients {
+        let report = block_on(locks.shutdown(Duration::from_secs(30)));
+        assert_eq!((report.open_guards, report.unsettled, report.unprotected_work), (0, 0, 0));
+    }
+    assert_eq!(support::servers_with(&fleet, &format!("redlock:{NAME}")), 0);
+}
