@@ -144,6 +144,11 @@ fn check_report(scene: &Scene, number: usize, report: &ShutdownReport) -> Verdic
         scene.open_holds().filter(|(_, hold)| hold.process == call.process && hold.held.is_valid()).count();
     forbid(report.open_guards < guards, || format!("call {number}: {report:?}, with {guards} guards"))?;
 
+    let had_tokens = scene.holds.iter().any(|hold| hold.process == call.process && hold.has_token);
+    forbid(report.unprotected_work > 0 && !had_tokens, || {
+        format!("call {number}: {report:?}, without tokens")
+    })?;
+
     // A node whose clock was set back keeps a key for longer than any client knows.
     let is_clean = report.open_guards + report.unsettled == 0;
     if !is_clean || !scene.setting.tracks_health {

@@ -334,7 +334,8 @@ pub(super) fn work_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
             Event::Tick | Event::LetGo { .. } if hold.held.state() == LockState::Released => "is released",
             Event::Acquired { hold: next } if scene.holds[*next].call == hold.call => "wins again",
             Event::Ended { call, result: CallResult::Report(report) }
-                if scene.calls[*call].process == hold.process && report.open_guards == 0 =>
+                if scene.calls[*call].process == hold.process
+                    && (report.open_guards == 0 || report.unprotected_work == 0) =>
             {
                 "is missed by a shutdown"
             }

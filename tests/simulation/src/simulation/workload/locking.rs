@@ -141,6 +141,9 @@ impl Process {
             && let Some(tokens) = self.tokens_of(&holders)
         {
             release.await;
+            for holder in &holders {
+                self.check_stop_request(holder, true);
+            }
             return self.work_with_tokens(holders, tokens).await;
         }
 

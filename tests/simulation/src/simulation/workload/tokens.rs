@@ -4,9 +4,9 @@ use std::future::pending;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::future::{join, select};
+use futures::{FutureExt as _, StreamExt as _};
 use redlock::testing::held_of;
 use redlock::{CampaignError, Election, Term, Working};
 
@@ -23,10 +23,30 @@ impl Process {
             self.world.ledger.violate("work tokens", format!("{:?} issues {token:?}", holder.held()));
         }
 
+        self.check_stop_request(holder, !holder.held().is_valid());
+
         if token.is_some() {
             self.world.ledger.tell(&Event::TookToken { hold: holder.number() });
         }
         token
+    }
+
+    /// Checks both forms of the request to stop.
+    pub(super) fn check_stop_request(&self, holder: &Holder, is_expected: bool) {
+        let held = holder.held();
+        let seen = [held.is_stop_requested(), held.stop_requested().now_or_never().is_some()];
+        if seen != [is_expected; 2] {
+            self.world.ledger.violate("work tokens", format!("{held:?} requests a stop: {seen:?}"));
+        }
+    }
+
+    /// Runs a leader's loop until it must stop. Its last step outlasts the default grace and the validity.
+    async fn loop_until_stopped(&self, holder: &Holder) {
+        let held = holder.held();
+        held.stop_requested().await;
+        self.check_stop_request(holder, true);
+
+        self.rest(held.ttl().get()).await;
     }
 
     /// Takes a token of each lock, if all are valid.
@@ -89,6 +109,9 @@ impl Process {
         };
         let working = async {
             while let Some((holder, token, running)) = spawned.next().await {
+                if self.world.below(3) == 0 {
+                    self.loop_until_stopped(&holder).await;
+                }
                 self.work_with_tokens(vec![holder], vec![token]).await;
                 drop(running);
             }
