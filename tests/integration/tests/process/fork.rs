@@ -123,6 +123,8 @@ fn read_state(election: &Election, term: &Term) {
     term.valid_until();
     term.at_risk(Duration::ZERO).now_or_never();
     term.stop_requested().now_or_never();
+    redlock::testing::held_of(term).stop_requested().now_or_never();
+    redlock::testing::held_of(term).is_stop_requested();
     term.renewal_error();
     term.heartbeat();
     election.set_eligible(election.is_eligible());

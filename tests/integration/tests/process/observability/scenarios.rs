@@ -66,6 +66,7 @@ scenarios! {
         leaders_come_and_go,
         work_of_a_leader_fails,
         token_outlasts_the_grace,
+        token_is_forgotten,
         clean_up_is_cancelled,
         cut_off_leader_counts_as_lost,
         #[ignore = "second tier: needs real time"]

@@ -160,3 +160,25 @@ pub(super) fn token_outlasts_the_grace(stage: &Stage) {
     eventually("the end of the renewal is logged", || stage.said(text, "election", &name) == 1);
     assert_eq!(support::servers_with(&fleet, &format!("redlock:{name}")), 1);
 }
+
+/// The warning names the token that is left, and neither a dropped one nor one whose owner is still there.
+pub(super) fn token_is_forgotten(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet).ttl(support::SHORT_TTL));
+    let guard = block_on(locks.lock(stage.name("owned")).acquire()).unwrap();
+    let _owned = guard.working();
+
+    let name = stage.name("chief-forgetful");
+    let leadership = block_on(stage.election(&locks, "chief-forgetful").campaign()).unwrap();
+    let dropped = leadership.working();
+    let _forgotten = leadership.working();
+    let place = format!("{}:{}", file!(), line!() - 1);
+    drop((leadership, dropped));
+
+    let text = "lock is kept only by a work token";
+    eventually("the token is reported", || stage.said(text, "lock", &name) > 0);
+    let warning = stage.only(text, "lock", &name);
+    assert_eq!(warning.field("taken_at").rsplit_once(':').unwrap().0, place);
+    assert_eq!(stage.said(text, "lock", &stage.name("owned")), 0);
+    assert_eq!(support::servers_with(&fleet, &format!("redlock:{name}")), 1);
+}
