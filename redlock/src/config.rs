@@ -41,11 +41,15 @@
 //!
 //! The rest of this page is `docs/configuration.md`.
 //!
+// The first definition of a link wins. The later ones are for builds without that store.
+#![cfg_attr(feature = "file", doc = "[choosing]: crate::backend::file")]
+#![cfg_attr(feature = "redis", doc = "[planned failover]: crate::backend::redis::RedisConfig::sentinel")]
+#![cfg_attr(feature = "redis", doc = "[sentinels]: crate::backend::redis::RedisConfig::sentinel")]
 //! [checks]: crate::preflight
-//! [choosing]: ../backend/file/index.html
-//! [planned failover]: ../backend/redis/struct.RedisConfig.html#method.sentinel
+//! [choosing]: crate::backend
+//! [planned failover]: crate::backend
 //! [persistence]: ../struct.LocksBuilder.html#method.trust_aof
-//! [sentinels]: ../backend/redis/struct.RedisConfig.html#method.sentinel
+//! [sentinels]: crate::backend
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
