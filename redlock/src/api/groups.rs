@@ -19,9 +19,9 @@ pub use source::LockSource;
 /// Locks over several groups of nodes. Every name belongs to one group, so unrelated locks need not share
 /// nodes. Cloning is cheap.
 ///
-/// More nodes in one [`Locks`] tolerate more failures, but do not carry more locks, because every node is
-/// asked about every name. More groups do carry more locks: each has its own nodes, which are asked only
-/// about its own names. If a group has no quorum, only its own names cannot be locked.
+/// More nodes in one [`Locks`] tolerate more failures, but do not increase throughput, because every node is
+/// asked about every name. More groups do: each has its own nodes, which are asked only about its own names.
+/// If a group has no quorum, only its own names become unavailable.
 ///
 /// ```
 /// # #[cfg(feature = "memory")]
@@ -50,7 +50,8 @@ pub use source::LockSource;
 ///
 /// # Which group a name belongs to
 /// The one with the highest score (rendezvous hashing). The order in which groups are given does not matter,
-/// but their names do: choose names that can stay. The hash is the same in every version of this library:
+/// but their names do: choose names that will not change. The hash is the same in every version of this
+/// library:
 ///
 /// ```text
 /// score(group, name) = mix(fnv1a(name) ^ mix(fnv1a(group)))        all on unsigned 64-bit numbers, wrapping
@@ -60,7 +61,7 @@ pub use source::LockSource;
 /// ```
 ///
 /// `name` is the lock's name without the prefix. `group` is the name of the group in UTF-8. If scores are
-/// equal, the group whose name sorts first (byte by byte) has the name. The cost is one pass over the name
+/// equal, the group whose name sorts first (byte by byte) gets the name. The cost is one pass over the name
 /// and a few instructions for each group.
 ///
 /// To test another implementation: `score("a", "invoice:42")` is `0xb173e572d168c10c`, and these names (in
@@ -75,8 +76,8 @@ pub use source::LockSource;
 /// | `invoice:42` | `a` | `d` |
 /// | `Zürich` | `c` | `d` |
 ///
-/// Names are distributed evenly, up to chance. There are no weights. The hash has no key, so somebody who can
-/// choose the names of locks can direct many of them to one group.
+/// Names are distributed evenly, up to chance. There are no weights. The hash is not keyed, so somebody who
+/// can choose the names of locks can direct many of them to one group.
 ///
 /// # Changing the groups
 /// A group that is added takes about its share of the names (1 of n + 1) from the others; no other name
@@ -99,7 +100,7 @@ pub use source::LockSource;
 ///
 /// One rule matters: clients of steps 1 and 4 must never run, or hold locks, at the same time. Under the same
 /// rule you can go back from any step to the one before it. One change may add and remove any number of
-/// groups. It cannot exchange the nodes of a group: to do that, add a group with another name and remove this
+/// groups. It cannot replace the nodes of a group: to do that, add a group with another name and remove this
 /// one.
 ///
 /// During the change, a lock that is held in two groups is held only while it is valid in both.
@@ -108,11 +109,11 @@ pub use source::LockSource;
 /// acquire the two in the order of the group names, so they cannot deadlock. The first is renewed while the
 /// second is waited for.
 ///
-/// **Fencing tokens** keep rising. The token of a lock in two groups is the larger of the two counters. The
-/// lock counts as held only when a quorum of both groups stores at least that value. A name that nobody locks
-/// during the whole change continues with the counter of its new group, which follows the clocks of that
-/// group's nodes. Its tokens still rise if the time since its last holder exceeds the clock difference
-/// between its old and its new group by 2 s.
+/// **Fencing tokens** keep increasing. The token of a lock in two groups is the larger of the two counters.
+/// The lock counts as held only when a quorum of both groups stores at least that value. A name that nobody
+/// locks during the whole change continues with the counter of its new group, which follows the clocks of
+/// that group's nodes. Its tokens still increase if the time since its last holder exceeds the clock
+/// difference between its old and its new group by 2 s.
 ///
 /// [`LocksBuilder::max_ttl`]: crate::LocksBuilder::max_ttl
 #[derive(Clone)]
@@ -174,7 +175,7 @@ impl LockGroups {
     }
 
     /// The lock with this name, in the group that the name belongs to; see [`Locks::lock`]. Several locks can
-    /// be acquired together, also from different groups: [`Lock::acquire_each`], [`Lock::acquire_all`].
+    /// be acquired together, even from different groups: [`Lock::acquire_each`], [`Lock::acquire_all`].
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
         let name = name.as_ref();
         let (new, old) = self.owners(name);

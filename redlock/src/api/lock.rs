@@ -48,10 +48,10 @@ pub use several::Several;
 use several::acquire_in_order;
 pub(crate) use several::into_collection;
 
-/// A lock that is not acquired yet: call [`acquire`](Lock::acquire), [`try_acquire`](Lock::try_acquire) or
-/// [`run`](Lock::run).
+/// A lock that has not been acquired yet: call [`acquire`](Lock::acquire), [`try_acquire`](Lock::try_acquire)
+/// or [`run`](Lock::run).
 ///
-/// Creating one is cheap and contacts no node. Settings that are not overridden here come from its
+/// Creating one is cheap and does not contact any node. Settings that are not overridden here come from its
 /// [`Locks`](crate::Locks). The futures own what they need, so `locks.lock("report").acquire()` can be
 /// spawned, joined and selected directly.
 ///
@@ -64,7 +64,7 @@ pub(crate) use several::into_collection;
 /// # }
 /// ```
 ///
-/// A lock is not reentrant: a task that holds it and acquires it again waits for ever.
+/// A lock is not reentrant: a task that holds it and acquires it again waits forever.
 #[derive(Clone)]
 #[must_use = "a lock does nothing until it is acquired"]
 #[doc(alias = "mutex")]
@@ -147,7 +147,7 @@ impl Lock {
     /// range. The guard renews the lock after about a third of it, so **the TTL need not cover the work.**
     ///
     /// If a holder dies, others wait this long. If a holder is cut off from the nodes, it must stop before
-    /// the TTL has passed. A short TTL lets others in earlier, but costs more renewals and tolerates only
+    /// the TTL has passed. A short TTL gives faster failover, but costs more renewals and tolerates only
     /// short outages of the nodes.
     ///
     /// If the lock was [handed over](crate::LocksBuilder::handoff) by a holder in this process, the nodes may
@@ -165,9 +165,9 @@ impl Lock {
     /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
     /// the time in the local queue. No limit by default.
     ///
-    /// A limit of zero makes one attempt, as [`try_acquire`](Lock::try_acquire) does. Any other limit
-    /// below a round trip to the nodes cannot succeed, and a free lock is
-    /// [unavailable](AcquireError::is_unavailable) then.
+    /// A limit of zero makes one attempt, as [`try_acquire`](Lock::try_acquire) does. Any other limit below a
+    /// round trip to the nodes cannot succeed, and a free lock is then reported as
+    /// [unavailable](AcquireError::is_unavailable).
     ///
     /// After the limit the nodes are queried once more, so that the error can say who holds the lock, or that
     /// the nodes are down. This takes one round trip, at most one
@@ -176,20 +176,22 @@ impl Lock {
         self.with(|lock| lock.wait_limit = Some(limit))
     }
 
-    /// How many times [`acquire`](Lock::acquire) and [`run`](Lock::run) repeat a failed attempt: N retries
-    /// are N + 1 attempts. No limit by default. The pauses are short, so prefer
+    /// How many times [`acquire`](Lock::acquire) and [`run`](Lock::run) retry a failed attempt: N retries
+    /// make N + 1 attempts. No limit by default. The pauses are short, so prefer
     /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within half a second.
     ///
-    /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It makes an attempt
+    /// An acquisition with a retry limit does not wait in the FIFO queue of this process. It makes an attempt
     /// about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval).
     ///
-    /// With at least one retry, it has a place in the [wait queue](crate::LocksBuilder::wait_queue) of the nodes.
-    /// Taking its turn there costs no attempt. The last attempt passes earlier waiters if they leave the lock unused,
-    /// for example because they have died. Finding that out takes up to three more round trips and 20 ms.
-    /// A call that reaches its wait limit first passes nobody, so a dead waiter can keep it out for up to 2 s.
+    /// With at least one retry, it has a place in the [wait queue](crate::LocksBuilder::wait_queue) of the
+    /// nodes. Taking its turn there does not count as an attempt. The last attempt overtakes earlier waiters
+    /// if they leave the lock unused, for example because they have died. Finding that out takes up to three
+    /// more round trips and 20 ms. A call that reaches its wait limit first does not overtake anyone, so a
+    /// dead waiter can keep it out for up to 2 s.
     ///
-    /// In a crowd, a call sleeps through some of its attempts, but never the last. They count all the same. A crowd is
-    /// more than 128 tasks of this process, or clients that keep splitting the votes of nodes without a wait queue.
+    /// Under heavy contention, a call sleeps through some of its attempts, but never the last. Skipped
+    /// attempts still count. Heavy contention means more than 128 tasks of this process, or clients that keep
+    /// splitting the votes of nodes without a wait queue.
     pub fn retries(self, retries: u32) -> Self {
         self.with(|lock| lock.max_retries = Some(retries))
     }
@@ -214,19 +216,20 @@ impl Lock {
     /// How much longer others are kept out after this holder's validity has ended without a release, because
     /// the holder died, hung or was cut off. The default is `takeoverDelay` of the configuration, or none.
     ///
-    /// The delay gives work that the holder has begun some time to end. If the protected resource can check
+    /// The delay gives the holder's in-flight work time to finish. If the protected resource can check
     /// [fencing tokens](Held::fencing_token), use those instead: they are safer.
     ///
     /// The nodes are asked to keep the lock for the TTL plus this delay. Together they must not exceed
     /// [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). The validity still counts from the TTL alone.
-    /// A release lets others in at once, even if it comes after the validity has ended: a holder that drops
-    /// its guard has stopped.
+    /// A release lets others in immediately, even if it comes after the validity has ended: a holder that
+    /// drops its guard has stopped.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }
 
-    /// How long nobody else gets the lock, counted from when the caller gets it, however early it is released. So
-    /// a job runs once in this time, although several machines start it within a few seconds:
+    /// How long others are kept out, counted from when the caller gets the lock, however early it is
+    /// released. This makes a job run only once in that time, even if several machines start it within a few
+    /// seconds:
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -247,14 +250,15 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// Use [`try_acquire`](Lock::try_acquire) or a short [`wait_at_most`](Lock::wait_at_most): whoever waits longer
-    /// runs the job again. The nodes are asked for this time when the lock is acquired, so it also holds if the
-    /// process is killed. It may last up to a TTL longer. The validity still counts from the TTL, and the lock is
-    /// renewed as long as the guard lives. It is not [handed over](Lock::handoff).
+    /// Use [`try_acquire`](Lock::try_acquire) or a short [`wait_at_most`](Lock::wait_at_most): a caller that
+    /// waited longer would run the job again. The nodes are asked for this time when the lock is acquired, so
+    /// it applies even if the process is killed. It may last up to a TTL longer. The validity still counts
+    /// from the TTL, and the lock is renewed as long as the guard lives. It is not [handed
+    /// over](Lock::handoff).
     ///
-    /// At most [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl) is possible, since a node that was restarted
-    /// keeps others out for that long. ZooKeeper ends a lock together with its holder, and refuses this.
-    /// For hours or days, or for less than a TTL, use [`once_per`](Lock::once_per).
+    /// The maximum is [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl), since a node that was
+    /// restarted keeps others out for that long. ZooKeeper ends a lock together with its holder, and does not
+    /// support this. For hours or days, or for less than a TTL, use [`once_per`](Lock::once_per).
     pub fn hold_at_least(self, time: Duration) -> Self {
         let at_least = if time.is_zero() { None } else { Some(time) };
         self.with(|lock| lock.at_least = at_least)
@@ -287,12 +291,12 @@ impl Lock {
     /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
     /// the period. The wait limit ends only the wait for the lock: a start that was cut short could use up the period.
     ///
-    /// The period counts from the start, so choose it shorter than the schedule: 20 hours for a daily job. A job
-    /// that fails or is killed has used its period, unless it [gives it back](crate::Held::give_back_period) or somebody
-    /// calls [`reset_period`](Lock::reset_period). An acquisition that fails or is cancelled takes its start back, if
-    /// it can still reach the nodes.
+    /// The period is measured from the job's start, so make it shorter than the schedule: 20 hours for a
+    /// daily job. A job that fails or is killed still consumes its period, unless it [gives it
+    /// back](crate::Held::give_back_period) or somebody calls [`reset_period`](Lock::reset_period). An
+    /// acquisition that fails or is cancelled takes its start back, if it can still reach the nodes.
     ///
-    /// The promise is weaker than that of the lock: the job can start again if every node that replies has lost
+    /// This guarantee is weaker than the lock's: the job can start again if every node that replies has lost
     /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
     ///
     /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
@@ -305,7 +309,7 @@ impl Lock {
     /// | Nodes restart empty | Each skipped attempt copies the record to them, even in quarantine; `redlock wait` does not. If all lose it between two attempts, the job is due. Persistence prevents that for restarts |
     /// | A node misses that a period was reset or given back | The job is due as long as one replying node has recorded it |
     /// | Clocks differ or are set | The period follows the median clock of the nodes, and is as exact as they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks count |
-    /// | The machine of a directory reboots | The record stays, unless the directory is in memory, as that of `--local` usually is |
+    /// | A directory's machine reboots | The record stays, unless the directory is in memory, as that of `--local` usually is |
     /// | Callers give different periods | The period of the last start counts |
     /// | `acquire_all`, `acquire_each` | All periods start, or none. Each guard gives back its own |
     /// | Groups change | The record is read and written in both groups. Keep `LockGroups::changing` for one whole period |
@@ -334,18 +338,19 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// * Each reader has its own lease, which is renewed and lost alone. It is never [handed over](Lock::handoff).
-    /// * Its [fencing token](crate::Held::fencing_token) is above those of all earlier writers, and below those of
-    ///   all later ones. Among readers, tokens have no order.
-    /// * A new reader yields to a writer in the [wait queue](crate::LocksBuilder::wait_queue), also with
+    /// * Each reader has its own lease, which is renewed and lost independently. It is never [handed
+    ///   over](Lock::handoff).
+    /// * Its [fencing token](crate::Held::fencing_token) is above those of all earlier writers, and below
+    ///   those of all later ones. Among readers, tokens are unordered.
+    /// * A new reader yields to a writer in the [wait queue](crate::LocksBuilder::wait_queue), even with
     ///   [`try_acquire`](Lock::try_acquire). Readers can starve a writer that does not use that queue.
     /// * There is no upgrade, downgrade or re-entry. A task that reads and acquires the name again waits for
     ///   itself: always as a writer, and as a reader if a writer is waiting.
     /// * [128](crate::node::ReaderEntry::MAX_PER_NAME) readers fit on a node. Further ones wait in their
-    ///   process, in order. Processes have no order among them.
+    ///   process, in order. There is no ordering between processes.
     /// * [`hold_at_least`](Lock::hold_at_least) and [`takeover_delay`](Lock::takeover_delay) keep only writers out.
     ///
-    /// All nodes must be Redis or memory nodes. Otherwise acquiring fails at once with
+    /// All nodes must be Redis or memory nodes. Otherwise acquiring fails immediately with
     /// [`AcquireError::SharingUnsupported`](crate::AcquireError::SharingUnsupported).
     ///
     /// # Many readers
@@ -374,8 +379,8 @@ impl Lock {
         Self { kind: LockKind::Semaphore { permits }, ..self }
     }
 
-    /// A text that tells people what the holder does, or for whom. It is shown together with the holder's
-    /// machine and process for as long as the lock is held. [`Held::describe`] changes it.
+    /// A human-readable description of what the holder does, or for whom. It is shown together with the
+    /// holder's machine and process for as long as the lock is held. [`Held::describe`] changes it.
     ///
     /// The text is stored on the nodes unencrypted. About 1 KiB of it is kept, machine and process included
     /// ([`Description::MAX_BYTES`](crate::node::Description::MAX_BYTES)). Redis and memcached store none if
@@ -391,23 +396,23 @@ impl Lock {
     /// Waits until the lock is held. There is no time limit unless [`wait_at_most`](Lock::wait_at_most) or
     /// [`retries`](Lock::retries) sets one.
     ///
-    /// Waiters of one `Locks` get the lock in FIFO order, except those with a limit of retries. On Redis, processes
-    /// are served in order too ([`LocksBuilder::wait_queue`](crate::LocksBuilder::wait_queue)). If this
-    /// process itself has held the lock for a TTL while it waits, an event says so (WARN, "acquisition waits
-    /// for a lock that this process holds itself"): the waiting task may hold it itself.
+    /// Waiters of one `Locks` get the lock in FIFO order, except those with a retry limit. On Redis,
+    /// processes are served in order too ([`LocksBuilder::wait_queue`](crate::LocksBuilder::wait_queue)). If
+    /// this process itself has held the lock for a TTL while it waits, an event says so (WARN, "acquisition
+    /// waits for a lock that this process holds itself"): the waiting task may hold it itself.
     ///
-    /// Outages of nodes are waited through as well: no quorum replies, or too many nodes are in quarantine.
+    /// The call also waits through outages, in which no quorum replies, or too many nodes are in quarantine.
     /// If that lasts longer than a TTL, an event says why (INFO, "acquisition waits for nodes");
-    /// [`Locks::readiness`](crate::Locks::readiness) tells at any time. Problems that waiting cannot solve
-    /// are an error at once if they keep a quorum from granting: a missing permission, a wrong password, a
-    /// key that holds something else, a TTL that the nodes cannot grant.
+    /// [`Locks::readiness`](crate::Locks::readiness) reports the same at any time. Problems that waiting
+    /// cannot solve cause an immediate error if they keep a quorum from granting: a missing permission, a
+    /// wrong password, a key that holds something else, a TTL that the nodes cannot grant.
     ///
     /// A future that is kept but no longer polled blocks the later waiters of its `Locks`, as with any fair mutex.
     ///
     /// Cancel safe: a dropped future holds nothing, and whatever it was granted is released in the
-    /// background. It also loses its place in the queue. So do not call `acquire()` in each turn of a
+    /// background. It also loses its place in the queue. So do not call `acquire()` in each iteration of a
     /// `select!` loop: every call starts at the end of the queue, and may never get the lock. Create the
-    /// future once, outside of the loop:
+    /// future once, outside the loop:
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -443,7 +448,7 @@ impl Lock {
     /// * [`AcquireError::ShutDown`] after [`Locks::shutdown`](crate::Locks::shutdown)
     /// * [`AcquireError::NoDefault`] for a lock from [`redlock::lock`](crate::lock) if no default was set
     /// * [`AcquireError::Forked`] in a child process
-    /// * [`AcquireError::Random`] if the system provides no random numbers
+    /// * [`AcquireError::Random`] if the system cannot provide random numbers
     #[inline(never)]
     pub fn acquire(&self) -> impl Future<Output = Result<LockGuard, AcquireError>> + Send + use<> {
         let lock = self.clone();
@@ -530,7 +535,7 @@ impl Lock {
     /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also end at
     /// [`Held::stop_requested`], or it keeps the lock forever after this call has ended.
     ///
-    /// Returns once a majority of the nodes has confirmed the release. A failed release is no error here.
+    /// Returns once a majority of the nodes has confirmed the release. A failed release is not an error.
     ///
     /// Cancel safe: a dropped future drops the work first, and then releases the lock in the background.
     ///

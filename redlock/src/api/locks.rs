@@ -31,9 +31,9 @@ use crate::telemetry::events;
 /// and share connections, renewal and queues.
 ///
 /// Threads and connections end after the last clone and the last guard are dropped, once every pending
-/// release is done or its lock has expired. When the process exits first, pending releases are lost, and
-/// others wait until those locks expire. So call [`Locks::shutdown`] at the end of a program, or let the last
-/// drop wait ([`LocksBuilder::linger`]).
+/// release is done or its lock has expired. If the process exits first, pending releases are lost, and others
+/// wait until those locks expire. To avoid that, call [`Locks::shutdown`] at the end of a program, or let the
+/// last drop wait ([`LocksBuilder::linger`]).
 ///
 /// Build it after a `fork()`, because threads and connections stay with the parent. In a child, acquiring
 /// fails with [`AcquireError::Forked`](crate::AcquireError::Forked). Guards that the parent had acquired are
@@ -52,14 +52,15 @@ impl Locks {
         LocksBuilder::new()
     }
 
-    /// The lock with this name: 1 to [`LockName::MAX_BYTES`] arbitrary bytes. Contacts no node. An invalid
-    /// name is reported when the lock is acquired.
+    /// Returns the lock with this name, which may be 1 to [`LockName::MAX_BYTES`] arbitrary bytes. This does
+    /// not contact any node. An invalid name is reported when the lock is acquired.
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
         Lock::new(Arc::clone(&self.core), LockName::new(name))
     }
 
     /// A lock with this name that at most `permits` clients hold at the same time: 1 to
-    /// [`Semaphore::MAX_PERMITS`]. Contacts no node. An invalid name or number is reported when a permit is acquired.
+    /// [`Semaphore::MAX_PERMITS`]. This does not contact any node. An invalid name or number is reported when
+    /// a permit is acquired.
     pub fn semaphore(&self, name: impl AsRef<[u8]>, permits: u32) -> Semaphore {
         Semaphore::new(self.lock(name), permits)
     }
@@ -67,8 +68,8 @@ impl Locks {
     /// An election with this name, with this process as a candidate. Of all candidates in all processes, one
     /// leads at a time.
     ///
-    /// The election uses the lock of the same name, so use that name for nothing else. Contacts no node. An
-    /// invalid name is reported by the campaign.
+    /// The election uses the lock of the same name, so do not use that name for anything else. This does not
+    /// contact any node. An invalid name is reported by the campaign.
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         Election::new(self, name.as_ref())
     }
@@ -128,8 +129,9 @@ impl Locks {
         self.core.driver.nodes()
     }
 
-    /// Checks the nodes: who they are, how they are configured, and whether they fit together. Changes
-    /// nothing on them. A node that does not reply takes a few seconds, and is reported as a finding.
+    /// Checks the nodes: their identities, how they are configured, and whether they are consistent with each
+    /// other. This does not modify them. A node that does not reply takes a few seconds, and is reported as a
+    /// finding.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     pub fn preflight(&self) -> impl Future<Output = Report> + Send + use<> {
@@ -137,8 +139,8 @@ impl Locks {
         async move { core.queries.preflight(Criteria::new(core.driver.quorum, &core.settings)).await }
     }
 
-    /// Whether a quorum of nodes would grant a free lock now, and otherwise what prevents it. Made for health
-    /// checks. It is derived from [`Locks::preflight`], and takes as long.
+    /// Whether a quorum of nodes would grant a free lock now, and otherwise what prevents it. Intended for
+    /// health checks. It is derived from [`Locks::preflight`], and takes as long.
     ///
     /// A client is never ready again after one of its background tasks has panicked.
     ///
@@ -176,7 +178,7 @@ impl Locks {
         Some(readiness)
     }
 
-    /// Shows who holds a lock. Queries every node once, and changes nothing.
+    /// Shows who holds a lock. This sends one read-only query to every node.
     ///
     /// Returns as soon as no further reply could change [`LockView::holder`] or [`LockView::is_free`], at
     /// the latest after [`LocksBuilder::node_timeout`]. To wait for all nodes, use [`LocksBuilder::view`].
@@ -185,7 +187,7 @@ impl Locks {
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
     /// # Errors
-    /// [`InvalidName`] for a name that no lock can have.
+    /// [`InvalidName`] if the name is not a valid lock name.
     pub fn look<N: AsRef<[u8]>>(
         &self,
         name: N,
@@ -200,23 +202,23 @@ impl Locks {
         self.core.queries.inspect(name).await
     }
 
-    /// All locks that somebody holds now, sorted by name. Lists the names on every node, inspects each of them, and
-    /// changes nothing. Locks that are taken or released meanwhile may be missing, or shown.
+    /// Returns all currently held locks, sorted by name. This lists the names on every node and inspects each
+    /// of them, without modifying anything. Locks that are taken or released meanwhile may or may not appear.
     ///
-    /// memcached cannot list its items. On Redis the user needs the right `+scan`, which nothing else needs. With an
-    /// empty prefix, Redis and etcd show only locks with fencing tokens.
+    /// memcached cannot list its items. On Redis the user needs the `+scan` permission, which locking itself
+    /// does not require. With an empty prefix, Redis and etcd show only locks with fencing tokens.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
     /// # Errors
-    /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error has what was found.
+    /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error contains what was found.
     pub fn list(&self) -> impl Future<Output = Result<Vec<LockView>, ListError>> + Send + use<> {
         let core = Arc::clone(&self.core);
         async move { core.queries.list().await }
     }
 
-    /// The running [period](Lock::once_per) of a name: who started the job, and when it is due. `None` if it is
-    /// due now. Takes no lock, and changes nothing.
+    /// The running [period](Lock::once_per) of a name: who started the job, and when it is due. `None` if it
+    /// is due now. This is read-only, and does not take the lock.
     ///
     /// # Errors
     /// [`PeriodError`] for an invalid name, or if no quorum replies.
@@ -239,8 +241,8 @@ impl Locks {
         async move { core.queries.periods().await }
     }
 
-    /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. For a holder that
-    /// hangs, and that nobody can log in to. Returns who it was, or `None` if nobody held the lock.
+    /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. Use it on a
+    /// hung holder whose machine you cannot log in to. Returns the holder, or `None` if nobody held the lock.
     ///
     /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its next renewal, about a
     /// third of its TTL later. Nobody else gets the lock before the holder's validity would have ended, so this takes up
@@ -248,9 +250,9 @@ impl Locks {
     ///
     /// On a [shared](Lock::shared) lock it revokes all current readers. New readers can still join.
     ///
-    /// The lock of a holder that is dead ends no earlier by this. Not possible on ZooKeeper.
+    /// Revoking does not free a dead holder's lock any sooner. ZooKeeper does not support it.
     ///
-    /// Cancel safe: after a dropped future the holder may or may not lose the lock.
+    /// Cancel safe: if the future is dropped, the holder may or may not lose the lock.
     ///
     /// # Errors
     /// [`RevokeError`] if the lock was not revoked, or if the nodes have not confirmed its end.
@@ -267,9 +269,9 @@ impl Locks {
         }
     }
 
-    /// Stops acquiring, and waits until all guards are dropped and all releases are done, but at most for
-    /// `timeout`. It gives a node half a second and a few round trips to reconnect, from its first failed request or
-    /// probe. After that it does not wait for a minority of nodes.
+    /// Stops acquiring, and waits until all guards are dropped and all releases are done, but for at most
+    /// `timeout`. It gives a node half a second and a few round trips to reconnect, from its first failed
+    /// request or probe. After that it does not wait for a minority of nodes.
     ///
     /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
     /// That includes acquisitions in flight: their grants are released, even if their futures are not polled.
@@ -284,8 +286,8 @@ impl Locks {
     /// The future of the work is dropped after its [`grace`](crate::Election::grace), however long `timeout` is.
     /// Holders of ordinary locks are not told to stop, so cancel their endless work first.
     ///
-    /// This applies to all clones and cannot be undone. Cancel safe: after a dropped future acquiring stays
-    /// off, and open guards are still renewed.
+    /// This applies to all clones and cannot be undone. Cancel safe: if the future is dropped, acquiring
+    /// stays disabled, and open guards are still renewed.
     pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
         if self.core.driver.is_forked() {
             // Everything that is open belongs to the parent.
@@ -363,8 +365,8 @@ impl fmt::Debug for Locks {
 pub struct ShutdownReport {
     /// Locks whose guard or [work token](crate::Working) was not dropped. They expire on the nodes.
     pub open_guards: usize,
-    /// Releases that a quorum, or a node that is up, has yet to confirm. They go on in the background, and the
-    /// locks expire at the latest with their TTL.
+    /// Releases that a quorum, or a node that is up, has yet to confirm. They continue in the background, and
+    /// the locks expire after their TTL at the latest.
     pub unsettled: usize,
     /// Locks that were not kept until their [work tokens](crate::Working) were dropped, so that their work may
     /// overlap with the next holder.

@@ -10,7 +10,7 @@ use crate::engine::hold::work::{Origin, Work};
 use crate::id::{Instant, LockName};
 use crate::protocol::LostReason;
 
-/// Marks work that runs under a lock, in another thread or task. From [`Held::working`] or
+/// Marks work that runs under a lock, in another thread or task. Created by [`Held::working`] or
 /// [`Term::working`](crate::Term::working).
 ///
 /// Dropping a future does not stop a thread or task that it has spawned. Move a token there, and bind it to a name:
@@ -52,7 +52,7 @@ use crate::protocol::LostReason;
 /// * **The lock is renewed, and neither released nor handed off.** The guard may be dropped or released, and `run`
 ///   may return or be cancelled. None of them waits for the token. The last token releases the lock in the background.
 ///   After [`let_expire`](crate::LockGuard::let_expire), it leaves the lock to expire instead.
-/// * [`Locks::shutdown`](crate::Locks::shutdown) waits for it and counts it as an open guard, also after a loss.
+/// * [`Locks::shutdown`](crate::Locks::shutdown) waits for it and counts it as an open guard, even after a loss.
 /// * After a loss, its keys stay on the nodes until they expire.
 /// * A leadership has [further rules](crate::Term::working).
 ///
@@ -75,7 +75,7 @@ pub struct Working {
 
 impl Held {
     /// Returns a token that keeps the lock while work runs in another thread or task: see [`Working`].
-    /// Returns `None` once the lock is lost or released. The work must not begin then.
+    /// Returns `None` once the lock is lost or released. The work must not start in that case.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
     #[track_caller]
     pub fn working(&self) -> Option<Working> {

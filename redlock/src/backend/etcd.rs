@@ -1,4 +1,4 @@
-//! etcd, one ensemble as a node.
+//! The etcd backend, in which one ensemble is one node.
 //!
 //! A lock is a key with an owner token, on a lease. Every operation is one transaction; those that take time
 //! also need a lease. This backend decides which member is tried, and which leases are revoked. It does not
@@ -66,20 +66,22 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One etcd ensemble (3.4 or later) as a node.
 ///
-/// The node connects at its start and stays connected. The member that replied last is tried first. If it
-/// does not reply within a few usual round trips (12 to 250 ms, and a fifth of the request's time at most),
-/// the other members are tried as well. So a member that hangs costs one request a fraction of its time. A
-/// member that fails, or reports that it cannot serve, is left alone for growing, random times of at most 2 s
-/// while there are others. All reads are linearizable.
+/// The node connects at startup and stays connected. The member that replied last is tried first. If it does
+/// not reply within a few usual round trips (12 to 250 ms, and a fifth of the request's time at most), the
+/// other members are tried as well. A hung member therefore costs one request a fraction of its time. A
+/// member that fails, or reports that it cannot serve, is avoided with a randomised backoff of at most 2 s,
+/// as long as there are others. All reads are linearizable.
 ///
-/// A connection that stays silent for about a second is replaced, as after the restart of a gateway. The node tests
-/// it with gRPC's health check while a request waits, and otherwise every 5 s. That needs no login.
+/// A connection that stays silent for about a second is replaced, as after the restart of a gateway. The node
+/// tests it with gRPC's health check while a request waits, and otherwise every 5 s. That does not require a
+/// login.
 ///
 /// # One cluster
-/// All addresses must lead to one cluster, and the node compares them. It leaves out a stray address if a majority
-/// agrees. After any other contradiction, requests fail as [`Foreign`](crate::node::NodeErrorKind::Foreign).
-/// Independent servers can have equal ids. So addresses that do not show different members of one list are compared
-/// by a lease without keys, which expires after about 80 s.
+/// All addresses must lead to one cluster, and the node compares them. It ignores a stray address if a
+/// majority agrees. After any other contradiction, requests fail as
+/// [`Foreign`](crate::node::NodeErrorKind::Foreign). Independent servers can have identical ids, so addresses
+/// that do not show different members of one list are compared by a lease without keys, which expires after
+/// about 80 s.
 ///
 /// # Lost data
 /// A node that finds another cluster, or a lower revision than before, refuses new locks for `maxExpiration`. One that
@@ -97,22 +99,21 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// * Without a majority or a leader, nothing is granted, extended or released. A holder keeps its lock within
 ///   the TTL. An election takes etcd 1 to 2 s by default, so a TTL below 5 s may not outlast one.
 /// * A request that the ensemble runs late ends with the lease that it was made for. The lease of an
-///   acquisition that failed or was given up is revoked in the background, for up to half a minute. A lease
+///   acquisition that failed or was abandoned is revoked in the background, for up to half a minute. A lease
 ///   that cannot be revoked ends with its TTL.
-/// * Every request is given up at its deadline, or after the node timeout and at least 2 s.
+/// * Every request times out at its deadline, or after the node timeout and at least 2 s.
 /// * A request that nobody waits for any more still takes effect, until its release or the end of its TTL.
 ///
 /// # Fencing
-/// The counter of a name is a second key, which the granting transaction raises. etcd reports no time, so
-/// counters follow the **clients' wall clocks**. A counter is kept for `fencingRetention` beyond the lock's
-/// TTL and its own lead. Counters share leases: each client makes a new one after a minute or 256 uses.
-/// Their ids have bit 62 set.
-/// While a counter is kept, tokens rise whatever the clocks show. After that a token may be smaller than an
-/// earlier one, unless the wall clocks of all clients are within `fencingRetention` (10 minutes) of each
-/// other.
+/// The counter of a name is a second key, which the granting transaction raises. etcd does not report the
+/// time, so counters follow the **clients' wall clocks**. A counter is kept for `fencingRetention` beyond the
+/// lock's TTL and its own lead. Counters share leases: each client makes a new one after a minute or 256
+/// uses. Their ids have bit 62 set. While a counter is kept, tokens increase whatever the clocks show. After
+/// that a token may be smaller than an earlier one, unless the wall clocks of all clients are within
+/// `fencingRetention` (10 minutes) of each other.
 ///
 /// # Costs
-/// | operation | requests that wait for each other | in the background |
+/// | operation | sequential requests | in the background |
 /// |---|---|---|
 /// | acquire | lease, transaction | now and then a lease that counters share |
 /// | acquire, held by another | read, TTL of the holder's lease; the first time lease and transaction instead of the read | revoke, the first time |
@@ -120,9 +121,9 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// | release | transaction | revoke |
 /// | raise | transaction | |
 ///
-/// All requests except reads write to the disks of a majority. Each lock leaves a few hundred bytes in the history
-/// until it is compacted, and a held lock about 10 MB a day. etcd does not compact by default.
-/// So set `auto-compaction-retention`, to minutes in busy stores.
+/// All requests except reads write to the disks of a majority. Each lock leaves a few hundred bytes in the
+/// history until it is compacted, and a held lock about 10 MB a day. etcd does not compact by default, so set
+/// `auto-compaction-retention`, to minutes in busy stores.
 ///
 /// # Rights
 /// With authentication, the user needs read and write access to two prefixes, and nothing else:
@@ -140,9 +141,9 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// `etcdctl auth enable`.
 ///
 /// # Wake-ups
-/// Waiters are notified when the key of the lock is deleted, also when its lease ends. All of them share one
-/// watch stream. It is opened for the first waiter and closed some seconds after the last. It also works
-/// through `etcd grpc-proxy`. But holders can lose their locks if a member behind that proxy freezes.
+/// Waiters are notified when the key of the lock is deleted, including when its lease expires. All of them
+/// share one watch stream. It is opened for the first waiter and closed a few seconds after the last. It also
+/// works through `etcd grpc-proxy`, but holders can lose their locks if a member behind that proxy freezes.
 pub struct EtcdNode {
     address: Arc<str>,
     shared: Arc<EtcdState>,
@@ -154,7 +155,7 @@ pub struct EtcdNode {
 }
 
 impl EtcdNode {
-    /// Begins to connect. Returns at once; [`Node::probe`] waits for the outcome.
+    /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome.
     ///
     /// # Errors
     /// [`EtcdConfigError`] if the configuration cannot work whatever the servers do: TLS files, limits, features.

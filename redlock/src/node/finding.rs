@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::{Cause, NodeError};
 use crate::id::Readable;
 
-/// How bad a finding is. The order is ascending, so the worst is the greatest.
+/// The severity of a finding. The order is ascending, so the worst is the greatest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
     /// Checked, and as it should be.
@@ -20,7 +20,7 @@ pub enum Severity {
     Unknown,
     /// Locks work, but there is a fault, or a limit is close.
     Warning,
-    /// Locks can get lost, or this server cannot be a node.
+    /// Locks can be lost, or this server cannot be a node.
     Error,
 }
 
@@ -84,7 +84,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// The kinds of findings. `Display` describes the finding in words that follow the address of the node.
+/// The kinds of findings. `Display` describes the finding in a phrase that follows the node's address.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum FindingKind {
@@ -131,7 +131,7 @@ pub enum FindingKind {
         /// The address and version of each node.
         versions: Vec<(Arc<str>, String)>,
     },
-    /// Note: the nodes have different policies for a full memory.
+    /// Note: the nodes have different eviction policies.
     PoliciesDiffer {
         /// The address and `maxmemory-policy` of each node.
         policies: Vec<(Arc<str>, String)>,
@@ -152,7 +152,7 @@ pub enum FindingKind {
         /// The reason.
         error: NodeError,
     },
-    /// Error: the server cannot be a node until somebody changes a setting, here or there.
+    /// Error: the server cannot be a node until somebody changes a setting, in the client or on the server.
     Unusable {
         /// The reason.
         error: NodeError,
@@ -196,7 +196,7 @@ pub enum FindingKind {
         /// The node's persistence.
         persistence: Persistence,
     },
-    /// Warning: the node cannot write to its disk, so it accepts no locks.
+    /// Warning: the node cannot write to its disk, so it does not accept locks.
     DiskFails {
         /// The affected file: `append only file` or `snapshot`.
         file: &'static str,
@@ -256,7 +256,7 @@ pub enum FindingKind {
     },
     /// Warning: there is only one server.
     SingleNode,
-    /// Warning: an even number of nodes tolerates no more failures than one node less.
+    /// Warning: an even number of nodes tolerates no more failures than the next smaller odd number.
     EvenNodes {
         /// The number of nodes.
         nodes: usize,
@@ -294,7 +294,7 @@ pub enum FindingKind {
     },
 }
 
-/// The data that a node keeps over a restart, if that is not everything.
+/// The data that a node keeps across a restart, if that is not everything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Persistence {

@@ -9,12 +9,12 @@ use crate::{Held, Instant, LockState};
 
 /// The health of a candidate, from [`Election::health`](crate::Election::health).
 ///
-/// The value is made for a liveness probe, which restarts the process: [`is_ok`](Health::is_ok) is false only if a
-/// restart can help. A standby is healthy. So is a leader that cannot reach its nodes while its validity lasts,
-/// because it stops by itself. Do not use it as a readiness probe.
+/// The value is intended for a liveness probe, which restarts the process: [`is_ok`](Health::is_ok) is false
+/// only if a restart can help. A standby is healthy. So is a leader that cannot reach its nodes while its
+/// validity lasts, because it stops by itself. Do not use it as a readiness probe.
 ///
 /// Let the probe fail several times, about a second apart, before it restarts the process. At the very end of
-/// a validity the work may just be ending.
+/// the validity, the work may just be ending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Health {
@@ -40,8 +40,8 @@ pub enum Health {
     /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the reason.
     CannotWin,
     /// Unhealthy: the work has sent no heartbeat within
-    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and still leads or is still stuck.
-    /// Or it has stalled in two terms in a row, and has not recovered.
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and still leads or is still
+    /// stuck. Alternatively, it has stalled in two terms in a row, and has not recovered.
     ///
     /// Or [work tokens](crate::Term::working) alone have kept the leadership for a TTL, and neither a
     /// [`grace`](crate::Election::grace) that you have set nor the timeout of a shutdown is running.
@@ -52,7 +52,8 @@ pub enum Health {
     /// Unhealthy: the work of the leader has panicked, and the candidate has not campaigned since.
     /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the message.
     ///
-    /// Or a background task of the client has panicked, or was dropped by its executor. That is permanent.
+    /// This is also returned if a background task of the client has panicked, or was dropped by its executor.
+    /// That is permanent.
     Panicked,
     /// Unhealthy: the future of [`Election::run`](crate::Election::run) was dropped, for example with its task
     /// or runtime, and the candidate has not campaigned since. A candidate that has retired, is not eligible
@@ -83,7 +84,7 @@ impl Health {
 }
 
 impl Election {
-    /// Whether this process is healthy, for a liveness probe. Reads the clock, and contacts no node.
+    /// Whether this process is healthy, for a liveness probe. This only reads the clock, and does not contact any node.
     ///
     /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
     /// back. See [`Health`].
@@ -145,9 +146,9 @@ impl Election {
         self.shared.tokens_stuck_since(now)
     }
 
-    /// Why this candidate cannot win until somebody acts. Contacts no node.
+    /// Why this candidate cannot win until someone intervenes. This does not contact any node.
     ///
-    /// * Too many nodes refuse its login or have other settings, or its own settings are invalid.
+    /// * Too many nodes refuse its login or have different settings, or its own settings are invalid.
     ///   [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they
     ///   accept it again.
     /// * Its work has panicked, or the future of `run` was dropped. This becomes `None` with the next campaign.

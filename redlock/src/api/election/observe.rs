@@ -39,9 +39,10 @@ const MAX_IDLE_NOTIFICATIONS: u32 = 8;
 pub enum Observation {
     /// A majority of nodes names this leader.
     Leader(Leader),
-    /// Nobody leads: no owner has a majority of the nodes, or the owner is no candidate.
+    /// Nobody leads: no owner has a majority of the nodes, or the owner is not a candidate.
     NoLeader,
-    /// No majority of nodes says who leads, or that nobody does. The last known leader may still lead.
+    /// The leader is unknown, because no majority of nodes confirms either a leader or a vacancy. The last
+    /// known leader may still lead.
     Disconnected(Disconnected),
 }
 
@@ -58,7 +59,7 @@ impl Observation {
     }
 }
 
-/// A stream of changes in who leads an election. From [`Election::observe`]. It does not end.
+/// A stream of changes in who leads an election, created by [`Election::observe`]. It never ends.
 /// [`next`](Observer::next) can be used without importing a `Stream` trait.
 ///
 /// An observer contacts the nodes only while it is polled. It holds nothing on them, so dropping it leaves nothing
@@ -100,7 +101,7 @@ pub enum LeaderError {
     /// The name cannot be used.
     #[error(transparent)]
     InvalidName(#[from] InvalidName),
-    /// No majority of nodes says who leads, or that nobody does.
+    /// The leader is unknown, because no majority of nodes confirms either a leader or a vacancy.
     #[error(transparent)]
     Disconnected(#[from] Disconnected),
 }
@@ -110,9 +111,9 @@ debug_as_message!(LeaderError);
 impl Election {
     /// The current leader, on which a majority of nodes agrees. `None` if nobody leads.
     ///
-    /// Queries every node, as [`Locks::look`] does, and asks again if the replies meet a change of leader. A
-    /// node that hangs is waited for only if its reply matters. The result may be outdated when it is
-    /// returned. A leader that has just died is still named until its lock has expired on the nodes.
+    /// Queries every node, as [`Locks::look`] does, and asks again if the replies overlap with a change of
+    /// leader. A node that hangs is waited for only if its reply matters. The result may be outdated when it
+    /// is returned. A leader that has just died is still reported until its lock has expired on the nodes.
     ///
     /// Cancel safe: it changes nothing.
     ///
@@ -162,7 +163,7 @@ impl Election {
     /// election, the later ones share their queries.
     ///
     /// # Errors
-    /// [`InvalidName`] for a name that no lock can have.
+    /// [`InvalidName`] if the name is not a valid lock name.
     pub fn observe(&self) -> Result<Observer, InvalidName> {
         let name = self.name.clone()?;
         if self.is_forked() {

@@ -5,9 +5,9 @@ use crate::Lock;
 use crate::telemetry::events;
 
 impl Election {
-    /// Lets this candidate go before all waiting candidates with a lower priority. Equals go in the order of their
-    /// arrival. Every `u64` is valid, so a build number or a timestamp fits. The default is 0, which is also the
-    /// priority of earlier versions of this library.
+    /// Gives this candidate precedence over all waiting candidates with a lower priority. Ties are served in
+    /// order of arrival. Every `u64` is valid, so a build number or a timestamp works. The default is 0,
+    /// which is also the priority of earlier versions of this library.
     ///
     /// With the program's version as the priority, a rollout changes the leader once, provided that the first new
     /// replica campaigns before the leader stops:
@@ -19,16 +19,17 @@ impl Election {
     /// # }
     /// ```
     ///
-    /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a leader, and
-    /// [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and campaigns again at once may win
-    /// again. [`run`](Election::run) pauses first, so that the next candidate gets its turn.
+    /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a leader,
+    /// and [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and campaigns again
+    /// immediately may win again. [`run`](Election::run) pauses first, so that the next candidate gets its
+    /// turn.
     ///
-    /// **A leader that has failed goes behind the candidates that wait,** so that a healthy one gets its turn. It
-    /// campaigns with priority 0 after a term that was lost, at risk, revoked or stalled. The same holds if the work
-    /// panics, returns an error or `Break`, or drops its leadership. A leader keeps or
-    /// regains its priority if it calls [`resign`](super::Leadership::resign), returns `Ok` or `Continue`, or steps down by
-    /// [`set_eligible(false)`](Election::set_eligible). Clones share this state.
-    /// A new `Election` does not have it, so campaign again with the same one instead of exiting.
+    /// **A leader that has failed goes behind the waiting candidates,** so that a healthy one gets its turn.
+    /// It campaigns with priority 0 after a term that was lost, at risk, revoked or stalled. The same applies
+    /// if the work panics, returns an error or `Break`, or drops its leadership. A leader keeps or regains
+    /// its priority if it calls [`resign`](super::Leadership::resign), returns `Ok` or `Continue`, or steps
+    /// down by [`set_eligible(false)`](Election::set_eligible). Clones share this state. A new `Election`
+    /// does not have it, so campaign again with the same one instead of exiting.
     ///
     /// It has no effect without that queue: on nodes other than Redis and memory, with `waitQueue = false`, and with a
     /// limit of [retries](crate::LocksBuilder::retries). This call then logs the warning "setting has no effect".
@@ -40,8 +41,8 @@ impl Election {
         self
     }
 
-    /// Why the [priority](Election::priority) of this candidate has no effect, and what to do. `None` if it has one,
-    /// or is 0. Contacts no node.
+    /// Why the [priority](Election::priority) of this candidate has no effect, and what to do. `None` if it
+    /// has one, or is 0. This does not contact any node.
     pub fn why_priority_is_ignored(&self) -> Option<String> {
         self.lock.ignored_priority().map(|ignored| format!("{}; {}", ignored.reason, ignored.advice))
     }

@@ -33,10 +33,10 @@ impl Election {
     ///   without its [priority](Election::priority). The first pause is 0.5 to 1 s. It doubles with each error, up to
     ///   5 to 10 s. It starts over after `Ok`, or after a term of a minute. The candidate stays
     ///   [healthy](Election::health).
-    /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s. So the work
-    ///   is usually an endless loop.
+    /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s. The work
+    ///   is therefore usually an endless loop.
     /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
-    ///   [`grace`](Election::grace) is 1 s by default. To end in good order, await [`Term::stop_requested`].
+    ///   [`grace`](Election::grace) is 1 s by default. To stop gracefully, await [`Term::stop_requested`].
     ///   That default does not limit a [work token](Term::working).
     ///
     /// Returns after [`retire`](Election::retire) or a shutdown. A panic of the work and a dropped future have the
@@ -57,8 +57,8 @@ impl Election {
         self.clone().lead_each_term(work, Some(grace), always_continue::<E>).map(|result| result.map(drop))
     }
 
-    /// Campaigns again and again, and calls `work` for every leadership, until the work ends the loop.
-    /// For work that can fail, use [`keep_running`](Election::keep_running): nobody campaigns after a `Break`.
+    /// Campaigns repeatedly, and calls `work` for every leadership, until the work ends the loop. For work
+    /// that can fail, use [`keep_running`](Election::keep_running): nobody campaigns after a `Break`.
     ///
     /// The work returns [`ControlFlow::Continue`] to resign and campaign again, or [`ControlFlow::Break`] to
     /// end the loop with a value. It should also return when [`Term::stop_requested`] completes. How long it
@@ -73,7 +73,7 @@ impl Election {
     ///   does.
     /// * **A [heartbeat](Election::heartbeat_timeout) is overdue**: the leadership is not renewed. The work has
     ///   as long as when renewals fail, and at most the [`grace`](Election::grace).
-    /// * **The leadership is lost**: the future of the work is dropped at once.
+    /// * **The leadership is lost**: the future of the work is dropped immediately.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that blocks its thread, or
     /// threads and tasks that the work has spawned. Give each of those a token from [`Term::working`], and let
@@ -82,10 +82,10 @@ impl Election {
     /// before a side effect, and pass [`Term::epoch`] to resources that can refuse an older one.
     ///
     /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown. While no
-    /// quorum of nodes replies, it continues to campaign. It also does while the nodes refuse this
-    /// candidate, but [`health`](Election::health) then reports that.
+    /// quorum of nodes replies, it continues to campaign. It also keeps campaigning while the nodes refuse
+    /// this candidate, but [`health`](Election::health) then reports that.
     ///
-    /// If the work panics, the leadership is resigned, and the panic goes on to the caller.
+    /// If the work panics, the leadership is resigned, and the panic propagates to the caller.
     /// [`health`](Election::health) is unhealthy after a panic or an error, until the election runs again.
     ///
     /// ```

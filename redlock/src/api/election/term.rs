@@ -146,12 +146,12 @@ impl Term {
         &self.candidate
     }
 
-    /// When it was won, on this machine's clock that also counts suspend time.
+    /// When it was won, on a local clock that includes suspend time.
     pub fn since(&self) -> Instant {
         self.held.acquired_at()
     }
 
-    /// Until when the leader may act. Each renewal moves this time forward; see [`Held::valid_until`].
+    /// The time until which the leader may act. Each renewal moves this time forward; see [`Held::valid_until`].
     pub fn valid_until(&self) -> Instant {
         self.held.valid_until()
     }
@@ -200,12 +200,12 @@ impl Term {
         self.record_risk();
     }
 
-    /// Reports that the work makes progress; see
+    /// Reports that the work is making progress; see
     /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). It does nothing without that
     /// setting. It only reads the clock, so any thread can call it, as often as it likes.
     ///
-    /// Call it from the loop that does the work, also while that is idle. A separate timer would go on when
-    /// the work hangs. A late heartbeat does not save the term, but lets the candidate campaign again.
+    /// Call it from the loop that does the work, even while it is idle. A separate timer would keep firing
+    /// when the work hangs. A late heartbeat does not save the term, but lets the candidate campaign again.
     pub fn heartbeat(&self) {
         if let Some(heartbeat) = &self.heartbeat
             && !self.is_forked()
@@ -338,12 +338,12 @@ impl Term {
         }
     }
 
-    /// Publishes a value, usually an address, for everybody who asks for the leader or observes the election.
+    /// Publishes a value, usually an address, to anyone who asks for the leader or observes the election.
     /// This takes one round to the nodes. The value is stored there unencrypted until it is replaced or the
     /// leadership ends.
     ///
-    /// Cancel safe: after a dropped future some nodes may show the new value; all of them do after the next
-    /// renewal. Concurrent calls are carried out one after the other.
+    /// Cancel safe: if the future is dropped, some nodes may show the new value; all of them do after the
+    /// next renewal. Concurrent calls are carried out one after the other.
     ///
     /// # Errors
     /// [`ProclaimError::TooLong`]: nothing has changed. [`ProclaimError::Extend`]: the candidate does not

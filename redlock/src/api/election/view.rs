@@ -37,7 +37,7 @@ impl fmt::Display for Leader {
     }
 }
 
-/// No majority of nodes says who leads, or that nobody does.
+/// The leader is unknown, because no majority of nodes confirms either a leader or a vacancy.
 #[derive(Clone, thiserror::Error)]
 #[error("the leader is unknown: no majority of nodes confirms one{}", Failures(view))]
 #[non_exhaustive]

@@ -7,8 +7,9 @@ use crate::Working;
 use crate::telemetry::events;
 
 impl Term {
-    /// Returns a token that keeps the leadership while work runs in another thread or task: see [`Working`]. Returns
-    /// `None` once the leadership has ended, or is not renewed after a stall or the grace. The work must not begin then.
+    /// Returns a token that keeps the leadership while work runs in another thread or task: see [`Working`].
+    /// Returns `None` once the leadership has ended, or is not renewed after a stall or the grace. The work
+    /// must not start in that case.
     ///
     /// A token can outlast the future of the work, or the [`Leadership`](crate::Leadership). Until it is dropped:
     ///

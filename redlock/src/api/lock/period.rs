@@ -22,8 +22,8 @@ impl Lock {
     /// Ends the period of [`once_per`](Lock::once_per), so that a failed job can run again. Returns the period,
     /// or `None` if the job was due anyway. A quorum of nodes is enough.
     ///
-    /// Takes the lock, and waits for it as [`acquire`](Lock::acquire) does. So release your own guard first, or
-    /// use [`give_back_period`](crate::Held::give_back_period).
+    /// Takes the lock, and waits for it as [`acquire`](Lock::acquire) does, so release your own guard first,
+    /// or use [`give_back_period`](crate::Held::give_back_period).
     ///
     /// # Errors
     /// As [`acquire`](Lock::acquire). After [`AcquireError::Unavailable`] or a dropped future, the reset may

@@ -47,10 +47,10 @@ impl Lock {
     /// the tighter limits. Equal names on different `Locks` are different locks, as in
     /// [`acquire_each`](Lock::acquire_each).
     ///
-    /// Busy locks are waited for in the order of their names, whatever order they are given in, so two callers
-    /// cannot deadlock. Free locks are acquired together, unless one has [`retries`](Lock::retries) or a wait limit of zero.
-    /// Locks that are held already are renewed while the next one is waited for. Limits
-    /// apply to each lock separately. If one is lost meanwhile, all are acquired again.
+    /// Busy locks are waited for in the order of their names, whatever order they are given in, so two
+    /// callers cannot deadlock. Free locks are acquired together, unless one has [`retries`](Lock::retries)
+    /// or a wait limit of zero. Locks that are already held are renewed while the next one is waited for.
+    /// Limits apply to each lock separately. If one is lost meanwhile, all are acquired again.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
@@ -79,29 +79,30 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// Busy locks are waited for in the order of their names, compared byte by byte, whatever the order of the
-    /// arguments. [`acquire_all`](Lock::acquire_all) uses the same order, so two callers cannot deadlock.
-    /// The first lock takes one round, and the others share the next, as far as the nodes have capacity. While one lock
-    /// is waited for, no later one is held. If a lock has [`retries`](Lock::retries) or a wait limit of zero, the call
-    /// acquires one lock after the other, so that it makes no additional attempt.
+    /// Busy locks are waited for in the order of their names, compared byte by byte, whatever the order of
+    /// the arguments. [`acquire_all`](Lock::acquire_all) uses the same order, so two callers cannot deadlock.
+    /// The first lock takes one round, and the others share the next, as far as the nodes have capacity.
+    /// While one lock is waited for, no later one is held. If a lock has [`retries`](Lock::retries) or a wait
+    /// limit of zero, the call acquires the locks one at a time, to avoid additional attempts.
     ///
     /// Equal names on different [`Locks`](crate::Locks) are different locks. They are acquired in the order
-    /// of their nodes' addresses, so all clients must write these addresses alike. `Locks` whose nodes have
-    /// the same addresses count as one here, even with different prefixes.
+    /// of their nodes' addresses, so all clients must write these addresses identically. `Locks` whose nodes
+    /// have the same addresses count as one here, even with different prefixes.
     ///
     /// The shortest [`wait_at_most`](Lock::wait_at_most) of the locks limits the whole call;
-    /// [`retries`](Lock::retries) count for each lock. Locks that are held already are renewed while the next
-    /// one is waited for. If one is lost meanwhile, all are acquired anew.
+    /// [`retries`](Lock::retries) count for each lock. Locks that are already held are renewed while the next
+    /// one is waited for. If one is lost meanwhile, all are acquired again.
     /// [`hold_at_least`](Lock::hold_at_least), [`renew_at_most`](Lock::renew_at_most) and
-    /// [`once_per`](Lock::once_per) count from the end of the whole wait. The rounds that store them follow the wait,
-    /// so its limit does not end them.
+    /// [`once_per`](Lock::once_per) count from the end of the whole wait. The rounds that store them follow
+    /// the wait, so its limit does not end them.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
     /// # Errors
-    /// [`AcquireError::DuplicateName`] if a lock is given twice; none is held then. Otherwise the first
-    /// error of [`acquire`](Lock::acquire); the locks that were acquired before it are released in the
-    /// background. If rivals for one lock have used up the wait limit, [`AcquireError::Busy`] names that lock.
+    /// [`AcquireError::DuplicateName`] if a lock is given twice; no lock is held in that case. Otherwise the
+    /// first error of [`acquire`](Lock::acquire); the locks that were acquired before it are released in the
+    /// background. If contention for one lock has used up the wait limit, [`AcquireError::Busy`] names that
+    /// lock.
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
         let locks: Vec<Self> = locks.into_iter().collect();
         Ok(into_collection::<S, _>(acquire_each(&locks).await?))

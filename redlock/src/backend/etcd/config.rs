@@ -35,18 +35,18 @@ pub struct EtcdConfig {
 impl EtcdConfig {
     /// The longest prefix, in bytes.
     pub const MAX_PREFIX: usize = 64;
-    /// The prefix unless another is set.
+    /// The default prefix.
     pub const DEFAULT_PREFIX: &'static str = "redlock";
-    /// The port unless another is set.
+    /// The default port.
     pub const DEFAULT_PORT: u16 = 2379;
-    /// How long each step of connecting may take unless another time is set.
+    /// The default timeout for each connection step.
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = DEFAULT_CONNECT_TIMEOUT;
 
-    /// Names an ensemble by its members, each `host[:port]`, with defaults for everything else. Give all
-    /// members: one that is not named is not tried when the others fail. This uses no network.
+    /// Configures an ensemble from its members, each `host[:port]`, with defaults for everything else. List
+    /// all members: one that is not listed is not tried when the others fail. This does not use the network.
     ///
     /// # Errors
-    /// [`EtcdConfigError`] if there is none, one is given twice, or one is no address.
+    /// [`EtcdConfigError`] if the list is empty, or contains a duplicate or invalid address.
     pub fn new(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, EtcdConfigError> {
         let endpoints = typos::without_last_comma(endpoints);
         let endpoints = Endpoint::parse_list(endpoints, Self::DEFAULT_PORT).map_err(|error| match error {
@@ -63,8 +63,8 @@ impl EtcdConfig {
         })
     }
 
-    /// Reads `etcd://[user:password@]host[:port],host2[:port]...`; `etcds://` for TLS, with the platform's roots unless
-    /// [`tls`](Self::tls) says otherwise. User and password are percent-decoded.
+    /// Parses `etcd://[user:password@]host[:port],host2[:port]...`; `etcds://` for TLS, with the platform's
+    /// roots unless [`tls`](Self::tls) says otherwise. User and password are percent-decoded.
     ///
     /// # Errors
     /// [`EtcdConfigError`]; it never repeats the URL, which may hold a password.
@@ -72,8 +72,9 @@ impl EtcdConfig {
         url::parse(url)
     }
 
-    /// The keys of locks are `prefix:name`, or `name` where it is empty. At most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
-    /// Prefix `a` with name `b:c` is the same key as prefix `a:b` with name `c`.
+    /// The keys of locks are `prefix:name`, or `name` if the prefix is empty. At most
+    /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes. Prefix `a` with name `b:c` is the same key as prefix `a:b`
+    /// with name `c`.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
@@ -86,7 +87,7 @@ impl EtcdConfig {
         self
     }
 
-    /// The user's password. It appears in no error message and in no log.
+    /// The user's password. It never appears in error messages or logs.
     #[must_use]
     pub fn password(mut self, password: impl Into<String>) -> Self {
         self.access.login.password = Some(Password::Text(password.into()));
@@ -99,14 +100,14 @@ impl EtcdConfig {
         self.username(user).password(password)
     }
 
-    /// Speaks TLS, with these files. Needs the cargo feature `tls`, or [another for TLS](crate#tls).
+    /// Enables TLS with these files. Needs the cargo feature `tls`, or [another TLS feature](crate#tls).
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);
         self
     }
 
-    /// Sets the timeout of each step of connecting (2 s); see
+    /// Sets the timeout for each connection step (2 s by default); see
     /// [`LocksBuilder::connect_timeout`](crate::LocksBuilder::connect_timeout).
     #[must_use]
     pub fn connect_timeout(mut self, limit: Duration) -> Self {
@@ -149,10 +150,10 @@ impl fmt::Debug for EtcdConfig {
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EtcdConfigError {
-    /// The URL does not begin with a scheme of etcd.
+    /// The URL does not begin with an etcd scheme.
     #[error("expected a URL such as etcd://host:2379,host2:2379, or etcds:// for TLS")]
     Scheme,
-    /// The URL has something behind the endpoints.
+    /// The URL has extra text after the endpoints.
     #[error(
         "the URL has a {part}; expected etcd://[user:password@]host[:port],... alone (percent-encode \
          special characters in a password)"
@@ -161,7 +162,7 @@ pub enum EtcdConfigError {
         /// The unexpected part.
         part: &'static str,
     },
-    /// The URL has a character that no URL has.
+    /// The URL contains an invalid character.
     #[error("the URL has a control character")]
     ControlCharacter,
     /// Percent-encoding that is not UTF-8.
@@ -197,10 +198,10 @@ pub enum EtcdConfigError {
         /// Its length in bytes.
         len: usize,
     },
-    /// No connection can be made in no time.
+    /// The connect timeout is zero.
     #[error("a connect timeout of zero lets no connection succeed; give at least some milliseconds")]
     ZeroConnectTimeout,
-    /// TLS is requested, and not there.
+    /// TLS was requested, but this build does not support it.
     #[error(
         "TLS is configured, but this program was built without the cargo feature `tls` of redlock-quorum"
     )]

@@ -16,8 +16,8 @@ use crate::telemetry::events;
 const COLUMN: usize = 9;
 
 /// The findings of preflight. `Display` formats it for a terminal: the worst findings first, the good ones
-/// last, and equal findings on several nodes in one paragraph. The text contains no password and no control
-/// character.
+/// last, and identical findings on several nodes in one paragraph. The text never contains passwords or
+/// control characters.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Report {
@@ -79,7 +79,7 @@ impl Report {
         Self { restart_costs, ..self }
     }
 
-    /// The cost of a restart of each node, in the order of the nodes.
+    /// The impact of restarting each node, in the order of the nodes.
     pub fn restart_costs(&self) -> &[RestartCost] {
         &self.restart_costs
     }
