@@ -23,4 +23,4 @@ pub(crate) mod voting;
 
 pub(crate) use driver::{Driver, IndexedReply, vote_of};
 pub(crate) use voting::checked_processes::{CheckState, Probed};
-pub(crate) use voting::replies::{QueryValidator, RejectedReply};
+pub(crate) use voting::replies::{QueryValidator, RejectedReply, ReplyStatus, count_validated};

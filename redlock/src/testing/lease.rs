@@ -8,6 +8,7 @@ use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::lease::{self, LeaseMachine, Length, Outcome, Terms};
 use crate::protocol::safety::session::{Conclusion, KeyEffect, RoundId, VoteEvent};
+use crate::protocol::safety::validation::Validated;
 use crate::protocol::{DriftFactor, LostReason, Quorum, Vote};
 
 /// One owner token, from its first request until no caller has it.
@@ -109,9 +110,11 @@ impl Lease {
             Event::TimedOut { round, node, deadline } => {
                 self.vote(round, node, Vote::Unknown, None, Some(KeyEffect::Unknown { until: deadline }))
             }
-            Event::Raised { node, counter } => {
-                lease::Event::Raised { round: self.rounds[0], node, counter: Some(counter) }
-            }
+            Event::Raised { node, counter } => lease::Event::Raised {
+                round: self.rounds[0],
+                node,
+                counter: Some(Validated::assumed(counter)),
+            },
             Event::Revoked => lease::Event::Lose(LostReason::Revoked),
             Event::Conclude => lease::Event::Conclude { round: self.last_round(), may_acquire: true },
             Event::Cancel => lease::Event::Cancel(self.last_round()),
@@ -138,6 +141,8 @@ impl Lease {
         key_effect: Option<KeyEffect>,
     ) -> lease::Event {
         let round = self.rounds[round];
+        let vote = Some(Validated::assumed(vote));
+        let counter = counter.map(Validated::assumed);
         lease::Event::Vote(VoteEvent { round, node, vote, counter, is_writers_counter: false, key_effect })
     }
 

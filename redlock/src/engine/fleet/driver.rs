@@ -276,16 +276,15 @@ impl Drop for Driver {
 }
 
 /// The vote in a node's reply.
-pub(crate) fn vote_of(reply: &Result<Reply, NodeError>) -> Vote {
+pub(crate) fn vote_of(reply: &Reply) -> Vote {
     match reply {
-        Ok(Reply::Granted(_)) => Vote::Granted,
-        Ok(Reply::Refused(refusal)) => match refusal.reason {
+        Reply::Granted(_) => Vote::Granted,
+        Reply::Refused(refusal) => match refusal.reason {
             RefusalReason::Held => Vote::Taken,
             RefusalReason::Missing | RefusalReason::Exhausted | RefusalReason::Queued => Vote::NotGranted,
             // These refusals do not show whether the name has an owner.
             RefusalReason::Stale | RefusalReason::Quarantined => Vote::Unknown,
         },
-        Err(_) => Vote::Unknown,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Driver, IndexedReply};
 use crate::id::{Instant, LockName};
+use crate::protocol::safety::validation::Validated;
 use crate::telemetry::rounds;
 
 /// The outcome on a node that got no request.
@@ -43,14 +44,14 @@ impl Driver {
         operation: &str,
         started: Option<Instant>,
         is_complete: bool,
-        replies: &[IndexedReply<()>],
+        replies: &[IndexedReply<Validated>],
     ) {
         let Some(started) = started else { return };
         let verdict = if is_complete { "listed" } else { "unavailable" };
 
         let round = RoundSummary { lock: None, operation, verdict, started };
         self.log_round(round, &|node| {
-            describe_reply(replies, node, |()| "listed".to_owned()).unwrap_or_else(|| NO_REPLY_YET.to_owned())
+            describe_reply(replies, node, |_| "listed".to_owned()).unwrap_or_else(|| NO_REPLY_YET.to_owned())
         });
     }
 }

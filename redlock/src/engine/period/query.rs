@@ -147,7 +147,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
 
     // The deadline is set only when enough lists count.
     let is_complete = deadline.is_some();
-    validator.validate(&mut replies);
+    let replies = validator.validate(replies);
     driver.log_list("list periods", started, is_complete, &replies);
     if !is_complete {
         let nodes = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();

@@ -8,19 +8,19 @@ use futures::future::BoxFuture;
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary, describe_reply};
-use crate::engine::fleet::{Driver, IndexedReply};
+use crate::engine::fleet::{Driver, IndexedReply, count_validated};
 use crate::id::{Instant, LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodWrite};
 use crate::protocol::RequestKind;
 use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
-use crate::protocol::safety::validation::Purpose;
+use crate::protocol::safety::validation::{Purpose, Validated};
 use crate::telemetry::rounded;
 
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 
 /// The record that each node has after a request, in order of arrival.
-type Replies = Vec<IndexedReply<Option<PeriodRecord>>>;
+type Replies = Vec<IndexedReply<Validated<Option<PeriodRecord>>>>;
 
 /// The records that a name can refer to.
 #[derive(Debug, Clone, Copy)]
@@ -89,7 +89,10 @@ impl Register {
     ) -> Result<(Reading, Vec<(usize, NodeError)>), NoQuorum> {
         let replies = self.run_until_quorum(None, awaited).await;
 
-        let records = replies.iter().filter_map(|(node, reply)| Some((*node, reply.clone().ok()?))).collect();
+        let records = replies
+            .iter()
+            .filter_map(|(node, reply)| Some((*node, reply.clone().ok()?.into_inner())))
+            .collect();
         let reading = Reading::new(records, self.driver.quorum, self.now(), self.driver.protections);
         let Some(reading) = reading else { return Err(self.no_quorum(replies)) };
 
@@ -126,7 +129,7 @@ impl Register {
     ) -> Result<(), NoQuorum> {
         for (node, reply) in &mut replies {
             let Ok(stored) = reply else { continue };
-            if stored.as_ref().is_some_and(&is_expected) {
+            if stored.get().as_ref().is_some_and(&is_expected) {
                 continue;
             }
 
@@ -192,12 +195,12 @@ impl Register {
 
             let started = driver.time_round();
             let calls: Vec<_> = nodes.iter().map(|&node| (node, self.call(node, request.clone()))).collect();
-            let mut replies = driver
+            let replies = driver
                 .dispatch_until(&self.name, self.kind, calls.into_iter(), self.timeout, |replies| {
                     have_all_ended(awaited, replies) && validator.has_quorum(replies)
                 })
                 .await;
-            validator.validate(&mut replies);
+            let replies = validator.validate(replies);
 
             if let Some(started) = started {
                 self.log_round(started, nodes, record, &replies);
@@ -231,7 +234,7 @@ impl Register {
         let round = RoundSummary { lock: Some(&self.name), operation, verdict, started };
         self.driver.log_round(round, &|node| {
             let absence = if recipients.contains(&node) { NO_REPLY_YET } else { NOT_SENT };
-            describe_reply(replies, node, |stored| self.describe_record(stored.as_ref(), written))
+            describe_reply(replies, node, |stored| self.describe_record(stored.get().as_ref(), written))
                 .unwrap_or_else(|| absence.to_owned())
         });
     }
@@ -248,9 +251,8 @@ impl Register {
         }
     }
 
-    fn has_quorum(&self, replies: &[IndexedReply<Option<PeriodRecord>>]) -> bool {
-        let succeeded = replies.iter().filter(|(_, reply)| reply.is_ok());
-        is_quorum(succeeded.count(), self.driver.quorum, &self.driver.protections)
+    fn has_quorum(&self, replies: &Replies) -> bool {
+        is_quorum(count_validated(replies), self.driver.quorum, &self.driver.protections)
     }
 
     /// The error for a failed read or write. Its report shows each successful reply as a grant.

@@ -15,7 +15,7 @@ use futures::future::BoxFuture;
 
 use crate::engine::dispatch::{Rank, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote};
-use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, RejectedReply};
+use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, RejectedReply, ReplyStatus};
 use crate::id::LockName;
 use crate::node::{Inspection, MemoryStatus, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason};
 use crate::protocol::Quorum;
@@ -66,8 +66,8 @@ pub struct NodeView {
     /// not wait for nodes whose reply cannot change the result. They are shown with an error of the kind
     /// [`NodeErrorKind::Timeout`](crate::node::NodeErrorKind::Timeout).
     pub answer: Result<Inspection, NodeError>,
-    /// The reason why its reply does not count.
-    pub(crate) rejected: Option<RejectedReply>,
+    /// Whether its reply counts.
+    pub(crate) status: ReplyStatus,
     /// Whether the inspection has waited for its reply.
     pub(crate) is_awaited: bool,
 }
@@ -112,7 +112,7 @@ impl LockView {
         let nodes = self.nodes.iter().map(|node| NodeReply {
             content: node.reply().map_or(Content::Unknown, content),
             is_held: node.answer.as_ref().is_ok_and(|reply| reply.held),
-            rejection: node.rejected.as_ref().map(|rejected| rejected.rejection),
+            rejection: node.rejected().map(|rejected| rejected.rejection),
             status: node.standing,
         });
         Snapshot { quorum: self.quorum, witnesses: self.witnesses, nodes: nodes.collect() }
@@ -216,13 +216,19 @@ impl NodeView {
     /// The reply, if its keys count.
     /// A node that has lost data, or has a doubtful clock, still shows real keys. It only cannot rule out others.
     fn reply(&self) -> Option<&Inspection> {
-        if let Some(rejected) = &self.rejected
-            && !rejected.rejection.keeps_keys()
-        {
-            return None;
+        match &self.status {
+            ReplyStatus::Accepted(_) => self.answer.as_ref().ok(),
+            ReplyStatus::Rejected(rejected) if rejected.rejection.keeps_keys() => self.answer.as_ref().ok(),
+            ReplyStatus::Rejected(_) | ReplyStatus::Missing => None,
         }
+    }
 
-        self.answer.as_ref().ok()
+    /// The reason why the node's reply does not count, if it has replied.
+    fn rejected(&self) -> Option<&RejectedReply> {
+        match &self.status {
+            ReplyStatus::Rejected(rejected) => Some(rejected),
+            ReplyStatus::Accepted(_) | ReplyStatus::Missing => None,
+        }
     }
 
     /// The reason why this node cannot rule out a holder, if there is one.
@@ -231,7 +237,7 @@ impl NodeView {
             Ok(reply) => reply,
             Err(error) => return Some(error.clone()),
         };
-        if let Some(rejected) = &self.rejected {
+        if let Some(rejected) = self.rejected() {
             return Some(rejected.error.clone());
         }
 
@@ -255,7 +261,7 @@ impl NodeView {
         if let Err(error) = &self.answer {
             return NodeVote::Failed(error.clone());
         }
-        if let Some(rejected) = &self.rejected
+        if let Some(rejected) = self.rejected()
             && !rejected.rejection.keeps_keys()
         {
             return NodeVote::Failed(rejected.error.clone());
@@ -275,7 +281,7 @@ impl NodeView {
 
     /// The time until this node can grant the lock, unless it is renewed. `None` if the reply does not show that.
     pub(crate) fn free_in(&self) -> Option<Duration> {
-        if !self.may_grant() || self.rejected.is_some() {
+        if !self.may_grant() || !self.status.is_accepted() {
             return None;
         }
 
@@ -285,7 +291,7 @@ impl NodeView {
 
     /// Whether nobody has the lock on this node, and the node may grant it.
     fn is_free(&self) -> bool {
-        self.may_grant() && self.rejected.is_none() && self.answer.as_ref().is_ok_and(|reply| !reply.held)
+        self.may_grant() && self.status.is_accepted() && self.answer.as_ref().is_ok_and(|reply| !reply.held)
     }
 }
 
@@ -419,12 +425,13 @@ fn view(
     mut replies: Vec<IndexedReply<Inspection>>,
     validator: &QueryValidator<'_>,
 ) -> LockView {
-    let mut rejections = validator.rejections(&replies);
+    let statuses = validator.statuses(&replies);
     let at = driver.env.wall_micros() / 1_000;
     let is_forked = driver.is_forked();
 
     let mut nodes = Vec::with_capacity(driver.nodes().len());
-    for (index, node) in driver.nodes().iter().enumerate() {
+    for (index, status) in statuses.into_iter().enumerate() {
+        let node = &driver.nodes()[index];
         let address: Arc<str> = node.address().into();
         let position = replies.iter().position(|&(sender, _)| sender == index);
         let answer = match position {
@@ -435,10 +442,9 @@ fn view(
             }
         };
 
-        let rejected = rejections[index].take();
         let is_awaited = position.is_some();
         let standing = if is_forked { MemoryStatus::Unknown } else { node.standing() };
-        nodes.push(NodeView { address, standing, answer, rejected, is_awaited });
+        nodes.push(NodeView { address, standing, answer, status, is_awaited });
     }
 
     LockView {

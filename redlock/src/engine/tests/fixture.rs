@@ -189,11 +189,11 @@ impl Fleet {
 
     /// The client's decision about the reply to an acquire.
     pub(super) fn validate(&self, node: usize, grant: Grant) -> Result<(), Rejection> {
-        let mut reply = Ok(Reply::Granted(grant));
         let mut result = Ok(());
-        self.driver().validate_vote(node, &mut reply, false, |evidence| {
-            result = validate_reply(node, evidence, &mut Servers::default(), &Protections::default());
-            result
+        let reply = self.driver().validate_vote(node, Ok(Reply::Granted(grant)), false, |evidence| {
+            let decision = validate_reply(node, evidence, &mut Servers::default(), &Protections::default());
+            result = decision.map(drop);
+            decision
         });
 
         assert_eq!(reply.is_ok(), result.is_ok(), "a rejected grant becomes an error");

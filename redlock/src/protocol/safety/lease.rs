@@ -19,6 +19,7 @@ mod tests;
 use std::time::Duration;
 
 use super::session::LockSession;
+use super::validation::Validated;
 use crate::id::{FencingToken, Instant, Ttl};
 use crate::protocol::LostReason;
 pub(crate) use event::{Actions, Change, Event, Outcome};
@@ -198,7 +199,9 @@ impl LeaseMachine {
     fn apply(&mut self, event: Event, now: Instant) -> Outcome {
         match event {
             Event::Vote(vote) => self.on_vote(vote, now),
-            Event::Raised { round, node, counter } => self.session.on_raise(round, node, counter),
+            Event::Raised { round, node, counter } => {
+                self.session.on_raise(round, node, counter.map(Validated::into_inner))
+            }
             Event::ReleaseReply { node, reply } => self.session.on_release(node, reply),
             Event::RetryReleases => self.session.retry_releases(),
             Event::Conclude { round, may_acquire } => {

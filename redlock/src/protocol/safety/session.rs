@@ -11,7 +11,7 @@ mod tests;
 
 use std::time::Duration;
 
-use super::validation::{Evidence, Rejection, Servers, validate_reply};
+use super::validation::{Evidence, Rejection, Servers, Validated, validate_reply};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 use crate::protocol::{Fencing, LostReason, NodeMask, Quorum, Vote, VoteTally};
@@ -82,9 +82,10 @@ pub(crate) enum Conclusion {
 pub(crate) struct VoteEvent {
     pub(crate) round: RoundId,
     pub(crate) node: usize,
-    pub(crate) vote: Vote,
+    /// `None` if the request has failed, or its reply does not count.
+    pub(crate) vote: Option<Validated<Vote>>,
     /// The name's fencing counter on that node.
-    pub(crate) counter: Option<u64>,
+    pub(crate) counter: Option<Validated<u64>>,
     /// For a reader's extension: whether the node knows that a writer has stored that counter.
     pub(crate) is_writers_counter: bool,
     /// `None` if the request could not create a key. A grant leaves a key even if its vote does not count.
@@ -172,6 +173,7 @@ impl LockSession {
     /// Records a reply in the node's account, and in its round if that is still open.
     pub(crate) fn on_reply(&mut self, reply: VoteEvent) {
         let VoteEvent { round, node, vote, counter, key_effect, .. } = reply;
+        let vote = vote.map_or(Vote::Unknown, Validated::into_inner);
 
         // A request can create a key after its round has ended, and that key needs a release too.
         let adopts_stragglers = self.protections.adopt_stragglers();
@@ -191,7 +193,7 @@ impl LockSession {
             account.record_grant(self.requested_until);
         }
 
-        self.on_vote(round, node, vote, counter);
+        self.on_vote(round, node, vote, counter.map(Validated::into_inner));
     }
 
     /// Ends a request that could create a key, in the node's account.
@@ -207,7 +209,7 @@ impl LockSession {
         round: RoundId,
         node: usize,
         reply: &Evidence,
-    ) -> Result<(), Rejection> {
+    ) -> Result<Validated, Rejection> {
         let Some(round) = self.rounds.iter_mut().find(|open| open.id == round) else {
             // A round that has ended counts no servers. The other checks still apply.
             return validate_reply(node, reply, &mut Servers::default(), &self.protections);

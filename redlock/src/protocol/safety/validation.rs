@@ -163,13 +163,41 @@ impl Servers {
     }
 }
 
+/// A value from a reply that has passed [`validate_reply`]. Without a value, it is just the proof of that.
+///
+/// Rounds and queries count only this type, and no other module can construct it. Code that skips the validation
+/// therefore does not compile.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Validated<T = ()>(T);
+
+impl<T> Validated<T> {
+    /// Extends the proof to `value`, which must come from the same reply.
+    pub(crate) fn with<U>(&self, value: U) -> Validated<U> {
+        Validated(value)
+    }
+
+    pub(crate) fn get(&self) -> &T {
+        &self.0
+    }
+
+    pub(crate) fn into_inner(self) -> T {
+        self.0
+    }
+
+    /// Skips the validation, for tests and models that make up their replies.
+    #[cfg(any(test, feature = "testing"))]
+    pub(crate) fn assumed(value: T) -> Self {
+        Self(value)
+    }
+}
+
 /// Decides whether the reply of `node` counts, and adds its server to those that were `counted`.
 pub(crate) fn validate_reply(
     node: usize,
     reply: &Evidence,
     counted: &mut Servers,
     protections: &Protections,
-) -> Result<(), Rejection> {
+) -> Result<Validated, Rejection> {
     match &reply.facts {
         Facts::NoValidity => {}
         Facts::Grant(grant) => validate_grant(grant, protections)?,
@@ -191,7 +219,7 @@ pub(crate) fn validate_reply(
         validate_absence(query, protections)?;
     }
 
-    Ok(())
+    Ok(Validated(()))
 }
 
 /// Accepts a grant only from a member whose clock is trusted, and whose process has passed the preflight checks.

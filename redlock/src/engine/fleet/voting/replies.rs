@@ -17,7 +17,7 @@ use crate::node::{Grant, NodeError, NodeErrorKind, Refusal, RefusalReason, Reply
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::validation::{
-    self, Evidence, Facts, GrantFacts, Membership, Purpose, QueryFacts, Rejection, Servers,
+    self, Evidence, Facts, GrantFacts, Membership, Purpose, QueryFacts, Rejection, Servers, Validated,
 };
 use crate::protocol::{Trust, Vote};
 use crate::telemetry::events;
@@ -51,25 +51,26 @@ impl Duplicates {
 }
 
 impl Driver {
-    /// Replaces a vote that does not count with an error. `admit` decides that for the vote's round.
+    /// Returns the vote if it counts, and an error otherwise. `admit` decides that for the vote's round.
     /// The vote also updates the monitor, the flow control and the metrics.
     pub(crate) fn validate_vote(
         &self,
         node: usize,
-        reply: &mut Result<Reply, NodeError>,
+        reply: Result<Reply, NodeError>,
         is_extension: bool,
-        admit: impl FnOnce(&Evidence) -> Result<(), Rejection>,
-    ) {
-        let facts = match reply {
+        admit: impl FnOnce(&Evidence) -> Result<Validated, Rejection>,
+    ) -> Result<Validated<Reply>, NodeError> {
+        let facts = match &reply {
             Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
             // Only a grant can make a lock valid. So other replies need no facts about the process, marker or clock.
             Ok(Reply::Refused(_)) | Err(_) => Facts::NoValidity,
         };
-        let evidence = Evidence { server: self.sender(node, reply), facts };
-        let rejection = admit(&evidence).err();
+        let evidence = Evidence { server: self.sender(node, &reply), facts };
+        let decision = admit(&evidence);
+        let rejection = decision.err();
 
         if let Some(health) = &self.health {
-            health.notify_of_vote(node, reply, rejection);
+            health.notify_of_vote(node, &reply, rejection);
         }
         if let Some(server) = evidence.server {
             self.detect_duplicate(node, server);
@@ -82,21 +83,30 @@ impl Driver {
             self.dispatcher.note_abstention(node);
         }
 
-        if let Some(rejection) = rejection {
-            *reply = Err(self.reject(node, &evidence, rejection));
-        } else if reply.is_ok() {
+        let proof = decision.map_err(|rejection| self.reject_vote(node, &evidence, rejection))?;
+        if reply.is_ok() {
             self.outages.end(node);
         } else if self.dispatcher.must_restore(node) {
             // This node has failed, so the leases need the keys that a slower node has skipped.
             self.restore_leases();
         }
 
+        self.meters.voted(node, &reply);
+        reply.map(|reply| proof.with(reply))
+    }
+
+    /// Returns the error for a vote that does not count, and records it in the metrics.
+    #[cold]
+    fn reject_vote(&self, node: usize, evidence: &Evidence, rejection: Rejection) -> NodeError {
+        let error = self.reject(node, evidence, rejection);
+
         // Other nodes are missing for a comparison, so no alert may blame the clock of this one.
-        if matches!(rejection, Some(Rejection::ClockUnwatched(None))) {
+        if rejection == Rejection::ClockUnwatched(None) {
             self.meters.voted_too_early(node);
         } else {
-            self.meters.voted(node, reply);
+            self.meters.voted(node, &Err(error.clone()));
         }
+        error
     }
 
     /// Logs a node's new server if another address leads to it too. A round may be over before both have replied.
@@ -125,8 +135,10 @@ impl Driver {
 
     /// The server of a reply in a round. A reply that says nothing about the lock stands for no server.
     pub(crate) fn sender(&self, node: usize, reply: &Result<Reply, NodeError>) -> Option<Incarnation> {
+        let reply = reply.as_ref().ok()?;
+
         // The grant's own statement comes first, because the node may have reconnected since.
-        if let Ok(Reply::Granted(grant)) = reply
+        if let Reply::Granted(grant) = reply
             && grant.incarnation.is_some()
         {
             return grant.incarnation;
@@ -201,7 +213,7 @@ impl Driver {
 
                 let probes: Vec<_> =
                     (0..self.nodes.len()).map(|node| (node, self.confirm_marker(node).boxed())).collect();
-                let mut replies = self
+                let replies = self
                     .request_until(probes.into_iter(), timeout, |replies| validator.has_quorum(replies))
                     .await;
                 if validator.has_quorum(&replies) {
@@ -215,7 +227,7 @@ impl Driver {
                 }
 
                 let Some(pause) = pauses.next() else {
-                    validator.validate(&mut replies);
+                    let replies = validator.validate(replies);
                     return Err(replies.into_iter().filter_map(|(_, reply)| reply.err()).collect());
                 };
                 self.env.sleep_until(self.env.now().saturating_add(pause)).await;
@@ -271,29 +283,47 @@ pub(crate) struct RejectedReply {
     pub(crate) error: NodeError,
 }
 
+/// The result of validating one node's reply to a query.
+#[derive(Debug, Clone)]
+pub(crate) enum ReplyStatus {
+    /// The request has failed, or its reply has not arrived.
+    Missing,
+    Rejected(RejectedReply),
+    Accepted(Validated),
+}
+
+impl ReplyStatus {
+    pub(crate) fn is_accepted(&self) -> bool {
+        matches!(self, Self::Accepted(_))
+    }
+}
+
 impl QueryValidator<'_> {
-    /// For each node, why its reply is rejected. `None` if the reply counts, has failed or is missing.
-    pub(crate) fn rejections<T>(&self, replies: &[IndexedReply<T>]) -> Vec<Option<RejectedReply>> {
+    /// Validates the replies, and returns the status of each node in order.
+    pub(crate) fn statuses<T>(&self, replies: &[IndexedReply<T>]) -> Vec<ReplyStatus> {
         let driver = self.driver;
+        let mut statuses = vec![ReplyStatus::Missing; driver.nodes.len()];
         if driver.is_forked() {
-            return vec![None; driver.nodes.len()];
+            return statuses;
         }
 
         let evidence = self.evidence();
 
         // Of two addresses of one server, only the earlier reply counts.
         let mut counted = Servers::default();
-        let mut rejections = vec![None; evidence.len()];
         for node in succeeded(replies) {
-            if let Err(rejection) =
-                validation::validate_reply(node, &evidence[node], &mut counted, &driver.protections)
-            {
-                driver.dispatcher.note_abstention(node);
-                let error = driver.reject(node, &evidence[node], rejection);
-                rejections[node] = Some(RejectedReply { rejection, error });
-            }
+            let decision =
+                validation::validate_reply(node, &evidence[node], &mut counted, &driver.protections);
+            statuses[node] = match decision {
+                Ok(proof) => ReplyStatus::Accepted(proof),
+                Err(rejection) => {
+                    driver.dispatcher.note_abstention(node);
+                    let error = driver.reject(node, &evidence[node], rejection);
+                    ReplyStatus::Rejected(RejectedReply { rejection, error })
+                }
+            };
         }
-        rejections
+        statuses
     }
 
     /// Judges the known markers, and returns the evidence about each node's server.
@@ -331,7 +361,7 @@ impl QueryValidator<'_> {
 
     /// The number of these replies that count.
     pub(crate) fn count<T>(&self, replies: &[IndexedReply<T>]) -> usize {
-        succeeded(replies).count() - self.rejections(replies).iter().flatten().count()
+        self.statuses(replies).iter().filter(|status| status.is_accepted()).count()
     }
 
     /// Whether a node of a second fleet has yet to reply. Only it can show the holders of that fleet.
@@ -348,13 +378,20 @@ impl QueryValidator<'_> {
     }
 
     /// Replaces the replies that do not count with errors.
-    pub(crate) fn validate<T>(&self, replies: &mut [IndexedReply<T>]) {
-        let mut rejections = self.rejections(replies);
+    pub(crate) fn validate<T>(&self, replies: Vec<IndexedReply<T>>) -> Vec<IndexedReply<Validated<T>>> {
+        let statuses = self.statuses(&replies);
+
+        let mut validated = Vec::with_capacity(replies.len());
         for (node, reply) in replies {
-            if let Some(rejected) = rejections[*node].take() {
-                *reply = Err(rejected.error);
-            }
+            let reply = reply.and_then(|reply| match &statuses[node] {
+                ReplyStatus::Accepted(proof) => Ok(proof.with(reply)),
+                ReplyStatus::Rejected(rejected) => Err(rejected.error.clone()),
+                // Only a forked child leaves a reply without a status.
+                ReplyStatus::Missing => Err(self.driver.fork_error(node)),
+            });
+            validated.push((node, reply));
         }
+        validated
     }
 
     /// The number of replies that rule out a holder, whichever node set it has.
@@ -369,7 +406,12 @@ impl QueryValidator<'_> {
     }
 }
 
-/// The nodes whose replies are no errors.
+/// The number of replies that have passed the validation.
+pub(crate) fn count_validated<T>(replies: &[IndexedReply<Validated<T>>]) -> usize {
+    succeeded(replies).count()
+}
+
+/// The nodes whose replies are not errors.
 fn succeeded<T>(replies: &[IndexedReply<T>]) -> impl Iterator<Item = usize> {
     replies.iter().filter(|(_, reply)| reply.is_ok()).map(|&(node, _)| node)
 }

@@ -20,7 +20,7 @@ use crate::node::{
 };
 use crate::protocol::safety::lease::Event;
 use crate::protocol::safety::session::{KeyEffect, NextRequest, ReleaseReply, RoundId, VoteEvent};
-use crate::protocol::safety::validation::{Evidence, Facts, Rejection};
+use crate::protocol::safety::validation::{Evidence, Facts, Rejection, Validated};
 use crate::protocol::{Envelope, LostReason, RequestKind, Sent};
 
 /// The context of an acquire or an extension.
@@ -115,7 +115,7 @@ impl Lease {
         self: &Arc<Self>,
         node: usize,
         request: VoteRequest,
-        mut reply: Result<Reply, NodeError>,
+        reply: Result<Reply, NodeError>,
     ) {
         let VoteRequest { round, creates_until, is_extension } = request;
 
@@ -129,26 +129,27 @@ impl Lease {
         }
 
         // A reply that must not count becomes an error.
-        self.driver.validate_vote(node, &mut reply, is_extension, |evidence| {
-            self.inner().machine.validate_reply(Some(round), node, evidence)
+        let reply = self.driver.validate_vote(node, reply, is_extension, |evidence| {
+            self.inner().machine.validate_vote(round, node, evidence)
         });
+        let counted = reply.as_ref().ok();
 
         // A revocation replaces the key with a tombstone. One of them ends the lease, whatever the other nodes reply.
-        if is_extension && is_revocation(&reply, &self.owner) {
+        if is_extension && counted.is_some_and(|reply| is_revocation(reply, &self.owner)) {
             self.step(Event::Lose(LostReason::Revoked));
         }
 
         let vote = VoteEvent {
             round,
             node,
-            vote: vote_of(&reply),
-            counter: counter_of(&reply),
-            is_writers_counter: matches!(&reply, Ok(Reply::Granted(grant)) if grant.is_writers_counter),
+            vote: counted.map(|reply| reply.with(vote_of(reply.get()))),
+            counter: counted.and_then(counter_of),
+            is_writers_counter: counted.is_some_and(has_writers_counter),
             key_effect,
         };
         let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
         let is_late = self.step_with(Event::Vote(vote), |inner, _| {
-            inner.publish(topic, node, NodeVote::of(reply));
+            inner.publish(topic, node, NodeVote::of(reply.map(Validated::into_inner)));
             inner.machine.session().is_closing()
         });
 
@@ -159,17 +160,20 @@ impl Lease {
     }
 
     /// Validates a reply to a raise, and passes the node's counter to the machine.
-    fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
+    fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, reply: Result<Reply, NodeError>) {
         // The address may lead to another server than at the time of its grant.
         // A raise adds no validity, which still counts from the acquire.
         let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::NoValidity };
-        let result = self.inner().machine.validate_reply(Some(round), node, &evidence);
-        if let Err(rejection) = result {
-            reply = Err(self.driver.reject(node, &evidence, rejection));
-        }
+        let decision = self.inner().machine.validate_vote(round, node, &evidence);
+        let reply = match decision {
+            Ok(proof) => reply.map(|reply| proof.with(reply)),
+            Err(rejection) => Err(self.driver.reject(node, &evidence, rejection)),
+        };
 
+        let counter = reply.as_ref().ok().and_then(counter_of);
+        let reply = reply.map(Validated::into_inner);
         self.log_raise_reply(node, &reply);
-        self.step_with(Event::Raised { round, node, counter: counter_of(&reply) }, |inner, _| {
+        self.step_with(Event::Raised { round, node, counter }, |inner, _| {
             // This replaces the grant: a node that does not store the token is of no use.
             inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
         });
@@ -207,7 +211,7 @@ impl Lease {
         let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::NoValidity };
 
         if was_held {
-            let result = self.inner().machine.validate_reply(None, node, &evidence);
+            let result = self.inner().machine.validate_release(node, &evidence);
             return result.map_err(|rejection| self.driver.reject(node, &evidence, rejection));
         }
 
@@ -299,13 +303,9 @@ fn reply_deadline(sent: &Sent, timeout: Duration, deadline: Option<Instant>) -> 
 }
 
 /// Whether a node refuses an extension because this very owner was revoked there.
-fn is_revocation(reply: &Result<Reply, NodeError>, owner: &OwnerToken) -> bool {
-    match reply {
-        Ok(Reply::Refused(refusal)) => {
-            refusal.owner.is_some_and(|holder| holder.token() == Some(owner.tombstone()))
-        }
-        _ => false,
-    }
+fn is_revocation(reply: &Validated<Reply>, owner: &OwnerToken) -> bool {
+    let Reply::Refused(refusal) = reply.get() else { return false };
+    refusal.owner.is_some_and(|holder| holder.token() == Some(owner.tombstone()))
 }
 
 /// The effect of a request that may create a key until this deadline.
@@ -319,9 +319,12 @@ fn key_effect_of(reply: &Result<Reply, NodeError>, until: Instant) -> KeyEffect 
 }
 
 /// The fencing counter that a grant reports.
-fn counter_of(reply: &Result<Reply, NodeError>) -> Option<u64> {
-    match reply {
-        Ok(Reply::Granted(grant)) => grant.counter,
-        _ => None,
-    }
+fn counter_of(reply: &Validated<Reply>) -> Option<Validated<u64>> {
+    let Reply::Granted(grant) = reply.get() else { return None };
+    Some(reply.with(grant.counter?))
+}
+
+/// Whether a grant reports a counter that a writer has stored.
+fn has_writers_counter(reply: &Validated<Reply>) -> bool {
+    matches!(reply.get(), Reply::Granted(grant) if grant.is_writers_counter)
 }

@@ -9,7 +9,7 @@ use futures::stream::FuturesUnordered;
 
 use super::{LockView, Occupancy, RETRY_PAUSES, inspect_with_retries};
 use crate::engine::fleet::report::in_one_line;
-use crate::engine::fleet::{Driver, IndexedReply, QueryValidator};
+use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, count_validated};
 use crate::id::{LockName, debug_as_message};
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::validation::Purpose;
@@ -61,10 +61,10 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     let validator = driver.query_validator(Purpose::Query);
     let needed = validator.witnesses();
     let started = driver.time_round();
-    let (names, mut replies) = collect_names(driver, &validator, needed).await;
+    let (names, replies) = collect_names(driver, &validator, needed).await;
 
-    validator.validate(&mut replies);
-    let listed = replies.iter().filter(|(_, reply)| reply.is_ok()).count();
+    let replies = validator.validate(replies);
+    let listed = count_validated(&replies);
     driver.log_list("list", started, listed >= needed, &replies);
 
     // A key on some nodes need not be a held lock. A name is dropped only if it certainly has no holder.

@@ -30,7 +30,7 @@ fn describe(node: &NodeView) -> String {
     };
 
     let content = describe_content(reply);
-    match &node.rejected {
+    match node.rejected() {
         Some(rejected) => format!("{content} ({})", rejected.error.message()),
         None => content,
     }

@@ -1,17 +1,18 @@
 use super::*;
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::Description;
-use crate::protocol::safety::validation::Rejection;
+use crate::protocol::safety::validation::{Rejection, Validated};
+
+fn node(answer: Result<Inspection, NodeError>) -> NodeView {
+    let status = match answer {
+        Ok(_) => ReplyStatus::Accepted(Validated::assumed(())),
+        Err(_) => ReplyStatus::Missing,
+    };
+    NodeView { address: "n".into(), standing: MemoryStatus::Unguarded, answer, status, is_awaited: true }
+}
 
 fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
     let quorum = Quorum::majority(replies.len()).unwrap();
-    let node = |reply| NodeView {
-        address: "n".into(),
-        standing: MemoryStatus::Unguarded,
-        answer: reply,
-        rejected: None,
-        is_awaited: true,
-    };
     let nodes = replies.into_iter().map(node).collect();
     LockView {
         name: LockName::new("x").unwrap(),
@@ -37,15 +38,24 @@ fn silent() -> Result<Inspection, NodeError> {
     Err(NodeError::without_effect(&"n".into(), NodeErrorKind::Unreachable, "gone"))
 }
 
-fn rejected(rejection: Rejection) -> Option<RejectedReply> {
-    Some(RejectedReply { rejection, error: silent().unwrap_err() })
+fn rejected(rejection: Rejection) -> ReplyStatus {
+    ReplyStatus::Rejected(RejectedReply { rejection, error: silent().unwrap_err() })
 }
 
 #[test]
 fn void_reply_proves_neither_a_holder_nor_its_absence() {
     for reply in [free(), held(b"a", 1, 1)] {
         let mut view = view(vec![reply.clone(), reply, silent()]);
-        view.nodes[1].rejected = rejected(Rejection::SameServer(0));
+        view.nodes[1].status = rejected(Rejection::SameServer(0));
+        assert_eq!((view.occupancy(), view.is_free()), (Occupancy::Unknown, false));
+    }
+}
+
+#[test]
+fn reply_that_was_not_validated_proves_nothing() {
+    for reply in [free(), held(b"a", 1, 1)] {
+        let mut view = view(vec![reply]);
+        view.nodes[0].status = ReplyStatus::Missing;
         assert_eq!((view.occupancy(), view.is_free()), (Occupancy::Unknown, false));
     }
 }
@@ -107,9 +117,9 @@ fn inspection_ends_when_the_result_is_certain() {
     assert!(settled(vec![a(), b(), held(b"c", 1, 1), free(), no_reply_yet()], 1), "one each, and one free");
     let mut forgetful = view(vec![free(), free(), free(), no_reply_yet(), no_reply_yet()]);
     forgetful.nodes[0].standing = MemoryStatus::Unmarked(None);
-    forgetful.nodes[0].rejected = rejected(Rejection::Forgetful);
+    forgetful.nodes[0].status = rejected(Rejection::Forgetful);
     assert!(!forgetful.is_held_by_nobody() && !forgetful.is_settled(2), "what it forgot may be given back");
-    forgetful.nodes[3].answer = free();
+    forgetful.nodes[3] = node(free());
     assert!(forgetful.is_held_by_nobody() && forgetful.is_settled(1));
 }
 

@@ -6,6 +6,7 @@ use crate::protocol::LostReason;
 use crate::protocol::safety::session::{
     Conclusion, NextRequest, ReleaseEvent, ReleaseReply, RoundId, VoteEvent,
 };
+use crate::protocol::safety::validation::Validated;
 
 /// An input of the lease: a reply of a node, a timer, or an action of a caller.
 #[derive(Debug, Clone, Copy)]
@@ -13,7 +14,7 @@ pub(crate) enum Event {
     /// A node has replied to an acquire or an extension.
     Vote(VoteEvent),
     /// A node has replied to a raise. `counter` is `None` unless it has granted.
-    Raised { round: RoundId, node: usize, counter: Option<u64> },
+    Raised { round: RoundId, node: usize, counter: Option<Validated<u64>> },
     /// A node has replied to a release, or that request has failed.
     ReleaseReply { node: usize, reply: ReleaseReply },
     /// The pause after failed releases is over.

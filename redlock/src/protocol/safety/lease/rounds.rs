@@ -6,7 +6,7 @@ use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest, VoteEvent};
-use crate::protocol::safety::validation::{Evidence, Rejection};
+use crate::protocol::safety::validation::{Evidence, Rejection, Validated};
 use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
 
 /// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.
@@ -150,18 +150,20 @@ impl LeaseMachine {
         Ttl::new(with_delay.max(remaining_min_hold)).unwrap_or(ttl)
     }
 
-    /// Decides whether a reply counts for a round, or for the release if `round` is `None`.
+    /// Decides whether a vote or a raise counts for its round.
     /// The session records the sender, so that a server with two addresses counts only once.
-    pub(crate) fn validate_reply(
+    pub(crate) fn validate_vote(
         &mut self,
-        round: Option<RoundId>,
+        round: RoundId,
         node: usize,
         reply: &Evidence,
-    ) -> Result<(), Rejection> {
-        match round {
-            Some(round) => self.session.validate_vote(round, node, reply),
-            None => self.session.validate_release(node, reply),
-        }
+    ) -> Result<Validated, Rejection> {
+        self.session.validate_vote(round, node, reply)
+    }
+
+    /// Decides whether a reply counts for the outcome of the release.
+    pub(crate) fn validate_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Rejection> {
+        self.session.validate_release(node, reply)
     }
 
     /// Records a vote. One that shows a rival ends the lease, even if its round was cancelled.
@@ -188,7 +190,7 @@ impl LeaseMachine {
 
         // The lease itself stores the last token of its span, whichever hold it has reached.
         let Some(top) = self.top else { return false };
-        vote.counter.is_some_and(|counter| counter > top.get())
+        vote.counter.is_some_and(|counter| *counter.get() > top.get())
     }
 
     /// Takes the result of a round, and moves the lease to the state that follows from it.

@@ -28,7 +28,9 @@ fn at(millis: u64) -> Instant {
 const TOP: u64 = 9;
 
 fn grant_of(round: RoundId, node: usize, key_effect: Option<KeyEffect>) -> VoteEvent {
-    VoteEvent { round, node, vote: Vote::Granted, counter: Some(TOP), is_writers_counter: false, key_effect }
+    let vote = Some(Validated::assumed(Vote::Granted));
+    let counter = Some(Validated::assumed(TOP));
+    VoteEvent { round, node, vote, counter, is_writers_counter: false, key_effect }
 }
 
 /// A lease that was asked for at 0, and whose caller takes the grant at `millis`.

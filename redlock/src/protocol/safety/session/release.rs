@@ -85,7 +85,7 @@ impl LockSession {
     pub(crate) fn validate_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Rejection> {
         // No caller waits for an outcome, so nothing is counted.
         let Some(releases) = &mut self.releases else { return Ok(()) };
-        validate_reply(node, reply, &mut releases.servers, &self.protections)
+        validate_reply(node, reply, &mut releases.servers, &self.protections).map(drop)
     }
 
     /// Records a reply in the node's account, and counts it for the outcome if a caller waits for that.

@@ -29,8 +29,8 @@ fn reply(round: RoundId, node: usize, vote: Vote, key_effect: Option<KeyEffect>)
     VoteEvent {
         round,
         node,
-        vote,
-        counter: (vote == Granted).then_some(9),
+        vote: Some(Validated::assumed(vote)),
+        counter: (vote == Granted).then_some(Validated::assumed(9)),
         is_writers_counter: false,
         key_effect,
     }
@@ -40,7 +40,10 @@ fn reply(round: RoundId, node: usize, vote: Vote, key_effect: Option<KeyEffect>)
 fn granted(counters: &[u64]) -> (LockSession, RoundId) {
     let (mut session, round) = acquiring();
     for (node, &counter) in counters.iter().enumerate() {
-        session.on_reply(VoteEvent { counter: Some(counter), ..reply(round, node, Granted, KEY) });
+        session.on_reply(VoteEvent {
+            counter: Some(Validated::assumed(counter)),
+            ..reply(round, node, Granted, KEY)
+        });
     }
     (session, round)
 }
@@ -158,11 +161,21 @@ fn hopeless_extension_waits_for_the_replies_that_may_show_a_loss() {
 }
 
 #[test]
+fn failed_or_rejected_reply_is_an_unknown_vote() {
+    let (mut rejected, round) = granted(&[9]);
+    let mut unknown = rejected.clone();
+
+    rejected.on_reply(VoteEvent { vote: None, ..reply(round, 1, Unknown, KEY) });
+    unknown.on_reply(reply(round, 1, Unknown, KEY));
+    assert_eq!(rejected, unknown);
+}
+
+#[test]
 fn server_counts_once_in_a_round_and_once_in_the_release() {
     let sender = Evidence { server: Some(Incarnation::new(1)), facts: Facts::NoValidity };
     let once = [Ok(()), Err(Rejection::SameServer(0))];
     let (mut session, round) = acquiring();
-    assert_eq!([0, 1].map(|node| session.validate_vote(round, node, &sender)), once);
+    assert_eq!([0, 1].map(|node| session.validate_vote(round, node, &sender).map(drop)), once);
 
     session.release(at(0));
     assert_eq!([0, 1].map(|node| session.validate_release(node, &sender)), once);

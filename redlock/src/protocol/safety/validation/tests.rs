@@ -35,7 +35,7 @@ fn from(server: u64, purpose: Purpose) -> Evidence {
 
 fn results<const N: usize>(replies: [(usize, Evidence); N]) -> [Result<(), Rejection>; N] {
     let mut counted = Servers::default();
-    replies.map(|(node, reply)| validate_reply(node, &reply, &mut counted, &Protections::default()))
+    replies.map(|(node, reply)| validate_reply(node, &reply, &mut counted, &Protections::default()).map(drop))
 }
 
 fn alone(reply: Evidence) -> Result<(), Rejection> {

@@ -11,7 +11,9 @@ use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, NodeError, NodeErrorKind};
 use crate::protocol::Trust;
-use crate::protocol::safety::validation::{Evidence, Facts, GrantFacts, Purpose, Servers, validate_reply};
+use crate::protocol::safety::validation::{
+    Evidence, Facts, GrantFacts, Purpose, Servers, Validated, validate_reply,
+};
 
 impl NodeHealth {
     /// The nodes that would not grant now, and the state from which their return is predicted. Writes to no node.
@@ -98,7 +100,7 @@ impl NodeHealth {
         index: usize,
         counted: &mut Servers,
         now: Instant,
-    ) -> Result<(), NodeError> {
+    ) -> Result<Validated, NodeError> {
         // Any counter makes the clock's distance count, as it does for a fencing token.
         let node = &*nodes[index];
         let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };

@@ -43,6 +43,7 @@ fn extend(lease: &mut LeaseMachine, length: Length, millis: u64) -> Extension {
 
 /// Ends a round with the vote of the only node.
 fn conclude(lease: &mut LeaseMachine, round: RoundId, vote: Vote, millis: u64) -> Actions {
+    let vote = Some(Validated::assumed(vote));
     apply(lease, Event::Vote(VoteEvent { vote, ..grant_of(round, 0, None) }), millis);
     lease.step(Event::Conclude { round, may_acquire: true }, at(millis))
 }
@@ -110,10 +111,11 @@ fn extension_keeps_the_whole_span_for_a_full_ttl() {
 fn lease_counts_each_server_once() {
     let sender = Evidence { server: Some(Incarnation::new(1)), facts: Facts::NoValidity };
     let (mut lease, Acquire { round, .. }) = acquire(PLAIN, None);
-    assert_eq!(
-        [0, 1].map(|node| lease.validate_reply(Some(round), node, &sender)),
-        [Ok(()), Err(Rejection::SameServer(0))]
-    );
+    let once = [Ok(()), Err(Rejection::SameServer(0))];
+    assert_eq!([0, 1].map(|node| lease.validate_vote(round, node, &sender).map(drop)), once);
+
+    lease.session.release(at(0));
+    assert_eq!([0, 1].map(|node| lease.validate_release(node, &sender)), once);
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn renew(lease: &mut LeaseMachine, incarnation: u64, counter: u64) -> VoteEvent 
     let incarnation = Some(Incarnation::new(incarnation));
     let extension = lease.extend(Length::FullTtl, &[incarnation; 3], DriftFactor::DEFAULT, at(1));
     let key = extension.restore.contains(0).then_some(KeyEffect::Key(incarnation));
-    VoteEvent { counter: Some(counter), ..grant_of(extension.round, 0, key) }
+    VoteEvent { counter: Some(Validated::assumed(counter)), ..grant_of(extension.round, 0, key) }
 }
 
 fn state_after(lease: &mut LeaseMachine, vote: VoteEvent) -> State {
@@ -77,7 +77,7 @@ fn lost_or_rejected_reply_hides_no_rival() {
     for effect in [lost, rejected] {
         let mut lease = held(1, PLAIN);
         let restore = renew(&mut lease, RESTARTED, TOP + 1);
-        let unknown = VoteEvent { vote: Vote::Unknown, counter: None, key_effect: Some(effect), ..restore };
+        let unknown = VoteEvent { vote: None, counter: None, key_effect: Some(effect), ..restore };
         assert_eq!(state_after(&mut lease, unknown), State::Held);
 
         let vote = renew(&mut lease, RESTARTED, TOP + 1);
