@@ -3,7 +3,7 @@
 //! The pure state machines of `protocol` make the decisions. The engine gives them the time and the replies, and carries
 //! out their actions. It locks a machine, steps it and unlocks it. Only then does it send requests and wake tasks.
 //! It reaches stores through the trait `Node`, and clocks, timers and tasks through `Env`. `docs/architecture.md` has a
-//! diagram, and the file for each common change.
+//! diagram, and the file for each common change. [`acquire`] lists the steps of the algorithm.
 //!
 //! # Layers
 //! A module uses only the rows below it. The test `repository::layers` enforces that.
@@ -63,8 +63,8 @@
 //! | type | made from | answers |
 //! |---|---|---|
 //! | `Reply` or `NodeError` | the bytes of the server | What did the node reply? |
-//! | `Evidence` | the reply, and the known state of its server | Does the reply count? If not, `validate_reply` returns a `Rejection` |
-//! | `Vote`, in a `VoteEvent` | the validated reply | Is there a quorum? |
+//! | `Evidence` | the reply, and the known state of its server | Does the reply count? `validate_reply` returns a `Validated` proof, or a `Rejection` |
+//! | `Validated<Vote>`, in a `VoteEvent` | the validated reply | Is there a quorum? |
 //! | `NodeVote`, in a `NodeReport` | the validated reply, or its absence | What does the caller's error show? |
 //! | `AcquireVote` | a `NodeVote` of a failed round | Who is in the way, and how long is the wait? |
 //!

@@ -1,10 +1,37 @@
-//! Runs one acquisition: carries out the steps that [`Waiter`] decides.
+//! Acquires a lock. Start here to read the Redlock algorithm.
 //!
-//! This code runs in the caller's task, and may use `core` and all layers below it. It requests votes only through a
-//! `Lease`, so it decides when to try, and never whether a lock is held.
+//! # An uncontended lock
+//! Each round has a new random owner token, from [`Acquisition::claim`].
+//!
+//! 1. Read the clock, before anything is sent: [`Lease::acquire`].
+//! 2. The lock will be valid until that time plus the TTL, minus an allowance for clock drift: [`DriftFactor::valid_until`].
+//! 3. Ask all nodes in parallel to store the owner token with the TTL, unless the name is taken: [`Lease::send_acquires`].
+//! 4. Validate each reply. A grant counts only from a checked member with a trusted clock, and each server counts
+//!    once: [`Lease::on_vote`].
+//! 5. Count the votes, until a quorum has granted or no longer can: [`LockSession::on_reply`].
+//! 6. With fencing, raise the counters that are behind until a quorum stores the fencing token: [`Lease::send_raise`].
+//! 7. Read the clock again. The lock is held only if a quorum has granted and some validity is left: [`LockSession::conclude`].
+//! 8. Give the caller a guard: [`Acquisition::on_grant`]. Each renewal needs a quorum again: [`Lease::extend`].
+//! 9. Delete the key on every node that may have it, if it still has this owner token: [`Lease::release`]. That includes
+//!    nodes that never replied. A failed round is released in the same way.
+//!
+//! # Waiting
+//! After a failed round, [`Waiter`] decides when to try again, and [`Acquisition::run`] carries out its steps. This
+//! module requests votes only through a `Lease`, so it never decides whether a lock is held. It runs in the caller's
+//! task, and may use `core` and all layers below it.
 //!
 //! A round is one request to all nodes, and an attempt may need several. A slot is one of a semaphore's locks.
 //! A local queue orders the callers of this process. The wait queue on the nodes orders processes by their tickets.
+//!
+//! [`DriftFactor::valid_until`]: crate::protocol::DriftFactor::valid_until
+//! [`Lease::acquire`]: crate::engine::hold::lease::Lease::acquire
+//! [`Lease::extend`]: crate::engine::hold::lease::Lease::extend
+//! [`Lease::on_vote`]: crate::engine::hold::lease::Lease::on_vote
+//! [`Lease::release`]: crate::engine::hold::lease::Lease::release
+//! [`Lease::send_acquires`]: crate::engine::hold::lease::Lease::send_acquires
+//! [`Lease::send_raise`]: crate::engine::hold::lease::Lease::send_raise
+//! [`LockSession::conclude`]: crate::protocol::safety::session::LockSession::conclude
+//! [`LockSession::on_reply`]: crate::protocol::safety::session::LockSession::on_reply
 
 mod last_attempt;
 mod local;
