@@ -2,6 +2,7 @@
 //!
 //! Many are a second line of defence, so no scenario fails without them.
 
+mod advice;
 mod clocks;
 mod fixture;
 mod fleets;

@@ -197,7 +197,7 @@ fn other_holder(acquisition: &Acquisition<'_>, slot: &SlotView) -> Option<Holdin
 async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeReport>) -> Vec<NodeReport> {
     let driver = &acquisition.client.driver;
     let Some(health) = &driver.health else { return nodes };
-    let has_quarantine = nodes.iter().any(|node| node.vote.is_quarantined());
+    let has_quarantine = nodes.iter().any(|node| node.snapshot.is_some());
     if !has_quarantine || health.usage.get() != Usage::New {
         return nodes;
     }

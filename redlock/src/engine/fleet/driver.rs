@@ -10,7 +10,7 @@ use super::connecting::Outages;
 use super::voting::checked_processes::Checks;
 use super::voting::replies::Duplicates;
 use crate::engine::dispatch::Dispatcher;
-use crate::engine::fleet::readiness::ObstacleKind;
+use crate::engine::fleet::readiness::{ObstacleKind, Usage};
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::hold::renewal::Renewal;
@@ -226,7 +226,7 @@ impl Driver {
 
     fn report_votes(&self, votes: Vec<NodeVote>) -> Vec<NodeReport> {
         // The end of one quarantine depends on the state of all nodes.
-        let has_quarantine = votes.iter().any(NodeVote::is_quarantined);
+        let has_quarantine = votes.iter().enumerate().any(|(node, vote)| self.shows_quarantine(node, vote));
         let snapshot = match &self.health {
             Some(health) if has_quarantine => Some(health.snapshot(&self.nodes, self.env.now())),
             _ => None,
@@ -254,6 +254,17 @@ impl Driver {
             });
         }
         reports
+    }
+
+    /// Whether the node is in quarantine, or is new and about to begin one.
+    fn shows_quarantine(&self, node: usize, vote: &NodeVote) -> bool {
+        if !vote.is_not_ready() || self.is_forked() {
+            return vote.is_quarantined();
+        }
+
+        // A new node fails requests until this client has read its first marker.
+        let is_new = self.health.as_ref().is_some_and(|health| health.usage.get() == Usage::New);
+        is_new && self.quarantine(node).is_some()
     }
 
     /// The obstacle that a node's known marker shows, such as the rest of its quarantine.

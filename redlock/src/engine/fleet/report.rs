@@ -21,7 +21,7 @@ pub struct NodeReport {
     pub(crate) quorum: Quorum,
     /// If it refused because of its quarantine: how long that lasts.
     pub(crate) quarantine: Option<ObstacleKind>,
-    /// The state of all nodes, if one of them refused because of its quarantine.
+    /// The state of all nodes, if a quarantine is involved.
     pub(crate) snapshot: Option<Arc<FleetSnapshot>>,
     /// Whether the request was a release.
     pub(crate) is_release: bool,
@@ -46,6 +46,11 @@ pub enum NodeVote {
 impl NodeVote {
     pub(crate) fn is_quarantined(&self) -> bool {
         matches!(self, Self::Refused(refusal) if refusal.reason == RefusalReason::Quarantined)
+    }
+
+    /// Whether the node cannot serve yet, for example while its marker is being written or read.
+    pub(crate) fn is_not_ready(&self) -> bool {
+        matches!(self, Self::Failed(error) if error.kind == NodeErrorKind::NotReady)
     }
 
     pub(crate) fn of(reply: Result<Reply, NodeError>) -> Self {

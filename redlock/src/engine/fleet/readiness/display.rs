@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Obstacle, ObstacleKind, Readiness, Usage};
+use super::{NodeSnapshot, Obstacle, ObstacleKind, Readiness, Usage};
 use crate::node::{Cause, MemoryStatus, NodeErrorKind};
 
 impl fmt::Display for Readiness {
@@ -56,13 +56,15 @@ impl Obstacle {
     fn is_quarantine_over(&self) -> bool {
         matches!(self.kind, ObstacleKind::Quarantined { left: Duration::ZERO, .. })
     }
+}
 
-    /// Whether the node's quarantine is running, or has yet to begin.
+impl ObstacleKind {
+    /// Whether this is a quarantine that is running, or has yet to begin.
     fn is_waiting(&self) -> bool {
-        match self.kind {
-            ObstacleKind::Quarantined { left, .. } => !left.is_zero(),
-            ObstacleKind::Unmarked { .. } => true,
-            ObstacleKind::Failed(_) => false,
+        match self {
+            Self::Quarantined { left, .. } => !left.is_zero(),
+            Self::Unmarked { .. } => true,
+            Self::Failed(_) => false,
         }
     }
 }
@@ -162,9 +164,21 @@ impl Readiness {
         Ok(())
     }
 
+    /// Whether the node's quarantine is running, or has yet to begin.
+    fn awaits_quarantine(&self, obstacle: &Obstacle) -> bool {
+        if obstacle.kind.failure() != Some(NodeErrorKind::NotReady) || self.usage() != Usage::New {
+            return obstacle.kind.is_waiting();
+        }
+
+        // A new node is not ready while its first marker is being written or read. Its last known state decides.
+        let Some(snapshot) = &self.snapshot else { return false };
+        let node = snapshot.nodes.iter().find(|node| node.address == obstacle.node);
+        node.and_then(NodeSnapshot::obstacle).is_some_and(|kind| kind.is_waiting())
+    }
+
     /// Writes whether the wait can be skipped, if no node is admitted.
     fn write_usage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.granting() > 0 || !self.obstacles.iter().all(Obstacle::is_waiting) {
+        if self.granting() > 0 || !self.obstacles.iter().all(|obstacle| self.awaits_quarantine(obstacle)) {
             return Ok(());
         }
 

@@ -1,0 +1,80 @@
+//! Errors advise `init` for new nodes, even while the client is still writing or reading their first markers.
+
+use std::ops::Range;
+
+use super::fixture::*;
+use crate::Locks;
+
+const NEW_NODES: Range<usize> = 3..6;
+
+fn fail_acquires(fleet: &Fleet, nodes: Range<usize>, kind: NodeErrorKind) {
+    for node in nodes {
+        fleet.server(node).failures.insert(Call::Acquire, kind);
+    }
+}
+
+fn advises_init(fleet: &Fleet, locks: &Locks) -> bool {
+    let error = fleet.run(locks.lock(NAME).try_acquire()).unwrap_err();
+    error.to_string().contains("redlock init")
+}
+
+#[test]
+fn new_nodes_get_the_advice_while_their_markers_are_being_read() {
+    for not_ready in [3..4, 3..5, NEW_NODES] {
+        let fleet = Fleet::new(3);
+        let locks = fleet.run(fleet.builder(NEW_NODES).build()).unwrap();
+        fail_acquires(&fleet, not_ready.clone(), NodeErrorKind::NotReady);
+
+        assert!(advises_init(&fleet, &locks), "{not_ready:?}");
+    }
+}
+
+#[test]
+fn new_nodes_get_the_advice_before_their_markers_are_written() {
+    let fleet = Fleet::new(3);
+    fleet.fail(NEW_NODES, Call::Mark);
+    let locks = fleet.run(fleet.builder(NEW_NODES).build()).unwrap();
+    fail_acquires(&fleet, NEW_NODES, NodeErrorKind::NotReady);
+
+    assert!(advises_init(&fleet, &locks));
+}
+
+#[test]
+fn new_nodes_with_another_failure_get_no_advice() {
+    let fleet = Fleet::new(3);
+    let locks = fleet.run(fleet.builder(NEW_NODES).build()).unwrap();
+    fail_acquires(&fleet, 3..4, NodeErrorKind::ReadOnly);
+
+    assert!(!advises_init(&fleet, &locks));
+}
+
+#[test]
+fn nodes_that_store_a_lock_get_no_advice() {
+    let fleet = Fleet::new(3);
+    let locks = fleet.run(fleet.builder(NEW_NODES).build()).unwrap();
+    fleet.grant(3);
+    fleet.grant(4);
+    fail_acquires(&fleet, NEW_NODES, NodeErrorKind::NotReady);
+
+    assert!(!advises_init(&fleet, &locks));
+}
+
+#[test]
+fn nodes_that_another_client_has_initialised_get_no_advice() {
+    let fleet = Fleet::new(3);
+    let locks = fleet.run(fleet.builder(NEW_NODES).build()).unwrap();
+    fleet.run(fleet.builder(NEW_NODES).init()).unwrap();
+    fail_acquires(&fleet, NEW_NODES, NodeErrorKind::NotReady);
+
+    assert!(!advises_init(&fleet, &locks));
+}
+
+#[test]
+fn flushed_nodes_get_no_advice() {
+    let fleet = Fleet::new(3);
+    let _guard = fleet.run(fleet.locks.lock("other").acquire()).unwrap();
+    fleet.stores.iter().for_each(|store| store.flush());
+    fail_acquires(&fleet, 0..3, NodeErrorKind::NotReady);
+
+    assert!(!advises_init(&fleet, &fleet.locks));
+}
