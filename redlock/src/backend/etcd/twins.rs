@@ -1,5 +1,8 @@
 //! Tells clusters apart that have the same id.
 
+#[cfg(all(test, feature = "testing"))]
+mod tests;
+
 use std::time::Duration;
 
 use futures::StreamExt as _;

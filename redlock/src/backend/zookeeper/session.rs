@@ -1,5 +1,8 @@
 //! One session at the ensemble: its client, its marker, and until when it is certain to live.
 
+#[cfg(all(test, feature = "testing"))]
+mod tests;
+
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
