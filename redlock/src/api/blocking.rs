@@ -63,7 +63,7 @@ impl Locks {
     /// # Errors
     /// As [`Locks::look`](crate::Locks::look).
     pub fn look(&self, name: impl AsRef<[u8]>) -> Result<LockView, InvalidName> {
-        block_on(self.inner.look(name))
+        block_on(self.inner.look(name.as_ref()))
     }
 
     /// As [`Locks::semaphore`](crate::Locks::semaphore).
@@ -84,7 +84,7 @@ impl Locks {
     /// # Errors
     /// [`PeriodError`] if the result is unknown.
     pub fn period(&self, name: impl AsRef<[u8]>) -> Result<Option<Period>, PeriodError> {
-        block_on(self.inner.period(name))
+        block_on(self.inner.period(name.as_ref()))
     }
 
     /// As [`Locks::periods`](crate::Locks::periods).
@@ -100,7 +100,7 @@ impl Locks {
     /// # Errors
     /// As [`Locks::revoke`](crate::Locks::revoke).
     pub fn revoke(&self, name: impl AsRef<[u8]>) -> Result<Option<Holding>, RevokeError> {
-        block_on(self.inner.revoke(name))
+        block_on(self.inner.revoke(name.as_ref()))
     }
 
     /// The same locks with the async API, for functions that take [`Locks`](crate::Locks).
@@ -241,7 +241,8 @@ impl Lock {
     /// # Errors
     /// As [`Lock::acquire_all`](crate::Lock::acquire_all).
     pub fn acquire_all(locks: impl IntoIterator<Item = Self>) -> Result<Vec<LockGuard>, AcquireError> {
-        let guards = block_on(crate::Lock::acquire_all(locks.into_iter().map(|lock| lock.inner)))?;
+        let locks: Vec<_> = locks.into_iter().map(|lock| lock.inner).collect();
+        let guards = block_on(crate::Lock::acquire_all(locks))?;
         Ok(guards.into_iter().map(|inner| LockGuard { inner }).collect())
     }
 }
@@ -273,7 +274,7 @@ impl LockGuard {
     /// # Errors
     /// As [`Held::describe`].
     pub fn describe(&self, text: impl Into<Arc<str>>) -> Result<(), ExtendError> {
-        block_on(self.inner.describe(text))
+        block_on(self.inner.describe(text.into()))
     }
 
     /// As [`Held::give_back_period`]; blocks until a majority has confirmed.

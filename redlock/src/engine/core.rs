@@ -1,7 +1,7 @@
 //! The state that all clones and guards of a `Locks` share.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -17,6 +17,7 @@ use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
+use crate::env::Watchdog;
 use crate::telemetry::log;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
@@ -33,6 +34,7 @@ pub(crate) struct ClientState {
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
+    watchdog: OnceLock<Watchdog>,
     /// Whether acquiring has stopped.
     closed: AtomicBool,
     /// Wakes the waiting acquisitions when `closed` is set.
@@ -70,11 +72,17 @@ impl ClientState {
             local_queues: Arc::default(),
             recent_names: RecentNames::default(),
             open_leases: OpenLeases::new(),
+            watchdog: OnceLock::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),
             shutdown: watch::Sender::new(false),
             drains: Arc::default(),
         })
+    }
+
+    /// Runs the overrun hooks' timers. The first call starts it, so other clients do without its thread.
+    pub(crate) fn watchdog(&self) -> &Watchdog {
+        self.watchdog.get_or_init(|| Watchdog::start(&*self.driver.env))
     }
 
     /// Stops acquisitions and leaders, and releases every lease that no caller has received. Then waits until all

@@ -17,6 +17,7 @@ use crate::id::{Instant, LockName, Ttl};
 use crate::node::{Description, Effect, LockMode, NodeError, OwnerId, Reply, RevokeRequest};
 use crate::protocol::safety::query::Snapshot;
 use crate::protocol::safety::revoke::{self, Revocation, RevocationState, Targets};
+use crate::telemetry::log::Route;
 
 /// The number of inspections without progress that end a revocation.
 const MAX_STALLS: usize = 8;
@@ -243,7 +244,8 @@ fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[Inde
     let is_done = replies.iter().all(|(_, reply)| matches!(reply, Ok(Reply::Granted(_))));
     let verdict = if is_done { "done" } else { "incomplete" };
 
-    let round = RoundSummary { lock: Some(name), operation: "revoke", verdict, started };
+    let round =
+        RoundSummary { lock: Some(name), operation: "revoke", verdict, started, route: Route::Queued };
     driver.log_round(round, &|node| {
         let outcome = describe_reply(replies, node, |reply| match reply {
             Reply::Granted(_) => "revoked".to_owned(),

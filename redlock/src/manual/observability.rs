@@ -4,20 +4,26 @@
 //! begin with `redlock::`. Events at INFO and above mark a change of state (a node is down, a lock is lost)
 //! and are not repeated for every attempt. Every acquisition is a DEBUG span.
 //!
-//! The subscriber gets these events, and those of the stores' clients, on the thread `redlock-log`. Calls wait up to
-//! 200 ms for each of their lines, the notice of a loss 5 ms, and the exit of the process 1 s. Up to 20,000 lines
-//! wait for the subscriber, and DEBUG is dropped first. A line that has waited has the time at which it was written.
+//! A call logs on your thread, like any other library. Background lines are queued for the `redlock-log` thread,
+//! which passes them to the global subscriber inside a tokio runtime. Up to 20,000 lines can wait, and DEBUG is
+//! dropped first. A queued line is timestamped when it is written. Starting or shutting down a client waits up to
+//! 200 ms for the queue, the notice of a loss 5 ms, and the exit of the process 1 s.
 //!
-//! That thread enters the caller's innermost span for each line, which `FmtSpan::ACTIVE` shows. A per-layer filter on an
-//! outer span does not apply there. Under `cargo test`, `with_test_writer` shows the lines with the test that started
-//! the thread.
+//! A call also queues its line if a delay would be unsafe, for example before it reports a loss, or if the log
+//! thread has been stuck on one line for 50 ms. DEBUG lines are also queued while that thread is busy with a log
+//! that takes over 0.5 ms per line.
 //!
-//! These parts still run in place, and must not block:
+//! Such a line has your current span as its explicit parent, and keeps
+//! that span open until it is written. The span is not entered, so filters on spans do not see it, and the JSON
+//! format of `tracing-subscriber` shows it under `span` but not under `spans`. With a scoped subscriber, the line
+//! has no parent.
 //!
-//! * The subscriber's filters, and its handling of spans. Above DEBUG, only ZooKeeper's client opens spans. Those are
-//!   closed on the log thread.
-//! * A logger of the crate `log` that does not forward to `tracing`.
-//! * All logging, if every client has [its own environment](LocksBuilder::env).
+//! Everything is logged in place if every client has its own environment, and on a thread that
+//! has created one of the test environments for tokio or virtual time.
+//!
+//! Use a non-blocking writer in production. "A log that stalls" in `docs/monitoring.md` explains what happens
+//! without one. As in any instrumented code, a subscriber that panics again while a span closes during unwinding
+//! aborts the process.
 //!
 //! With the `metrics` feature, the library also records metrics through the
 //! [`metrics`](https://docs.rs/metrics) facade. Install the recorder **before** [`LocksBuilder::build`],

@@ -1,16 +1,27 @@
 //! The library's threads, and what happens if your code blocks or panics on them.
 //!
-//! Each `Locks` has two threads of its own, one for I/O and one for timers, so locks are renewed, watched and
-//! released even while the caller's runtime is busy or gone. Any executor can poll the futures. Up to 64
-//! helper threads look up names and open directories. Once started, they keep running. A callback, or the
-//! read of a secret, gets a thread that ends with it. All clients of a process share one thread for the log.
+//! Each `Locks` has its own threads for I/O and timers, so locks are renewed, watched and released even while
+//! the caller's runtime is busy or gone. Any executor can poll the futures.
 //!
-//! Threads do not survive a `fork()`: build `Locks` after it, in each process.
+//! | thread | purpose | number |
+//! |---|---|---|
+//! | `redlock-io`, `redlock-timer` | connections, renewals and timers | one of each per client |
+//! | `redlock-side` | fred and ZooKeeper's client, which log by themselves | one per client |
+//! | `redlock-helper` | name lookups and directories | two per client, and more on demand, up to 64 each for the I/O and side threads. They keep running |
+//! | `redlock-watch` | detects overruns | one per client that has an [overrun hook](Election::on_overrun) |
+//! | `redlock-call` | a callback, or the read of a secret | one for the duration of each call |
+//! | `redlock-log` | writes background log lines | one per process |
+//!
+//! Threads do not survive a `fork()`: build `Locks` after it, in each process. They also inherit the signal mask
+//! of the thread that builds `Locks`, so if you use `sigwait` or `signalfd`, block those signals first.
+//!
+//! The [`blocking`](crate::blocking) API works inside any executor, in destructors and in exit handlers. On Windows,
+//! do not call it from the destructor of a thread-local.
 //!
 //! # Your code on the library's threads
 //! | code | if it panics | if it blocks |
 //! |---|---|---|
-//! | `tracing` subscriber | The line is dropped, and counted. | Lines wait, and then are dropped. Calls wait for 200 ms, once. See [the limits](super::observability). |
+//! | `tracing` subscriber | The line is dropped, and counted. | Background lines are queued, and eventually dropped. A call that logs can block. See [logging](super::observability). |
 //! | [credentials provider](LocksBuilder::credentials_provider) | The login is repeated. | Only logins wait. While two calls for a node are blocked, it gets no further login. |
 //! | [password](LocksBuilder::password_file) and [TLS](TlsFiles) files | | Their last content is used after a second, until that read returns. A start needs their first read. |
 //! | [overrun hook](Election::on_overrun) | Nothing else happens. | It occupies a thread. |

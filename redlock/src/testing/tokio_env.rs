@@ -10,6 +10,7 @@ use tokio::runtime::Handle;
 
 use crate::env::{Env, RandomError};
 use crate::id::Instant;
+use crate::telemetry::log;
 
 /// Returns an environment that uses the clock, timers and tasks of the current tokio runtime.
 ///
@@ -20,6 +21,8 @@ use crate::id::Instant;
 /// # Panics
 /// Outside of a tokio runtime.
 pub fn tokio_env() -> Arc<dyn Env> {
+    log::never_queue_on_this_thread();
+
     Arc::new(TokioEnv {
         runtime: Handle::current(),
         tokio_start: tokio::time::Instant::now(),

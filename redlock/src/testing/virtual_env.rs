@@ -20,6 +20,7 @@ use futures::future::BoxFuture;
 
 use crate::env::{Env, RandomError};
 use crate::id::Instant;
+use crate::telemetry::log;
 use executor::{Executor, Sleep};
 
 pub use client::{ClientClock, ClientEnv};
@@ -36,6 +37,7 @@ impl VirtualEnv {
 
     /// Creates a simulation whose random numbers are determined by `seed`.
     pub fn new(seed: u64) -> Self {
+        log::never_queue_on_this_thread();
         Self { executor: Executor::new(seed) }
     }
 

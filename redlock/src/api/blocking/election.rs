@@ -70,7 +70,7 @@ impl Leadership {
     /// # Errors
     /// As [`Term::proclaim`].
     pub fn proclaim(&self, value: impl AsRef<str>) -> Result<(), ProclaimError> {
-        block_on(self.inner.proclaim(value))
+        block_on(self.inner.proclaim(value.as_ref()))
     }
 
     /// As [`Term::verify`]; blocks for one round.

@@ -8,6 +8,7 @@ use crate::env::{Env, lock};
 use crate::node::{NodeErrorKind, Refusal, RefusalReason, Reply};
 use crate::protocol::safety::replacement::QuarantineTimer;
 use crate::telemetry::events;
+use crate::telemetry::log::Route;
 
 /// A quarantine that only this client knows. Extensions go on in it, so that holders can restore their locks.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ impl Quarantine {
         lock(&self.timer).begin(self.env.now());
 
         if is_new && let Some(lasts) = self.left() {
-            events::node_quarantined(&self.node, lasts);
+            events::node_quarantined(Route::Queued, &self.node, lasts);
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use zookeeper_client::{Client, Error};
 
 use super::paths::NamePaths;
-use super::queue::{WOKEN_TIMEOUT, waiters_ahead};
+use super::queue::{WOKEN_TIMEOUT, next_event, waiters_ahead};
 use crate::backend::common::task::{sleep, within};
 use crate::compact::try_join_all;
 use crate::env::Env;
@@ -34,7 +34,7 @@ pub(super) async fn evict_stalled(
         // A lock has no children. So this watch reports its deletion, but not its renewals.
         match client.list_and_watch_children(&paths.lock).await {
             Ok((_, deleted)) => {
-                deleted.changed().await;
+                next_event(deleted).await;
                 continue;
             }
             Err(Error::NoNode) => {}
@@ -51,7 +51,8 @@ pub(super) async fn evict_stalled(
         sleep(env, HEAD_TIMEOUT).await;
         evict(client, paths.child(head)).await?;
 
-        let has_stayed_free = lock.is_none() && within(env, REST_TIMEOUT, created.changed()).await.is_none();
+        let has_stayed_free =
+            lock.is_none() && within(env, REST_TIMEOUT, next_event(created)).await.is_none();
         if has_stayed_free {
             let evictions: Vec<_> =
                 ahead.iter().map(|(_, waiter)| evict(client, paths.child(waiter))).collect();

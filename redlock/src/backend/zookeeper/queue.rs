@@ -2,9 +2,11 @@
 //! sequential znode below the name. Each watches the one before it, and the first one watches the lock.
 
 use std::collections::HashMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::{Either, select};
 use tokio::sync::oneshot;
 use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher};
@@ -239,11 +241,11 @@ impl Waiter {
 
     /// Waits for a change of the watched znode, the end of the session, or the caller's departure.
     async fn event(&mut self, watcher: OneshotWatcher) -> Turn {
-        let changed = std::pin::pin!(watcher.changed());
+        let changed = std::pin::pin!(next_event(watcher));
         let dropped = std::pin::pin!(self.wake_sender.closed());
 
         match select(changed, dropped).await {
-            Either::Left((event, _)) if event.event_type == EventType::Session => Turn::Ended,
+            Either::Left((EventType::Session, _)) => Turn::Ended,
             Either::Left(_) => Turn::Changed,
             Either::Right(_) => Turn::Dropped,
         }
@@ -269,6 +271,14 @@ pub(super) fn waiters_ahead<'a>(
     let own = waiter_number(mine).unwrap_or(i64::MIN);
     let waiters = children.iter().filter_map(|child| Some((waiter_number(child)?, child)));
     waiters.filter(move |&(number, _)| number < own)
+}
+
+/// Waits for a watch to fire. The client library panics if a panic of the log has ended the session's task.
+pub(super) async fn next_event(watcher: OneshotWatcher) -> EventType {
+    match AssertUnwindSafe(watcher.changed()).catch_unwind().await {
+        Ok(event) => event.event_type,
+        Err(_panic) => EventType::Session,
+    }
 }
 
 #[cfg(test)]

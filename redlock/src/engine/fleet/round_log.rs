@@ -3,6 +3,7 @@
 use super::{Driver, IndexedReply};
 use crate::id::{Instant, LockName};
 use crate::protocol::safety::validation::Validated;
+use crate::telemetry::log::Route;
 use crate::telemetry::rounds;
 
 /// The outcome on a node that got no request.
@@ -18,6 +19,7 @@ pub(crate) struct RoundSummary<'a> {
     pub(crate) operation: &'a str,
     pub(crate) verdict: &'a str,
     pub(crate) started: Instant,
+    pub(crate) route: Route,
 }
 
 impl Driver {
@@ -31,7 +33,7 @@ impl Driver {
     pub(crate) fn log_round(&self, round: RoundSummary<'_>, outcome: &dyn Fn(usize) -> String) {
         let took = self.env.now().saturating_since(round.started);
 
-        rounds::log(round.lock, round.operation, round.verdict, took, &|| {
+        rounds::log(round.route, round.lock, round.operation, round.verdict, took, &|| {
             let addresses = self.addresses.iter().enumerate();
             let nodes = addresses.map(|(node, address)| format!("{address}: {}", outcome(node)));
             nodes.collect::<Vec<_>>().join("; ")
@@ -49,7 +51,7 @@ impl Driver {
         let Some(started) = started else { return };
         let verdict = if is_complete { "listed" } else { "unavailable" };
 
-        let round = RoundSummary { lock: None, operation, verdict, started };
+        let round = RoundSummary { lock: None, operation, verdict, started, route: Route::InPlace };
         self.log_round(round, &|node| {
             describe_reply(replies, node, |_| "listed".to_owned()).unwrap_or_else(|| NO_REPLY_YET.to_owned())
         });

@@ -14,6 +14,7 @@ use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodWri
 use crate::protocol::RequestKind;
 use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
 use crate::protocol::safety::validation::{Purpose, Validated};
+use crate::telemetry::log::Route;
 use crate::telemetry::rounded;
 
 /// The pauses before a round without a quorum is repeated.
@@ -231,7 +232,8 @@ impl Register {
         let has_enough = self.has_quorum(replies) || replies.iter().all(|(_, reply)| reply.is_ok());
         let verdict = if has_enough { "replied" } else { "unavailable" };
 
-        let round = RoundSummary { lock: Some(&self.name), operation, verdict, started };
+        let round =
+            RoundSummary { lock: Some(&self.name), operation, verdict, started, route: Route::Queued };
         self.driver.log_round(round, &|node| {
             let absence = if recipients.contains(&node) { NO_REPLY_YET } else { NOT_SENT };
             describe_reply(replies, node, |stored| self.describe_record(stored.get().as_ref(), written))

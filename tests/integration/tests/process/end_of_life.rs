@@ -40,18 +40,19 @@ fn last_drop_closes_connections_and_ends_threads() {
         let (locks, other) = (connect(&fleet), connect(&fleet));
         let guards = ["a", "b"].map(|name| block_on(locks.lock(name).acquire()).unwrap());
         assert!(fleet.iter().all(|server| clients(server) == 2));
-        eventually("an I/O thread, a timer and a helper for each, and one for the log", || {
-            threads().len() == 7
-        });
+        eventually(
+            "each has an I/O thread, a side thread, their helpers and a timer, and they share the log",
+            || threads().len() == 11,
+        );
         drop((locks.clone(), other));
-        eventually("those of the other have gone", || threads().len() == 4);
+        eventually("those of the other have gone", || threads().len() == 6);
         drop(locks);
         // The guards alone keep the connections open.
         for guard in &guards {
             block_on(guard.extend()).unwrap();
         }
         assert!(fleet.iter().all(|server| clients(server) == 1));
-        eventually("the guards have the threads that they need", || threads().len() == 4);
+        eventually("the guards have the threads that they need", || threads().len() == 6);
         drop(guards);
         assert_no_key_is_left(&fleet);
         assert_nothing_is_left(&fleet);
@@ -121,6 +122,19 @@ fn a_build_that_fails_or_is_dropped_leaves_nothing_behind() {
 }
 
 #[test]
+fn overrun_hooks_share_one_thread_that_ends_with_the_client() {
+    isolated(|| {
+        let locks = block_on(patient().memory().build()).unwrap();
+        let lead = |name| block_on(locks.election(name).on_overrun(|_| ()).campaign()).unwrap();
+        let leaderships = ["a", "b", "c"].map(lead);
+        eventually("there is one more thread than usual", || threads().len() == 7);
+
+        drop((leaderships, locks));
+        eventually("all threads have ended", || threads().is_empty());
+    });
+}
+
+#[test]
 fn credentials_provider_leaves_no_thread_behind() {
     isolated(|| {
         let fleet = RedisFleet::start_with(3, &RedisServer::options().arg("--requirepass", "x")).unwrap();
@@ -128,6 +142,6 @@ fn credentials_provider_leaves_no_thread_behind() {
         let builder = patient().nodes(fleet.iter().map(RedisServer::address)).credentials_provider(provider);
 
         let _locks = block_on(builder.init()).unwrap();
-        eventually("only the usual threads are left", || threads().len() == 4);
+        eventually("only the usual threads are left", || threads().len() == 6);
     });
 }

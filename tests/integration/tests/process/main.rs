@@ -1,6 +1,7 @@
 //! Process-wide state. The tests of `observability` share one subscriber. Every other test that changes such state
 //! runs in its own process, usually with `redlock_testkit::isolated`.
 
+mod blocking_calls;
 mod children;
 mod crypto_provider;
 mod end_of_life;

@@ -3,6 +3,7 @@
 
 mod callbacks;
 mod healthy_log;
+mod own_log;
 mod own_store;
 mod promises;
 mod stalled_log;
@@ -29,6 +30,7 @@ table! {
     log_blocks: log_beside_redis, Blocks, ALL;
     log_panics: log_beside_redis, PanicsOnce, ALL;
     log_panics_for_each_line: log_beside_redis, Panics, ALL;
+    trace_log_blocks: callbacks::trace_log_beside_redis, Blocks, ALL;
     provider_blocks: provider, Blocks, ALL;
     provider_panics: provider, PanicsOnce, ALL;
     destructor_of_provider_blocks: callbacks::cancelled_provider, Blocks, ALL;

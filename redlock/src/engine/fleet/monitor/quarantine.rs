@@ -9,6 +9,7 @@ use crate::protocol::Trust;
 use crate::protocol::safety::membership::{self, Judgement};
 use crate::protocol::safety::restart::{ConfigMismatch, NodeTiming, ObservedNode, RestartGuard, Step};
 use crate::telemetry::events;
+use crate::telemetry::log::Route;
 
 impl NodeMonitor<'_> {
     /// Creates markers, and begins and ends quarantines. `quarantine_over` says which quarantines were over before the
@@ -162,12 +163,12 @@ impl NodeMonitor<'_> {
                 let reason = self.health.error(node, &address.into(), mismatch).detail;
                 match mismatch {
                     ConfigMismatch::NotInRoster { .. } => events::node_not_member(address, &reason),
-                    _ => events::node_foreign(address, reason),
+                    _ => events::node_foreign(Route::InPlace, address, reason),
                 }
             }
             LoggedState::Quarantined(_) => {
                 self.driver.meters.quarantined(node);
-                events::node_quarantined(address, self.remaining_quarantine(node, status));
+                events::node_quarantined(Route::InPlace, address, self.remaining_quarantine(node, status));
             }
             // Do not log nodes that were in order from the start, or whose provisional floor became final.
             LoggedState::Admitted(_) if before.is_none() => {}

@@ -21,6 +21,7 @@ use crate::protocol::safety::validation::{
 };
 use crate::protocol::{Trust, Vote};
 use crate::telemetry::events;
+use crate::telemetry::log::Route;
 
 /// The pauses in which a node can read a changed marker.
 const REREAD_PAUSES: [Duration; 3] =
@@ -190,7 +191,11 @@ impl Driver {
     #[cold]
     fn report_duplicate(&self, server: Incarnation, node: usize, first: usize) {
         if self.is_new_duplicate(server) {
-            events::node_foreign(&self.addresses[node], rejection::same_server(&self.addresses[first]));
+            events::node_foreign(
+                Route::Queued,
+                &self.addresses[node],
+                rejection::same_server(&self.addresses[first]),
+            );
         }
     }
 

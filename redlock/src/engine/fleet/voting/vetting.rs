@@ -14,6 +14,7 @@ use crate::engine::fleet::{CheckState, Driver, Probed};
 use crate::node::{FindingKind, Identity, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::safety::membership::same_server;
 use crate::telemetry::events;
+use crate::telemetry::log::Route;
 
 /// The interval between attempts, and the minimum timeout of their probes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -94,7 +95,7 @@ fn log_unfit(driver: &Driver, node: usize, error: &NodeError) {
         }
     }
 
-    events::node_foreign(&error.node, &error.detail);
+    events::node_foreign(Route::Queued, &error.node, &error.detail);
 }
 
 /// Makes one attempt. The probe itself leads to the verdict on the marker.

@@ -23,6 +23,7 @@ use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, Refusal
 use crate::protocol::safety::lease::{Acquire, LeaseMachine, Terms};
 use crate::protocol::safety::session::{Conclusion, RoundId};
 use crate::protocol::{AcquireVote, Budget, Envelope, RequestKind, RoundFailure, classify_failure};
+use crate::telemetry::rounds;
 
 /// The options of one hold.
 #[derive(Debug, Clone)]
@@ -207,6 +208,11 @@ impl Lease {
             return RoundOutcome::Failed(lease.into_error(&replies, started));
         }
 
+        // The round was logged in place, and a stalled log can outlast the validity.
+        if rounds::may_log() && lease.state().held().is_err() {
+            return RoundOutcome::Failed(lease.into_late_error(&replies, round, started));
+        }
+
         if let Some(health) = &driver.health {
             health.usage.note_use();
         }
@@ -239,6 +245,13 @@ impl Lease {
                 move |lease, reply| lease.on_vote(node, vote, reply),
             );
         }
+    }
+
+    /// Describes a grant that has expired since its conclusion, like a round whose quorum came too late.
+    #[cold]
+    fn into_late_error(self: Arc<Self>, replies: &Replies, round: RoundId, started: Instant) -> RoundError {
+        self.inner().keep_collecting(round, replies);
+        self.into_error(replies, started)
     }
 
     /// Describes the failed round. The error keeps the lease, which still collects late replies.

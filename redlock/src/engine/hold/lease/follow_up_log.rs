@@ -10,6 +10,7 @@ use crate::node::{NodeError, RefusalReason, Reply};
 use crate::protocol::safety::lease::Change;
 use crate::protocol::safety::session::{NextRequest, ReleaseReply};
 use crate::protocol::{Quorum, ReleaseOutcome, Vote, VoteTally};
+use crate::telemetry::log::Route;
 use crate::telemetry::rounds;
 
 /// The rounds that still wait for a reply.
@@ -127,6 +128,7 @@ impl Lease {
             operation: round.operation.label(),
             verdict: round.verdict(self.driver.quorum),
             started: round.started,
+            route: Route::Queued,
         };
         self.driver.log_round(summary, &|node| round.nodes[node].describe());
     }

@@ -124,6 +124,15 @@ impl Inner {
         }
     }
 
+    /// Goes on recording the votes of a failed acquire, because late replies show the caller whom to wait for.
+    pub(super) fn keep_collecting(&mut self, round: RoundId, replies: &Replies) {
+        self.subscribers.push(Subscriber {
+            topic: Topic::Acquire(round),
+            waker: None,
+            replies: replies.clone(),
+        });
+    }
+
     /// Removes a subscriber. The caller drops it after the mutex is released.
     fn unsubscribe(&mut self, topic: Topic) -> Option<Subscriber> {
         let index = self.subscribers.iter().position(|subscriber| subscriber.topic == topic)?;
@@ -161,9 +170,7 @@ impl<'a> Subscription<'a> {
 
                 let subscriber = inner.unsubscribe(topic)?;
                 if topic == Topic::Acquire(round) && conclusion == Conclusion::Failed {
-                    // Late replies show the caller whom to wait for, so they are still collected.
-                    let replies = subscriber.replies.clone();
-                    inner.subscribers.push(Subscriber { topic, waker: None, replies });
+                    inner.keep_collecting(round, &subscriber.replies);
                 }
                 Some((conclusion, subscriber))
             });

@@ -9,6 +9,7 @@ use crate::id::Instant;
 use crate::node::{LockMode, Refusal, RefusalReason};
 use crate::protocol::safety::session::Conclusion;
 use crate::protocol::{RoundFailure, classify_failure};
+use crate::telemetry::log::Route;
 use crate::telemetry::rounded;
 
 impl Lease {
@@ -39,7 +40,10 @@ impl Lease {
             Some(Conclusion::Failed) => self.acquire_failure(&replies.votes(nodes)),
         };
 
-        let round = RoundSummary { lock: Some(&self.name), operation, verdict, started };
+        // The result of an extension can be a loss notice, and a cancellation must not wait either.
+        let route = if is_extension || conclusion.is_none() { Route::Queued } else { Route::InPlace };
+
+        let round = RoundSummary { lock: Some(&self.name), operation, verdict, started, route };
         self.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));
     }
 

@@ -5,6 +5,7 @@ use crate::engine::fleet::Driver;
 use crate::engine::fleet::round_log::{NO_REPLY_YET, RoundSummary};
 use crate::id::Instant;
 use crate::node::Inspection;
+use crate::telemetry::log::Route;
 use crate::telemetry::rounded;
 
 /// Logs the result and the reply of each node. `started` is `None` if rounds are not logged.
@@ -16,7 +17,13 @@ pub(super) fn log_view(driver: &Driver, started: Option<Instant>, view: &LockVie
         Occupancy::Unknown => "unknown",
     };
 
-    let round = RoundSummary { lock: Some(&view.name), operation: "inspect", verdict, started };
+    let round = RoundSummary {
+        lock: Some(&view.name),
+        operation: "inspect",
+        verdict,
+        started,
+        route: Route::InPlace,
+    };
     driver.log_round(round, &|node| describe(&view.nodes[node]));
 }
 

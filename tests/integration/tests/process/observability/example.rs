@@ -21,12 +21,14 @@ fn documented_log_is_real() {
 
         let guard = block_on(lock.acquire()).unwrap();
         block_on(guard.release()).unwrap();
+        eventually("the log thread has written the release", || !lines_with("\"released\"").is_empty());
 
         let guard = block_on(lock.acquire()).unwrap();
         for server in fleet.iter().take(2) {
             server.command(&["DEL", "redlock:report"]).unwrap();
         }
         block_on(guard.extend()).unwrap_err();
+        eventually("the log thread has written the loss", || !lines_with("\"lost\"").is_empty());
 
         let log = lines_with(" redlock::");
         let mut remaining = log.iter().map(|line| without_numbers(line));

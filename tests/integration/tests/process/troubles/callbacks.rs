@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
 use metrics::{
     Counter, CounterFn, Gauge, GaugeFn, Histogram, HistogramFn, Key, KeyName, Metadata, SharedString, Unit,
@@ -18,13 +19,15 @@ use redlock::node::{ExtendRequest, Node, NodeFuture, Reply};
 use redlock::testing::servers::{
     MemcachedServer, RedisCluster, RedisSentinels, RedisServer, ZooKeeperEnsemble,
 };
-use redlock::{Credentials, LocksBuilder};
+use redlock::{Credentials, LockName, LocksBuilder};
 use redlock_testkit::support::{
     Certificates, eventually, patient, redis_config, steady_cluster, steady_sentinels,
 };
+use tracing::Level;
 use tracing_subscriber::fmt::format::FmtSpan;
 
 use super::promises::Program;
+use super::stalled_log::{log_in_background, on_io_thread};
 use super::trap;
 
 const PASSWORD: &str = "sesame";
@@ -46,15 +49,33 @@ impl Callback {
     }
 }
 
-/// The subscriber comes after the client, and also writes the end of each span.
 fn log_beside(builder: LocksBuilder, restart: impl Fn() + Send + 'static) -> Callback {
     Callback::new(builder, move |program| {
-        let subscriber = tracing_subscriber::fmt().with_span_events(FmtSpan::CLOSE).with_writer(trap::writer);
-        tracing::subscriber::set_global_default(subscriber.finish()).unwrap();
-        tracing_log::LogTracer::init().unwrap();
-
+        // The subscriber also writes the end of each span.
+        start_log(program, Level::INFO, FmtSpan::CLOSE);
         restart();
         drop(program.lead(&program.locks.election("logged")));
+    })
+}
+
+/// Installs a subscriber after the client. A background line meets the trouble first, because a caller's would block.
+fn start_log(program: &Program, level: Level, span_events: FmtSpan) {
+    let subscriber = tracing_subscriber::fmt().with_max_level(level).with_span_events(span_events);
+    tracing::subscriber::set_global_default(subscriber.with_writer(trap::writer).finish()).unwrap();
+    tracing_log::LogTracer::init().unwrap();
+
+    log_in_background(&program.locks, 1);
+}
+
+/// At this level, fred also logs when it is given a command.
+pub(super) fn trace_log_beside_redis() -> Callback {
+    let server = RedisServer::start().unwrap();
+    Callback::new(patient().nodes([server.url()]), move |program| {
+        start_log(program, Level::TRACE, FmtSpan::NONE);
+
+        let watch = program.locks.nodes()[0].clone().watch(LockName::new("kept").unwrap());
+        on_io_thread(&program.locks, async { drop(watch.now_or_never()) });
+        server.restart().unwrap();
     })
 }
 

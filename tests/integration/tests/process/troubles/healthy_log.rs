@@ -1,10 +1,13 @@
-//! The log thread changes nothing for a healthy log.
+//! A healthy log gets the library's lines, with their fields and the caller's context.
 
 use std::time::Duration;
 use std::{env, io, thread};
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::Locks;
+use redlock::testing::tokio_env;
+use redlock::testing::virtual_env::VirtualEnv;
 use redlock_testkit::child::{Finished, finish};
 use redlock_testkit::support::{LIMIT, eventually, patient};
 use redlock_testkit::{isolated, this_test};
@@ -13,14 +16,13 @@ use serde_json::Value;
 use tracing::subscriber::{set_global_default, with_default};
 use tracing::{Level, info_span};
 use tracing_subscriber::filter::{Targets, dynamic_filter_fn};
-use tracing_subscriber::fmt::format::FmtSpan;
 use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use tracing_subscriber::{fmt, registry};
 
-use super::stalled_log::on_io_thread;
+use super::stalled_log::{WARNING, log_in_background};
 use super::trap::{lines_with, writer};
 
-fn client() -> Locks {
+pub(super) fn client() -> Locks {
     block_on(patient().memory().build()).unwrap()
 }
 
@@ -49,27 +51,76 @@ fn scoped_subscriber_gets_typed_fields_and_the_callers_spans() {
 }
 
 #[test]
-fn lines_of_the_io_thread_equal_those_of_the_program() {
-    fn log() {
-        let _span = info_span!("connect", session = tracing::field::Empty).entered();
-        tracing::Span::current().record("session", 9);
-        tracing::warn!(text = "a b", list = ?[1], ratio = 0.5, offset = -1, is_up = true, "failed {}", 2);
-        log::warn!(target: "fred::router", "shown");
-        log::warn!(target: "hidden", "hidden");
-    }
-
+fn filter_on_an_outer_span_selects_the_callers_lines() {
     isolated(|| {
-        let filter = Targets::new().with_target("process", Level::INFO).with_target("fred", Level::WARN);
-        let layer = fmt::layer().without_time().with_span_events(FmtSpan::CLOSE).with_writer(writer);
-        set_global_default(registry().with(layer.with_filter(filter))).unwrap();
-        tracing_log::LogTracer::init().unwrap();
+        set_global_default(fmt().with_env_filter("warn,[service]=debug").with_writer(writer).finish())
+            .unwrap();
+        let locks = client();
 
-        log();
-        on_io_thread(&client(), log);
-        eventually("both spans are closed", || lines_with("close").len() == 2);
+        let _outer = info_span!("service").entered();
+        let _inner = info_span!("request", id = 7).entered();
+        let _guard = block_on(locks.lock("a").acquire()).unwrap();
+        let _leadership = block_on(locks.election("chief").campaign()).unwrap();
 
-        let lines = lines_with("");
-        assert_eq!(lines[..3], lines[3..]);
+        for text in ["round has ended", "candidate leads"] {
+            assert!(await_line(text).contains("service:request{id=7}"), "{text}");
+        }
+    });
+}
+
+/// Causes the warning "settings conflict" inside two spans. It precedes a loss notice, so it is normally queued.
+fn warn_of_a_margin(guard: &redlock::LockGuard) {
+    let _outer = info_span!("service").entered();
+    let _inner = info_span!("request", id = 7).entered();
+    guard.at_risk(2 * guard.ttl().get()).now_or_never().unwrap();
+}
+
+#[test]
+fn queued_line_has_the_callers_span_as_its_parent() {
+    isolated(|| {
+        let json = fmt::layer().json().with_writer(writer);
+        set_global_default(registry().with(json).with(fmt::layer().with_writer(writer))).unwrap();
+        warn_of_a_margin(&block_on(client().lock("a").acquire()).unwrap());
+
+        await_line("service:request{id=7}: redlock::settings: settings conflict reason=\"at_risk");
+        let line: Value = await_line("\"message\":\"settings conflict\"").parse().unwrap();
+        assert_eq!(line["span"]["id"], 7);
+    });
+}
+
+#[test]
+fn queued_line_reaches_a_scoped_subscriber() {
+    isolated(|| {
+        set_global_default(fmt().with_writer(io::sink).finish()).unwrap();
+        let guard = block_on(client().lock("a").acquire()).unwrap();
+        with_default(fmt().with_writer(writer).finish(), || warn_of_a_margin(&guard));
+
+        // The log thread could not close a span of that subscriber.
+        assert!(!await_line("settings conflict").contains("request"));
+    });
+}
+
+fn assert_logs_in_place(guard: &redlock::LockGuard) {
+    let _starts_log_thread = client();
+    with_default(fmt().with_writer(writer).finish(), || warn_of_a_margin(guard));
+    assert_eq!(lines_with("service:request{id=7}").len(), 1);
+}
+
+#[test]
+fn client_on_virtual_time_logs_in_place() {
+    isolated(|| {
+        let sim = VirtualEnv::new(1);
+        let locks = sim.block_on(patient().memory().env(sim.env()).build()).unwrap();
+        assert_logs_in_place(&sim.block_on(locks.lock("a").acquire()).unwrap());
+    });
+}
+
+#[test]
+fn client_on_tokio_logs_in_place() {
+    isolated(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let locks = runtime.block_on(async { patient().memory().env(tokio_env()).build().await }).unwrap();
+        assert_logs_in_place(&runtime.block_on(locks.lock("a").acquire()).unwrap());
     });
 }
 
@@ -104,7 +155,7 @@ fn program_without_a_subscriber_gets_none() {
     isolated(|| {
         let locks = client();
         let _leadership = block_on(locks.election("chief").campaign()).unwrap();
-        on_io_thread(&locks, || tracing::warn!("problem"));
+        log_in_background(&locks, 1);
 
         assert!(!tracing::dispatcher::has_been_set());
     });
@@ -132,8 +183,8 @@ fn with_slow_log(program: impl FnOnce(&Locks)) -> Finished {
 #[test]
 #[ignore = "second tier: needs real time"]
 fn exit_loses_no_line() {
-    let log = || (0..20).for_each(|number| tracing::warn!("line {number}"));
-    with_slow_log(|locks| on_io_thread(locks, log)).exits(0).prints("line 19");
+    let output = with_slow_log(|locks| log_in_background(locks, 20));
+    assert_eq!(output.exits(0).stdout.matches(WARNING).count(), 20);
 }
 
 #[test]

@@ -34,6 +34,11 @@ pub(super) fn hits() -> usize {
 pub(super) fn pass() {
     let mut current = TROUBLE.lock().unwrap();
     let Some(trouble) = *current else { return };
+
+    // A span that closes during the unwinding writes a line too, and a second panic would abort any program.
+    if std::thread::panicking() {
+        return;
+    }
     HITS.fetch_add(1, Ordering::SeqCst);
 
     if trouble == Trouble::Blocks {
