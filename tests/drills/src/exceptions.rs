@@ -78,11 +78,6 @@ pub(crate) fn is_stated_unsafe(cell: Cell) -> bool {
     UNSAFE_CELLS.iter().any(|(name, _)| cell.matches(name))
 }
 
-/// Whether a release uses any address without comparing it with the others. That takes fewer connections, but is unsafe.
-pub(crate) fn trusts_one_address(cell: Cell, release: &str) -> bool {
-    release == "0.2.4" && (cell.matches("zookeeper") || cell.matches("cluster"))
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;

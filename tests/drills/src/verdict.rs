@@ -8,7 +8,7 @@
 mod tests;
 
 use crate::cell::{Cell, Event};
-use crate::exceptions::{Price, is_stated_unsafe, trusts_one_address};
+use crate::exceptions::{Price, is_stated_unsafe};
 use crate::figures::{Figure, Figures};
 use crate::promises;
 
@@ -59,7 +59,7 @@ impl Verdict {
                 continue;
             }
 
-            for figure in Figure::ALL.into_iter().filter(|&figure| is_compared(cell, figure, name)) {
+            for figure in Figure::ALL.into_iter().filter(|&figure| is_compared(cell, figure)) {
                 verdict.compare(cell, figure, index, name, prices, rounds);
             }
         }
@@ -131,12 +131,9 @@ pub(crate) fn breaks_exclusion(cell: Cell, figures: &Figures) -> bool {
     figures[Figure::TwoHolders] > 0.0 && !is_stated_unsafe(cell)
 }
 
-fn is_compared(cell: Cell, figure: Figure, release: &str) -> bool {
+fn is_compared(cell: Cell, figure: Figure) -> bool {
     if !matches!(figure, Figure::Connections | Figure::SessionRequests) {
         return true;
-    }
-    if trusts_one_address(cell, release) {
-        return false;
     }
 
     // Attempts to connect are a load only for servers that run. Elsewhere they are the price of a quick recovery.
