@@ -14,6 +14,7 @@ Runs the named cells, or all. A BUILD is a commit, or "tree" for the working tre
   --candidate BUILD  The build to judge. Default: tree
   --baseline BUILD   A build to compare with; can be repeated. Default: the last two releases
   --no-baseline      Checks only the absolute limits
+  --network          Selects the cells on a real network instead of those on loopback
   --jobs N           The number of cells that run side by side. Default: 5
   --list             Lists the cells, and runs nothing
 END
@@ -61,7 +62,8 @@ path = '$PWD/tests/drills/src/client/main.rs'
 [dependencies]
 anyhow = "1"
 libc = "0.2"
-redlock = { package = "redlock-quorum", $library, features = ["config", "etcd", "memcached", "zookeeper"] }
+redlock = { package = "redlock-quorum", $library, features = ["config", "etcd", "memcached", "tls", "zookeeper"] }
+rustix = { version = "1", features = ["time"] }
 tokio = { version = "1", features = ["macros", "rt", "time"] }
 
 [workspace]
@@ -71,13 +73,14 @@ END
     arguments+=("$1" "$name=$CARGO_TARGET_DIR/demo/drills-client-$id")
 }
 
-candidate=tree baselines=() arguments=() only_lists=false compares=true
+candidate=tree baselines=() arguments=() only_lists=false compares=true has_network=false
 while [ $# != 0 ]; do
     case $1 in
         -h | --help) usage && exit ;;
         --candidate) candidate=${2:?--candidate needs a build} && shift ;;
         --baseline) baselines+=("${2:?--baseline needs a build}") && shift ;;
         --jobs) arguments+=("$1" "${2:?--jobs needs a number}") && shift ;;
+        --network) has_network=true && arguments+=("$1") ;;
         --no-baseline) compares=false ;;
         --list) only_lists=true ;;
         -*) usage >&2 && exit 64 ;;
@@ -96,9 +99,14 @@ drills=$CARGO_TARGET_DIR/debug/examples/drills
 cells=$("$drills" --list "${arguments[@]}")
 if $only_lists; then echo "$cells" && exit; fi
 
+logs=$CARGO_TARGET_DIR/drills/logs sandbox=()
+if $has_network; then
+    logs=$CARGO_TARGET_DIR/drills/network-logs sandbox=(tests/drills/sandbox.sh)
+    tests/drills/sandbox.sh --prepare
+fi
+
 add_client --candidate "$candidate"
 for baseline in "${baselines[@]}"; do add_client --baseline "$baseline"; done
 
-logs=$CARGO_TARGET_DIR/drills/logs
 rm -rf "$logs"
-exec "$drills" --logs "$logs" "${arguments[@]}"
+exec "${sandbox[@]}" "$drills" --logs "$logs" "${arguments[@]}"

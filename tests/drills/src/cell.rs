@@ -6,6 +6,8 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use redlock_testkit::servers::Layout;
 
+use crate::network::Fault;
+
 /// The number of jobs that start together.
 pub(crate) const CROWD_SIZE: usize = 20;
 /// The number of connections that each server accepts from them.
@@ -22,7 +24,7 @@ const LAYOUTS: [Layout; 8] = [
     Layout::ZooKeeper,
 ];
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Event {
     Nothing,
     /// All servers are some milliseconds away, so each further round trip shows.
@@ -66,12 +68,15 @@ pub(crate) enum Event {
     ShorterOutage,
     /// All connections are closed, and new ones fail for longer than any leadership lasts.
     Outage,
+    /// Servers and clients have machines of their own, and packets between them are lost.
+    Network(Fault),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Cell {
     pub(crate) layout: Layout,
     pub(crate) event: Event,
+    pub(crate) has_tls: bool,
 }
 
 fn name_of(layout: Layout) -> &'static str {
@@ -116,7 +121,12 @@ fn cells_of(layout: Layout) -> impl Iterator<Item = Cell> {
             &[ReplicaVanishes, MemberFrozen, ShorterOutage, FailoverRelease, StalledDisk, SlowDisk, Emptied]
         }
     };
-    common.iter().chain(special).map(move |&event| Cell { layout, event })
+    common.iter().chain(special).map(move |&event| Cell { layout, event, has_tls: false })
+}
+
+fn network_cells_of(layout: Layout, has_tls: bool) -> impl Iterator<Item = Cell> {
+    let faults = Fault::ALL.into_iter().filter(move |fault| fault.applies_to(layout));
+    faults.map(move |fault| Cell { layout, event: Event::Network(fault), has_tls })
 }
 
 impl Event {
@@ -145,7 +155,12 @@ impl Event {
             Self::Emptied => "emptied",
             Self::ShorterOutage => "shorter-outage",
             Self::Outage => "outage",
+            Self::Network(fault) => fault.name(),
         }
+    }
+
+    pub(crate) fn is_on_network(self) -> bool {
+        matches!(self, Self::Network(_))
     }
 
     /// Whether all connections of the clients lead through a proxy.
@@ -177,9 +192,23 @@ impl Event {
 }
 
 impl Cell {
+    pub(crate) fn on_loopback() -> Vec<Self> {
+        LAYOUTS.into_iter().flat_map(cells_of).collect()
+    }
+
+    pub(crate) fn on_network() -> Vec<Self> {
+        let layouts = LAYOUTS.into_iter().filter(|&layout| layout != Layout::OneMemcached);
+        let without_tls = layouts.flat_map(|layout| network_cells_of(layout, false));
+        network_cells_of(Layout::ThreeRedis, true).chain(without_tls).collect()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn named(filter: &str) -> Self {
+        Self::select([Self::on_loopback(), Self::on_network()].concat(), &[filter.to_owned()]).unwrap()[0]
+    }
+
     /// The cells that match any filter, or all cells without a filter.
-    pub(crate) fn select(filters: &[String]) -> Result<Vec<Self>> {
-        let mut cells: Vec<Self> = LAYOUTS.into_iter().flat_map(cells_of).collect();
+    pub(crate) fn select(mut cells: Vec<Self>, filters: &[String]) -> Result<Vec<Self>> {
         if filters.is_empty() {
             return Ok(cells);
         }
@@ -193,7 +222,12 @@ impl Cell {
     }
 
     pub(crate) fn matches(self, filter: &str) -> bool {
-        filter == name_of(self.layout) || filter == self.event.name() || filter == self.to_string()
+        filter == self.layout_name() || filter == self.event.name() || filter == self.to_string()
+    }
+
+    fn layout_name(self) -> String {
+        let suffix = if self.has_tls { "-tls" } else { "" };
+        format!("{}{suffix}", name_of(self.layout))
     }
 
     /// Whether the servers need several times the CPU time of Redis.
@@ -209,7 +243,14 @@ impl Cell {
 
     /// The time after the event. A leader that cannot renew any more is stopped within it.
     pub(crate) fn observation_time(self) -> Duration {
-        Duration::from_secs(if self.is_long() { 30 } else { 9 })
+        Duration::from_secs(match self.event {
+            // This covers the quarantine of a new master, and the late packets of abandoned connections.
+            Event::Network(fault) if fault.outlasts_locks() || fault.causes_failover() => 16,
+            // The follower stops serving after 10 s, which must not stop the grants again.
+            Event::Network(Fault::IsolatedFollower) => 16,
+            _ if self.is_long() => 30,
+            _ => 9,
+        })
     }
 
     /// Whether each build has its own servers. One that floods a slow store would stop the leaders of the others.
@@ -270,9 +311,15 @@ impl Cell {
             // Only a client's first renewal waits for the replica, and each client picks its next member by chance.
             Event::ReplicaFrozen => 20,
             Event::MemberFrozen => 12,
+            Event::Network(Fault::IsolatedFollower) if self.layout == Layout::ZooKeeper => 12,
             Event::StalledDisk | Event::SlowDisk => 7,
             _ => 1,
         }
+    }
+
+    /// Whether the leaders are spread over the running clients, except for the one that takes the free locks.
+    pub(crate) fn spreads_leaders(self) -> bool {
+        self.event.slows_disk() || (self.event.is_on_network() && self.running_clients() > 1)
     }
 
     /// The TTL of leaders, and `expiration`.
@@ -283,8 +330,8 @@ impl Cell {
 
     /// The TTL of the long lock, and `maxExpiration`.
     pub(crate) fn long_ttl(self) -> Duration {
-        if self.event.has_jobs() {
-            // Jobs wait for the quarantine of new servers.
+        if self.event.has_jobs() || self.event.is_on_network() {
+            // The clients wait for the quarantine of new servers, or of a new master.
             return Duration::from_secs(10);
         }
 
@@ -303,6 +350,6 @@ impl Cell {
 
 impl fmt::Display for Cell {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", name_of(self.layout), self.event.name())
+        write!(f, "{}/{}", self.layout_name(), self.event.name())
     }
 }

@@ -10,7 +10,9 @@ use anyhow::{Result, bail};
 
 use crate::cell::{Cell, Event};
 use crate::exceptions::PRICES;
+use crate::figures::Figures;
 use crate::process::{Build, Player};
+use crate::promises;
 use crate::starvation::Starvation;
 use crate::verdict::{Round, Verdict, breaks_exclusion};
 
@@ -73,14 +75,23 @@ impl Drill {
         };
         figures.rotate_right(shift);
 
-        // A busy machine is no excuse for two holders.
         let candidate = figures.remove(0);
         if let Some(starvation) = starvation
-            && !breaks_exclusion(cell, &candidate)
+            && !self.counts_despite_starvation(cell, &candidate)
         {
             bail!(starvation);
         }
         Ok(Round { candidate, baselines: figures })
+    }
+
+    fn counts_despite_starvation(&self, cell: Cell, candidate: &Figures) -> bool {
+        // A busy machine is no excuse for two holders.
+        if breaks_exclusion(cell, candidate) {
+            return true;
+        }
+
+        // It blurs a comparison, but makes the absolute limits harder to keep.
+        self.baselines.is_empty() && promises::are_kept(cell, candidate)
     }
 
     /// Returns the candidate first.

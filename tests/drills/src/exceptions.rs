@@ -40,7 +40,12 @@ const EXEMPTIONS: &[(&str, Figure, &str)] = &[
     ("sentinel/frozen", Figure::LeadersStopped, SLOW_FAILOVER),
     ("cluster/killed", Figure::LeadersStopped, SLOW_FAILOVER),
     ("cluster/frozen", Figure::LeadersStopped, SLOW_FAILOVER),
+    ("sentinel/power-loss", Figure::LeadersStopped, SLOW_FAILOVER),
+    ("cluster/power-loss", Figure::LeadersStopped, SLOW_FAILOVER),
+    ("zookeeper/power-loss", Figure::LeadersStopped, SLOW_ELECTION),
+    ("zookeeper/isolated-leader", Figure::LeadersStopped, SLOW_ELECTION),
 ];
+const SLOW_ELECTION: &str = "ZooKeeper takes 10 s by default to replace a leader that has fallen silent";
 const SLOW_FAILOVER: &str =
     "Sentinel and Cluster need more than 2 s to replace a master that has died or hangs";
 
@@ -55,6 +60,8 @@ const UNSAFE_CELLS: &[(&str, &str)] = &[
     ("sentinel/frozen", LOST_IN_FAILOVER),
     ("cluster/killed", LOST_IN_FAILOVER),
     ("cluster/frozen", LOST_IN_FAILOVER),
+    ("cluster/power-loss", LOST_IN_FAILOVER),
+    ("cluster/partition", "An old master that is cut off keeps granting"),
 ];
 const LOST_IN_FAILOVER: &str = "a failover can lose a lock that was just granted";
 
@@ -86,7 +93,7 @@ mod tests {
     use super::*;
 
     fn assert_documented(cell: &str, page: &str, quote: &str) {
-        Cell::select(&[cell.to_owned()]).unwrap();
+        Cell::named(cell);
 
         let text =
             fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page)).unwrap();

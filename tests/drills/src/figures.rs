@@ -5,6 +5,7 @@ use std::ops::{Index, IndexMut};
 
 use anyhow::{Context as _, Result};
 
+use crate::history::Violations;
 use crate::site::Sessions;
 
 /// With fewer free locks, chance would decide their latency.
@@ -14,6 +15,8 @@ const MIN_CYCLES: usize = 30;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Figure {
     TwoHolders,
+    /// The holders whose fencing token was not greater than all earlier ones.
+    StaleTokens,
     LeadersStopped,
     /// The stopped leaders among those with the largest advised margin.
     CautiousStopped,
@@ -47,8 +50,12 @@ pub(crate) enum Figure {
 }
 
 impl Figure {
-    pub(crate) const ALL: [Self; 17] = [
+    /// A single round decides these figures.
+    pub(crate) const SAFETY: [Self; 2] = [Self::TwoHolders, Self::StaleTokens];
+
+    pub(crate) const ALL: [Self; 18] = [
         Self::TwoHolders,
+        Self::StaleTokens,
         Self::LeadersStopped,
         Self::CautiousStopped,
         Self::LocksLost,
@@ -70,6 +77,7 @@ impl Figure {
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::TwoHolders => "two holders",
+            Self::StaleTokens => "stale tokens",
             Self::LeadersStopped => "leaders stopped",
             Self::CautiousStopped => "cautious stopped",
             Self::LocksLost => "locks lost",
@@ -93,6 +101,7 @@ impl Figure {
         match self {
             _ if value.is_nan() => "-".to_owned(),
             Self::TwoHolders
+            | Self::StaleTokens
             | Self::LeadersStopped
             | Self::CautiousStopped
             | Self::LocksLost
@@ -160,6 +169,12 @@ impl Figures {
             figures[Figure::SlowestJob] = times(&entries, "done").fold(0.0, f64::max);
         }
         figures
+    }
+
+    pub(crate) fn count_violations(&mut self, violations: &Violations) {
+        // An overlap within one process can be in both counts.
+        self[Figure::TwoHolders] = self[Figure::TwoHolders].max(violations.overlaps as f64);
+        self[Figure::StaleTokens] = violations.stale_tokens as f64;
     }
 
     pub(crate) fn count_sessions(&mut self, before: Option<Sessions>, after: Option<Sessions>) {

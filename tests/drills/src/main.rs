@@ -6,12 +6,15 @@ mod cell;
 mod drill;
 mod exceptions;
 mod figures;
+mod history;
+mod network;
 mod process;
 mod promises;
 mod schedule;
 mod site;
 mod starvation;
 mod table;
+mod testbed;
 mod verdict;
 
 use std::fs;
@@ -41,6 +44,9 @@ struct Options {
     /// The folder for the logs of the clients.
     #[arg(long, default_value = "target/drills/logs")]
     logs: PathBuf,
+    /// Selects the cells on a real network. They must run inside `sandbox.sh`.
+    #[arg(long)]
+    network: bool,
     /// Lists the cells, and runs nothing.
     #[arg(long)]
     list: bool,
@@ -56,7 +62,8 @@ fn main() -> ExitCode {
 }
 
 fn run(options: Options) -> Result<ExitCode> {
-    let cells = Cell::select(&options.filters)?;
+    let all = if options.network { Cell::on_network() } else { Cell::on_loopback() };
+    let cells = Cell::select(all, &options.filters)?;
     if options.list {
         cells.iter().for_each(|cell| println!("{cell}"));
         return Ok(ExitCode::SUCCESS);

@@ -12,7 +12,7 @@ use rand::rngs::SysRng;
 use redlock_testkit::child::Process;
 
 use crate::cell::{Cell, Event};
-use crate::site::Site;
+use crate::testbed::Testbed;
 
 /// Waiters poll seldom, which saves CPU time.
 const SETTINGS: &str = "acquireInterval = '200ms'";
@@ -35,6 +35,15 @@ impl FromStr for Build {
     }
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Init,
+    Job,
+    Service,
+    /// A process on another machine, which waits for the names that the service holds.
+    Standby,
+}
+
 /// One build in one round.
 pub(crate) struct Player<'a> {
     pub(crate) build: &'a Build,
@@ -43,7 +52,7 @@ pub(crate) struct Player<'a> {
 }
 
 impl Player<'_> {
-    fn command(&self, role: &str, cell: Cell, site: &Site) -> Command {
+    fn command(&self, role: Role, cell: Cell, site: &dyn Testbed) -> Command {
         let mut lines = vec![
             site.configuration(),
             format!("prefix = '{}'", self.prefix),
@@ -55,8 +64,8 @@ impl Player<'_> {
             lines.push(CROWD_TIMEOUTS.to_owned());
         }
 
-        let mut command = Command::new(&self.build.program);
-        command.env("ROLE", role);
+        let mut command = site.command(&self.build.program, role);
+        command.env("ROLE", format!("{role:?}").to_lowercase());
         command.env("CONFIGURATION", lines.join("\n"));
         command.env("RUST_LIB_BACKTRACE", "0");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -79,21 +88,31 @@ pub(crate) struct Client {
 
 impl Client {
     /// Prepares new servers for jobs, as `redlock init` does.
-    pub(crate) fn init(player: &Player<'_>, cell: Cell, site: &Site) -> Result<()> {
-        player.spawn(player.command("init", cell, site), "ended").map(drop)
+    pub(crate) fn init(player: &Player<'_>, cell: Cell, site: &dyn Testbed) -> Result<()> {
+        player.spawn(player.command(Role::Init, cell, site), "ended").map(drop)
     }
 
     /// Starts a job, which connects in the phase `run`.
-    pub(crate) fn start_job(player: &Player<'_>, cell: Cell, site: &Site, number: usize) -> Result<Self> {
-        let mut command = player.command("job", cell, site);
+    pub(crate) fn start_job(
+        player: &Player<'_>,
+        cell: Cell,
+        site: &dyn Testbed,
+        number: usize,
+    ) -> Result<Self> {
+        let mut command = player.command(Role::Job, cell, site);
         command.env("LOCK_NAME", format!("job{number}"));
         command.env("WAITS", cell.jobs_wait().to_string());
         player.spawn(command, "ready")
     }
 
-    /// Starts a service, and waits until it has connected.
-    pub(crate) fn start_service(player: &Player<'_>, cell: Cell, site: &Site) -> Result<Self> {
-        let mut command = player.command("service", cell, site);
+    /// Starts a service or its standby, and waits until it has connected.
+    pub(crate) fn start_service(
+        player: &Player<'_>,
+        role: Role,
+        cell: Cell,
+        site: &dyn Testbed,
+    ) -> Result<Self> {
+        let mut command = player.command(role, cell, site);
         command.env("SHARDS", cell.shards().to_string());
         command.env("RUNNING_CLIENTS", cell.running_clients().to_string());
         command.env("SHORT_LOCKS", cell.short_locks().to_string());
@@ -101,7 +120,8 @@ impl Client {
         command.env("HAS_STANDBYS", cell.has_standbys().to_string());
         command.env("ASKS_FOR_HELD_NAMES", cell.new_client_asks_for_held_names().to_string());
         command.env("HAS_OLD_WAITER", (cell.event == Event::Emptied).to_string());
-        command.env("SPREADS_LEADERS", cell.event.slows_disk().to_string());
+        command.env("SPREADS_LEADERS", cell.spreads_leaders().to_string());
+        command.env("KEEPS_JOURNAL", cell.event.is_on_network().to_string());
         command.env("RELEASES", cell.releases().to_string());
         // A fixed interval would give one client the same disadvantage in each round: a moment when the CPU is busy.
         command.env("CALL_INTERVAL_MS", SysRng.try_next_u32().map(|number| 203 + number % 20)?.to_string());

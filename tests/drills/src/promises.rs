@@ -2,7 +2,8 @@
 
 use crate::cell::{CROWD_SIZE, Cell, Event};
 use crate::exceptions::is_exempt;
-use crate::figures::Figure;
+use crate::figures::{Figure, Figures};
+use crate::network::Fault;
 
 /// A running client gets a lock at most this many seconds after a new one.
 const MAX_LAG: f64 = 3.0;
@@ -37,12 +38,20 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
     }
 }
 
+pub(crate) fn are_kept(cell: Cell, figures: &Figures) -> bool {
+    !Figure::ALL.into_iter().any(|figure| limit(cell, figure).is_some_and(|limit| figures[figure] > limit))
+}
+
 fn clients(cell: Cell) -> usize {
     if cell.event == Event::Crowd { CROWD_SIZE } else { cell.running_clients() + FURTHER_CLIENTS }
 }
 
 /// Whether the store keeps its locks, and can renew them again within 2 s.
 fn serves_again_soon(cell: Cell) -> bool {
+    if let Event::Network(fault) = cell.event {
+        return !fault.outlasts_locks();
+    }
+
     cell.event.outage().is_none() && !cell.event.slows_disk() && cell.event != Event::Emptied
 }
 
@@ -55,8 +64,8 @@ fn serves_throughout(cell: Cell) -> bool {
         | SentinelDistant => true,
         // The clients of an ensemble send their requests to that follower.
         ReplicaVanishes => !cell.layout.is_ensemble(),
-        Killed | Frozen | Restarted => cell.layout.is_fleet(),
+        Killed | Frozen | Restarted | Network(Fault::PowerLoss) => cell.layout.is_fleet(),
         Gateway | Failover | FailoverDistant | FailoverRelease | MemberFrozen | Crowd | Created
-        | StalledDisk | SlowDisk | Emptied | ShorterOutage | Outage => false,
+        | StalledDisk | SlowDisk | Emptied | ShorterOutage | Outage | Network(_) => false,
     }
 }

@@ -27,7 +27,7 @@ pub(crate) fn run(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
 fn run_once(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
     // This order mixes the layouts. It begins with the long outages, and ends with the quiet events, which are seldom repeated.
     let mut queue = cells.to_vec();
-    queue.sort_by_key(|cell| std::cmp::Reverse(cell.event as usize));
+    queue.sort_by_key(|cell| std::cmp::Reverse(cell.event));
     let queue = &Mutex::new(queue);
 
     thread::scope(|scope| {

@@ -1,4 +1,4 @@
-//! The servers of a cell, the route to them, and the events that happen to both.
+//! The servers of a cell on loopback, the route to them, and the events that happen to both.
 
 mod cluster;
 mod disk;
@@ -7,6 +7,8 @@ mod route;
 mod sentinel;
 mod zookeeper;
 
+use std::path::Path;
+use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -15,6 +17,8 @@ use redlock_testkit::servers::{Layout, Options, Server, Servers, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cell::{CONNECTION_LIMIT, Cell, Event};
+use crate::process::Role;
+use crate::testbed::Testbed;
 use disk::Disk;
 use route::Route;
 pub(crate) use zookeeper::Sessions;
@@ -52,17 +56,6 @@ impl Site {
         Ok(Self { cell, servers, route, disk })
     }
 
-    /// The table of a configuration file that leads a client to these servers.
-    pub(crate) fn configuration(&self) -> String {
-        self.cell.layout.configuration(&self.route.addresses)
-    }
-
-    /// `None` for a store without sessions.
-    pub(crate) fn sessions(&self) -> Result<Option<Sessions>> {
-        let Servers::ZooKeeper(ensemble) = &self.servers else { return Ok(None) };
-        Sessions::count(ensemble).map(Some)
-    }
-
     /// Removes the store, and creates it again step by step.
     pub(crate) fn create(&self, on_step: OnStep<'_>) -> Result<()> {
         self.servers.erase_all()?;
@@ -80,32 +73,6 @@ impl Site {
 
         on_step()?;
         self.servers.wait_until_ready()
-    }
-
-    /// Causes the event, and returns when the servers can grant locks again.
-    pub(crate) fn cause_event(&self) -> Result<()> {
-        use Event::*;
-
-        match (self.cell.event, &self.servers) {
-            // A distance exists from the start.
-            (Nothing | Distant | ReplicaDistant | SentinelDistant, _) => Ok(()),
-            (event @ (Gateway | ShorterOutage | Outage), _) => {
-                self.route.interrupt(event);
-                Ok(())
-            }
-            (SlowDisk, _) => self.disk.slow_down(SLOW_FLUSH_TIME, SLOW_DISK_TIME),
-            (StalledDisk, _) => self.disk.slow_down(DISK_STALL_TIME, DISK_STALL_TIME),
-            (Restarted, _) => self.restart_leader(),
-            (Emptied, servers) => {
-                servers.erase_all()?;
-                sleep(RESTART_TIME);
-                servers.restart()
-            }
-            (event, Servers::Sentinel(group)) => sentinel::cause(group, event),
-            (event, Servers::Cluster(members)) => cluster::cause(members, event),
-            (_, servers) if servers.is_quorum() => self.fail_member(),
-            _ => self.interrupt_single_server(),
-        }
     }
 
     fn restart_leader(&self) -> Result<()> {
@@ -144,6 +111,46 @@ impl Site {
         server.kill();
         sleep(ABSENCE_TIME);
         server.launch()
+    }
+}
+
+impl Testbed for Site {
+    fn configuration(&self) -> String {
+        self.cell.layout.configuration(&self.route.addresses)
+    }
+
+    fn sessions(&self) -> Result<Option<Sessions>> {
+        let Servers::ZooKeeper(ensemble) = &self.servers else { return Ok(None) };
+        Sessions::count(ensemble).map(Some)
+    }
+
+    fn command(&self, program: &Path, _: Role) -> Command {
+        Command::new(program)
+    }
+
+    fn cause_event(&mut self) -> Result<()> {
+        use Event::*;
+
+        match (self.cell.event, &self.servers) {
+            // A distance exists from the start.
+            (Nothing | Distant | ReplicaDistant | SentinelDistant, _) => Ok(()),
+            (event @ (Gateway | ShorterOutage | Outage), _) => {
+                self.route.interrupt(event);
+                Ok(())
+            }
+            (SlowDisk, _) => self.disk.slow_down(SLOW_FLUSH_TIME, SLOW_DISK_TIME),
+            (StalledDisk, _) => self.disk.slow_down(DISK_STALL_TIME, DISK_STALL_TIME),
+            (Restarted, _) => self.restart_leader(),
+            (Emptied, servers) => {
+                servers.erase_all()?;
+                sleep(RESTART_TIME);
+                servers.restart()
+            }
+            (event, Servers::Sentinel(group)) => sentinel::cause(group, event),
+            (event, Servers::Cluster(members)) => cluster::cause(members, event),
+            (_, servers) if servers.is_quorum() => self.fail_member(),
+            _ => self.interrupt_single_server(),
+        }
     }
 }
 

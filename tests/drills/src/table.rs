@@ -15,7 +15,7 @@ pub(crate) fn print(drill: &Drill, outcomes: &[Outcome]) {
         print_section(drill, &with_jobs);
     }
     println!(
-        "\nA repeated cell shows medians, but the maximum for two holders. A * marks a figure that fails.\n"
+        "\nA repeated cell shows medians, but the maximum for two holders and stale tokens. A * marks a figure that fails.\n"
     );
 
     for (number, price) in (1..).zip(PRICES) {
@@ -42,7 +42,7 @@ fn print_section(drill: &Drill, outcomes: &[&Outcome]) {
 
 fn print_row(cell: &str, build: &str, columns: impl Iterator<Item = String>, remark: &str) {
     let columns: String = columns.map(|column| format!("{column:>10}")).collect();
-    println!("{}", format!("{cell:<27}{build:<8}{columns} {remark}").trim_end());
+    println!("{}", format!("{cell:<34}{build:<8}{columns} {remark}").trim_end());
 }
 
 fn print_heading(figures: &[Figure]) {
@@ -65,7 +65,7 @@ fn print_cell(drill: &Drill, outcome: &Outcome, figures: &[Figure]) {
 
     let candidate = candidate_summary(outcome);
     let columns = figures.iter().map(|&figure| {
-        let mark = if fails(verdict, figure) { '*' } else { ' ' };
+        let mark = if fails(verdict, figure, candidate[figure]) { '*' } else { ' ' };
         format!("{}{mark}", figure.format(candidate[figure]))
     });
     print_row(&cell, &drill.candidate.name, columns, &result(outcome));
@@ -102,7 +102,7 @@ fn print_failures(drill: &Drill, outcome: &Outcome) {
     };
 
     if verdict.breaks_exclusion {
-        println!("FAILED {cell}: a lock had two holders in round {}", outcome.rounds.len());
+        println!("FAILED {cell}: a lock had two holders or a stale token in round {}", outcome.rounds.len());
     }
     for &(figure, limit) in &verdict.broken_promises {
         let values: Vec<_> =
@@ -125,8 +125,8 @@ fn print_failures(drill: &Drill, outcome: &Outcome) {
     }
 }
 
-fn fails(verdict: &Verdict, figure: Figure) -> bool {
-    if figure == Figure::TwoHolders && verdict.breaks_exclusion {
+fn fails(verdict: &Verdict, figure: Figure, value: f64) -> bool {
+    if Figure::SAFETY.contains(&figure) && value > 0.0 && verdict.breaks_exclusion {
         return true;
     }
     verdict.broken_promises.iter().any(|&(broken, _)| broken == figure)
@@ -150,7 +150,7 @@ fn summary(rounds: impl Iterator<Item = Figures> + Clone) -> Figures {
     for figure in Figure::ALL {
         let values = rounds.clone().map(|figures| figures[figure]);
         summary[figure] = match figure {
-            Figure::TwoHolders => values.fold(0.0, f64::max),
+            Figure::TwoHolders | Figure::StaleTokens => values.fold(0.0, f64::max),
             _ => quantile(0.5, values),
         };
     }

@@ -27,7 +27,7 @@ pub(crate) struct Round {
 
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Verdict {
-    /// The candidate had two holders, and the cell is not stated as unsafe.
+    /// The candidate had two holders or a stale token, and the cell is not stated as unsafe.
     pub(crate) breaks_exclusion: bool,
     /// The figures that exceed their absolute limits, each with that limit.
     pub(crate) broken_promises: Vec<(Figure, f64)>,
@@ -128,7 +128,7 @@ impl Verdict {
 }
 
 pub(crate) fn breaks_exclusion(cell: Cell, figures: &Figures) -> bool {
-    figures[Figure::TwoHolders] > 0.0 && !is_stated_unsafe(cell)
+    Figure::SAFETY.into_iter().any(|figure| figures[figure] > 0.0) && !is_stated_unsafe(cell)
 }
 
 fn is_compared(cell: Cell, figure: Figure) -> bool {
@@ -145,7 +145,8 @@ fn limit(figure: Figure, baseline: f64) -> f64 {
     let margin = match figure {
         // A single loss counts where the baseline has none.
         Figure::LeadersStopped | Figure::LocksLost if baseline == 0.0 => 0.0,
-        Figure::TwoHolders | Figure::LeadersStopped | Figure::CautiousStopped | Figure::LocksLost => 2.0,
+        Figure::TwoHolders | Figure::StaleTokens => 2.0,
+        Figure::LeadersStopped | Figure::CautiousStopped | Figure::LocksLost => 2.0,
         Figure::FailedCalls => 3.0,
         Figure::GrantsResume => 0.7,
         // By chance, an unconfirmed release blocks the lock for its TTL.

@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use redlock::{Election, Leadership, LockGuard, Locks, LocksBuilder};
+use redlock::{Election, FencingToken, Leadership, LockGuard, Locks, LocksBuilder};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::holders::Holders;
+use crate::journal::Journal;
 
 const LEADERS: u32 = 12;
 /// A *cautious* leader has the largest stop margin that the manual advises: half of this TTL.
@@ -36,6 +37,8 @@ pub(crate) struct Settings {
     pub(crate) asks_for_held_names: bool,
     /// Whether the new client waits for all held names at once. Otherwise it tries one after the other.
     pub(crate) has_standbys: bool,
+    /// Whether each hold is logged, because another process uses the same names.
+    pub(crate) keeps_journal: bool,
 }
 
 #[derive(Clone)]
@@ -43,11 +46,22 @@ pub(crate) struct Load {
     settings: Settings,
     start: Instant,
     holders: Arc<Holders>,
+    journal: Option<Journal>,
 }
 
 impl Load {
     pub(crate) fn new(settings: Settings) -> Self {
-        Self { settings, start: Instant::now(), holders: Arc::default() }
+        let journal = settings.keeps_journal.then(Journal::start);
+        Self { settings, start: Instant::now(), holders: Arc::default(), journal }
+    }
+
+    /// Completes the log.
+    pub(crate) fn finish(&self) {
+        if let Some(journal) = &self.journal {
+            journal.finish();
+        }
+        self.report("end");
+        println!("ended");
     }
 
     /// Prints a line of the log: `SECONDS KIND [DETAIL]`.
@@ -172,6 +186,13 @@ impl Load {
         Ok(())
     }
 
+    /// Holds the contended lock before the other process asks for it, so that a handover does not depend on luck.
+    pub(crate) async fn take_first_turn(&self, locks: &Locks) -> Result<()> {
+        let guard = locks.lock(CONTENDED_LOCK).wait_at_most(SETUP_LIMIT).acquire().await?;
+        self.check_holder(CONTENDED_LOCK, &guard);
+        Ok(())
+    }
+
     pub(crate) async fn contend(self, locks: Locks) {
         let lock = locks.lock(CONTENDED_LOCK).ttl(self.settings.short_ttl).wait_at_most(WAIT_LIMIT);
         loop {
@@ -270,16 +291,51 @@ impl Load {
         }
     }
 
+    /// Waits for one held lock and one leadership on each shard, however long that takes.
+    pub(crate) fn take_over(&self, locks: &Locks) {
+        let count = SHARDS.len() as u32;
+        for name in names("short", count) {
+            tokio::spawn(self.clone().take_over_lock(locks.clone(), name));
+        }
+        for name in names("leader", count) {
+            tokio::spawn(self.clone().take_over_leadership(locks.clone(), name));
+        }
+    }
+
+    async fn take_over_lock(self, locks: Locks, name: String) {
+        while let Err(error) = self.hold_one(&locks, name.clone(), self.settings.short_ttl).await {
+            self.report(&format!("failed {error}"));
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    async fn take_over_leadership(self, locks: Locks, name: String) {
+        while let Err(error) = self.lead_one(locks.election(&name), name.clone(), "stopped").await {
+            self.report(&format!("failed {error}"));
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
     fn check_holder(&self, name: &str, guard: &LockGuard) {
         let held = guard.held();
-        if self.holders.add(name, move || held.is_valid()) {
-            self.report(&format!("overlap {name}"));
-        }
+        self.check(name, guard.fencing_token(), move || held.is_valid());
     }
 
     fn check_leader(&self, name: &str, leadership: &Leadership) {
         let term = leadership.term();
-        if self.holders.add(name, move || term.is_valid()) {
+        self.check(name, Some(leadership.epoch()), move || term.is_valid());
+    }
+
+    fn check(
+        &self,
+        name: &str,
+        token: Option<FencingToken>,
+        is_valid: impl Fn() -> bool + Clone + Send + 'static,
+    ) {
+        if let Some(journal) = &self.journal {
+            journal.add(name, token, is_valid.clone());
+        }
+        if self.holders.add(name, is_valid) {
             self.report(&format!("overlap {name}"));
         }
     }

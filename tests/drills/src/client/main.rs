@@ -6,6 +6,7 @@
 mod connections;
 mod holders;
 mod job;
+mod journal;
 mod load;
 mod releases;
 
@@ -38,22 +39,15 @@ async fn main() -> Result<()> {
             job::run(builder, &variable::<String>("LOCK_NAME")?, variable("WAITS")?).await;
         }
         "service" => return serve(builder).await,
-        role => bail!("ROLE must be init, job or service, not `{role}`"),
+        "standby" => return stand_by(builder).await,
+        role => bail!("ROLE must be init, job, service or standby, not `{role}`"),
     }
     println!("ended");
     Ok(())
 }
 
 async fn serve(builder: LocksBuilder) -> Result<()> {
-    let load = Load::new(Settings {
-        shards: variable("SHARDS")?,
-        short_locks: variable("SHORT_LOCKS")?,
-        short_ttl: Duration::from_millis(variable("SHORT_TTL_MS")?),
-        call_interval: Duration::from_millis(variable("CALL_INTERVAL_MS")?),
-        has_standbys: variable("HAS_STANDBYS")?,
-        asks_for_held_names: variable("ASKS_FOR_HELD_NAMES")?,
-    });
-
+    let load = Load::new(settings()?);
     let locks = builder.clone().init().await?;
     let rival = builder.clone().build().await?;
     let mut running = vec![locks.clone()];
@@ -99,9 +93,36 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
 
     await_phase("end").await?;
     load.report(&format!("connections {}", connections::take_count()));
-    load.report("end");
-    println!("ended");
+    load.finish();
     Ok(())
+}
+
+/// Competes with the service from another machine.
+async fn stand_by(builder: LocksBuilder) -> Result<()> {
+    let load = Load::new(settings()?);
+    let locks = builder.build().await?;
+    load.take_first_turn(&locks).await?;
+    println!("connected");
+
+    await_phase("call").await?;
+    load.take_over(&locks);
+    tokio::spawn(load.clone().contend(locks));
+
+    await_phase("end").await?;
+    load.finish();
+    Ok(())
+}
+
+fn settings() -> Result<Settings> {
+    Ok(Settings {
+        shards: variable("SHARDS")?,
+        short_locks: variable("SHORT_LOCKS")?,
+        short_ttl: Duration::from_millis(variable("SHORT_TTL_MS")?),
+        call_interval: Duration::from_millis(variable("CALL_INTERVAL_MS")?),
+        has_standbys: variable("HAS_STANDBYS")?,
+        asks_for_held_names: variable("ASKS_FOR_HELD_NAMES")?,
+        keeps_journal: variable("KEEPS_JOURNAL")?,
+    })
 }
 
 fn variable<T: FromStr>(name: &str) -> Result<T> {

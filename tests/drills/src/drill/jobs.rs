@@ -10,6 +10,7 @@ use crate::cell::{CROWD_SIZE, Cell};
 use crate::figures::Figures;
 use crate::process::{self, Client, Player};
 use crate::site::{Sessions, Site};
+use crate::testbed::Testbed as _;
 
 /// The time for which a new store stays in each unfinished state.
 const STEP_TIME: Duration = Duration::from_millis(1_500);

@@ -9,9 +9,11 @@ use anyhow::Result;
 use super::with_retries;
 use crate::cell::Cell;
 use crate::figures::Figures;
-use crate::process::{self, Client, Player, begin_phase};
-use crate::site::{Sessions, Site};
+use crate::history;
+use crate::process::{self, Client, Player, Role, begin_phase};
+use crate::site::Sessions;
 use crate::starvation::Starvation;
+use crate::testbed::{self, Testbed};
 
 /// The time under full load before the event.
 const WARM_UP_TIME: Duration = Duration::from_secs(2);
@@ -19,8 +21,10 @@ const WARM_UP_TIME: Duration = Duration::from_secs(2);
 /// A round whose event has happened.
 struct Stage {
     clients: Vec<Client>,
+    /// One for each client on a real network, and none on loopback.
+    standbys: Vec<Client>,
     /// One for all clients, or one for each.
-    sites: Vec<Site>,
+    sites: Vec<Box<dyn Testbed>>,
     sessions_before: Vec<Option<Sessions>>,
 }
 
@@ -32,10 +36,12 @@ pub(super) fn play(cell: Cell, players: &[Player<'_>]) -> Result<(Vec<Figures>, 
     let starvation = Starvation::detect(stage.clients.iter().map(Client::pid), cell.max_cpu_wait());
     let sessions_after = count_sessions(cell, &stage.sites)?;
     begin_phase(&mut stage.clients, "end");
+    begin_phase(&mut stage.standbys, "end");
 
     let mut figures = Vec::new();
+    let mut standbys = stage.standbys.into_iter();
     for (player, client) in players.iter().zip(stage.clients) {
-        figures.push(Figures::from_log(&process::finish([client], &player.log)?)?);
+        figures.push(finish(player, client, standbys.next())?);
     }
     for (index, after) in sessions_after.into_iter().enumerate() {
         figures[index].count_sessions(stage.sessions_before[index], after);
@@ -43,39 +49,55 @@ pub(super) fn play(cell: Cell, players: &[Player<'_>]) -> Result<(Vec<Figures>, 
     Ok((figures, starvation))
 }
 
+fn finish(player: &Player<'_>, client: Client, standby: Option<Client>) -> Result<Figures> {
+    let log = process::finish([client], &player.log)?;
+    let mut figures = Figures::from_log(&log)?;
+
+    if let Some(standby) = standby {
+        let standby_log = process::finish([standby], &player.log.with_extension("standby.log"))?;
+        figures.count_violations(&history::check(&[&log, &standby_log])?);
+    }
+    Ok(figures)
+}
+
 fn set_up(cell: Cell, players: &[Player<'_>]) -> Result<Stage> {
     let site_count = if cell.separates_builds() { players.len() } else { 1 };
-    let sites = (0..site_count).map(|_| Site::start(cell)).collect::<Result<Vec<_>>>()?;
+    let mut sites = (0..site_count).map(|_| testbed::start(cell)).collect::<Result<Vec<_>>>()?;
 
     let mut clients = Vec::new();
+    let mut standbys = Vec::new();
     for (player, site) in players.iter().zip(sites.iter().cycle()) {
-        clients.push(Client::start_service(player, cell, site)?);
+        clients.push(Client::start_service(player, Role::Service, cell, site.as_ref())?);
+        if cell.event.is_on_network() {
+            standbys.push(Client::start_service(player, Role::Standby, cell, site.as_ref())?);
+        }
     }
 
     begin_phase(&mut clients, "hold");
     for client in &mut clients {
         client.wait_for("holding")?;
     }
+    begin_phase(&mut standbys, "call");
     begin_phase(&mut clients, "call");
     sleep(WARM_UP_TIME);
 
     let sessions_before = count_sessions(cell, &sites)?;
     begin_phase(&mut clients, "event");
-    cause_event(&sites)?;
-    Ok(Stage { clients, sites, sessions_before })
+    cause_event(&mut sites)?;
+    Ok(Stage { clients, standbys, sites, sessions_before })
 }
 
-fn cause_event(sites: &[Site]) -> Result<()> {
+fn cause_event(sites: &mut [Box<dyn Testbed>]) -> Result<()> {
     thread::scope(|scope| {
-        let threads: Vec<_> = sites.iter().map(|site| scope.spawn(|| site.cause_event())).collect();
+        let threads: Vec<_> = sites.iter_mut().map(|site| scope.spawn(|| site.cause_event())).collect();
         threads.into_iter().try_for_each(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)))
     })
 }
 
 /// Empty if the builds share their servers, because a session does not name its build.
-fn count_sessions(cell: Cell, sites: &[Site]) -> Result<Vec<Option<Sessions>>> {
+fn count_sessions(cell: Cell, sites: &[Box<dyn Testbed>]) -> Result<Vec<Option<Sessions>>> {
     if !cell.separates_builds() {
         return Ok(Vec::new());
     }
-    sites.iter().map(Site::sessions).collect()
+    sites.iter().map(|site| site.sessions()).collect()
 }

@@ -22,7 +22,7 @@ fn repeated(figure: Figure, values: [f64; 3]) -> Vec<Round> {
 }
 
 fn judge(cell: &str, rounds: &[Round]) -> Verdict {
-    Verdict::new(Cell::select(&[cell.to_owned()]).unwrap()[0], &["0.2.3", "0.2.2"], PRICES, rounds)
+    Verdict::new(Cell::named(cell), &["0.2.3", "0.2.2"], PRICES, rounds)
 }
 
 #[test]
@@ -43,6 +43,8 @@ fn broken_promise_fails_although_the_releases_break_it_too() {
         ("sentinel/failover-release", LocksStuck, 0.0),
         ("etcd/emptied", Lag, 23.0),
         ("three-redis/emptied", Lag, 3.0),
+        ("three-redis-tls/short-cut", LeadersStopped, 0.0),
+        ("etcd/partition", Lag, 3.0),
     ];
 
     for (cell, figure, limit) in cases {
@@ -103,6 +105,11 @@ fn doubt_lasts_until_two_good_or_four_bad_rounds() {
 #[test]
 fn two_holders_fail_at_once_even_if_the_releases_have_more() {
     assert!(judge("sentinel/failover", &[round(TwoHolders, [1.0, 5.0, 5.0])]).has_failed());
+}
+
+#[test]
+fn stale_token_fails_at_once() {
+    assert!(judge("sentinel/partition", &[round(Figure::StaleTokens, [1.0; 3])]).has_failed());
 }
 
 #[test]
