@@ -23,7 +23,7 @@ env:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 230
+    timeout-minutes: 245
     env:
       TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
     steps:
@@ -54,6 +54,7 @@ jobs:
           path: |
             target/chaos-*.html
             target/drills/logs
+            target/drills/network-logs
             fuzz/artifacts
           if-no-files-found: ignore
 

@@ -61,7 +61,7 @@ const UNSAFE_CELLS: &[(&str, &str)] = &[
     ("cluster/killed", LOST_IN_FAILOVER),
     ("cluster/frozen", LOST_IN_FAILOVER),
     ("cluster/power-loss", LOST_IN_FAILOVER),
-    ("cluster/partition", "An old master that is cut off keeps granting"),
+    ("cluster/partition", "A partitioned former master keeps granting"),
 ];
 const LOST_IN_FAILOVER: &str = "a failover can lose a lock that was just granted";
 
