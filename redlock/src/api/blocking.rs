@@ -1,12 +1,11 @@
 //! The same API for code without an async runtime.
 //!
-//! Every call blocks its thread. Renewal, releases and the detection of losses run on the library's own
-//! threads.
+//! Every call blocks its thread. Renewal, releases and loss detection run on the library's own threads.
 //!
 //! # Inside an async runtime
-//! Use the async API there. These calls also work on a worker thread, and log once that they do. But a
-//! blocked worker runs no other tasks. If one of them holds the lock that is waited for, the call waits for
-//! ever. Run blocking code in `tokio::task::spawn_blocking`.
+//! Use the async API there. These calls also work on a worker thread, and log once when used there. However,
+//! a blocked worker cannot run other tasks, so the call deadlocks if one of them holds the lock. Run blocking
+//! code in `tokio::task::spawn_blocking`.
 
 mod election;
 mod semaphore;
@@ -32,7 +31,7 @@ pub use election::{Election, Leadership};
 pub use semaphore::{Permit, Semaphore};
 use thread::block_on;
 
-/// A set of nodes, and the locks on them. From [`Locks::blocking`](crate::Locks::blocking).
+/// A set of nodes, and the locks on them. Created by [`Locks::blocking`](crate::Locks::blocking).
 #[derive(Debug, Clone)]
 pub struct Locks {
     inner: crate::Locks,
@@ -124,7 +123,7 @@ pub fn close_default(timeout: Duration) -> Option<ShutdownReport> {
     block_on(crate::close_default(timeout))
 }
 
-/// Locks over several groups of nodes. From [`LockGroups::blocking`](crate::LockGroups::blocking).
+/// Locks over several groups of nodes. Created by [`LockGroups::blocking`](crate::LockGroups::blocking).
 #[derive(Debug, Clone)]
 pub struct LockGroups {
     inner: crate::LockGroups,
@@ -151,8 +150,8 @@ impl LockGroups {
     }
 }
 
-/// A lock that is not acquired yet. From [`Locks::lock`]. There is no `run`, because a thread cannot be
-/// cancelled.
+/// A lock that has not been acquired yet, created by [`Locks::lock`]. There is no `run`, because a thread
+/// cannot be cancelled.
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until it is acquired"]
 #[doc(alias = "mutex")]

@@ -531,7 +531,7 @@ impl Lock {
     /// `work` receives a view of the held lock, to pass on or to check before a side effect. If the work panics,
     /// the lock is released.
     ///
-    /// **Threads and tasks that the work has spawned are not cancelled,** not even if it awaits them. Give each a
+    /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them. Give each a
     /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also end at
     /// [`Held::stop_requested`], or it keeps the lock forever after this call has ended.
     ///

@@ -81,7 +81,7 @@ impl VirtualEnv {
     /// call.
     ///
     /// # Panics
-    /// If nothing can continue any more, if tasks wake each other for ever without time passing, or if it is
+    /// If nothing can continue any more, if tasks wake each other forever without time passing, or if it is
     /// called recursively.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         self.executor.block_on(pin!(future))

@@ -7,7 +7,7 @@ use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::id::Instant;
 use crate::{CampaignError, Leader, LeaderError, ProclaimError, StopReason, Term};
 
-/// A candidate for leadership. From [`Locks::election`](super::Locks::election), or from
+/// A candidate for leadership, created by [`Locks::election`](super::Locks::election), or by
 /// [`Election::blocking`](crate::Election::blocking) if it needs its own settings. There is no `run` or
 /// `keep_running`, because a thread cannot be cancelled. Call [`campaign`](Election::campaign) in a loop.
 #[derive(Debug, Clone)]
@@ -26,7 +26,7 @@ impl Election {
         Self::new(self.inner.priority(priority))
     }
 
-    /// As [`Election::campaign`](crate::Election::campaign); blocks until it is won or a limit is reached.
+    /// As [`Election::campaign`](crate::Election::campaign); blocks until the election is won or a limit is reached.
     ///
     /// # Errors
     /// As [`Election::campaign`](crate::Election::campaign).

@@ -50,7 +50,8 @@ pub enum PeriodError {
         /// The nodes that failed, with the reasons.
         nodes: Vec<NodeError>,
     },
-    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may have ended or not.
+    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may or may not
+    /// have ended.
     #[error(
         "it is unknown whether the period of {name} was given back: no quorum has confirmed it ({})",
         Nodes(nodes)

@@ -25,7 +25,7 @@ pub struct ListError {
     pub listed: usize,
     /// The number of nodes that together show every held lock.
     pub needed: usize,
-    /// The nodes that are the cause, with the reasons.
+    /// The nodes that caused the error, with the reasons.
     pub nodes: Vec<NodeError>,
     /// The locks that were found, sorted by name. Each is [held or unknown](LockView::occupancy).
     pub found: Vec<LockView>,
