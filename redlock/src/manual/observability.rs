@@ -9,6 +9,9 @@
 //! dropped first. A queued line is timestamped when it is written. Starting or shutting down a client waits up to
 //! 200 ms for the queue, the notice of a loss 5 ms, and the exit of the process 1 s.
 //!
+//! That runtime ends with the client, so a layer whose tasks must outlive the client should spawn them through a
+//! stored `Handle`. As with any thread that logs, do not keep stdout locked if your writer wraps it in a mutex.
+//!
 //! A call also queues its line if a delay would be unsafe, for example before it reports a loss, or if the log
 //! thread has been stuck on one line for 50 ms. DEBUG lines are also queued while that thread is busy with a log
 //! that takes over 0.5 ms per line.
@@ -23,7 +26,8 @@
 //!
 //! Use a non-blocking writer in production. "A log that stalls" in `docs/monitoring.md` explains what happens
 //! without one. As in any instrumented code, a subscriber that panics again while a span closes during unwinding
-//! aborts the process.
+//! aborts the process. If your subscriber writes a line when the DEBUG span of an acquisition closes, a stall there
+//! acts like a pause of your thread: the guard may be invalid by the time that you get it.
 //!
 //! With the `metrics` feature, the library also records metrics through the
 //! [`metrics`](https://docs.rs/metrics) facade. Install the recorder **before** [`LocksBuilder::build`],
