@@ -388,6 +388,6 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 
 /// The reply of a node that lacks an optional operation.
 fn unsupported<T: Send + 'static>(address: &str, why: &str) -> NodeFuture<T> {
-    let error = NodeError::without_effect(&address.into(), NodeErrorKind::Unsupported, why);
+    let error = NodeError::not_applied(&address.into(), NodeErrorKind::Unsupported, why);
     Box::pin(std::future::ready(Err(error)))
 }

@@ -153,7 +153,7 @@ impl Locks {
             // An obstacle belongs to a node, so the client's own fault is reported for each of them.
             let obstacles = locks.nodes().iter().map(|node| {
                 let address = node.address().into();
-                Obstacle::failed(&NodeError::without_effect(&address, NodeErrorKind::Unsupported, why))
+                Obstacle::failed(&NodeError::not_applied(&address, NodeErrorKind::Unsupported, why))
             });
             Readiness::new(locks.quorum(), obstacles)
         }

@@ -235,7 +235,7 @@ impl FileNode {
             "{} was locked by another process all the time; is one of them stopped?",
             directory.path(key).display()
         );
-        NodeError::without_effect(&self.address, NodeErrorKind::Timeout, problem)
+        NodeError::not_applied(&self.address, NodeErrorKind::Timeout, problem)
     }
 
     /// Writes the record that `decide` returns, by the deadline.
@@ -316,7 +316,7 @@ impl FileNode {
     #[cfg(target_os = "linux")]
     fn cannot_watch(&self, error: &dyn std::fmt::Display) -> NodeError {
         let problem = format!("cannot watch files: {error}; waiters poll instead");
-        NodeError::without_effect(&self.address, NodeErrorKind::Unsupported, problem)
+        NodeError::not_applied(&self.address, NodeErrorKind::Unsupported, problem)
     }
 
     /// Completes when `name` is free.

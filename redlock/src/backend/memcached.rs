@@ -230,7 +230,7 @@ impl MemcachedNode {
 
     /// This cannot happen: a configuration has at least one server.
     fn no_server(&self) -> NodeError {
-        NodeError::without_effect(&self.address, NodeErrorKind::Unsupported, "the node has no server")
+        NodeError::not_applied(&self.address, NodeErrorKind::Unsupported, "the node has no server")
     }
 }
 

@@ -488,7 +488,7 @@ impl Node for MemoryNode {
                 return Ok(self.mark_now(&request));
             }
             let detail = "a table in memory keeps no marker";
-            Err(NodeError::without_effect(&self.address.as_str().into(), NodeErrorKind::Unsupported, detail))
+            Err(NodeError::not_applied(&self.address.as_str().into(), NodeErrorKind::Unsupported, detail))
         })
     }
 

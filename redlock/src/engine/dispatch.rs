@@ -187,7 +187,7 @@ impl Dispatcher {
         if state.flow.link(node) == Link::Silent {
             // A node that has stopped replying is down, not overloaded.
             let detail = "no reply to earlier requests";
-            return NodeError::without_effect(address, NodeErrorKind::Timeout, detail);
+            return NodeError::not_applied(address, NodeErrorKind::Timeout, detail);
         }
 
         // This is true only once for each lasting lag, so that skipped requests do not flood the log.
@@ -198,7 +198,7 @@ impl Dispatcher {
         if is_lagging {
             events::node_lags(address);
         }
-        NodeError::without_effect(address, NodeErrorKind::Overloaded, SKIPPED).with_cause(Cause::Skipped)
+        NodeError::not_applied(address, NodeErrorKind::Overloaded, SKIPPED).with_cause(Cause::Skipped)
     }
 
     /// Releases the mutex, and wakes the background task if it runs.

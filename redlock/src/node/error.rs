@@ -98,10 +98,21 @@ impl NodeError {
         }
     }
 
+    /// The library's own error for a request that has certainly not taken effect. The kind implies the cause.
+    pub(crate) fn not_applied(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
+        Self::new(node, kind, Effect::None, detail.into())
+    }
+
+    /// As [`not_applied`](Self::not_applied), for a request that may have taken effect.
+    pub(crate) fn maybe_applied(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
+        Self::new(node, kind, Effect::Unknown, detail.into())
+    }
+
     pub(crate) fn with_cause(self, cause: Cause) -> Self {
         Self { cause, ..self }
     }
 
+    /// Only for users' stores, which cannot name a cause. Clippy keeps the library from using their constructors.
     fn with_guessed_cause(self) -> Self {
         Self { cause: Cause::of_text(self.kind, &self.detail), ..self }
     }
@@ -119,5 +130,21 @@ impl NodeError {
     /// Creates an error for a request that may have taken effect.
     pub fn with_unknown_effect(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self::new(node, kind, Effect::Unknown, detail.into()).with_guessed_cause()
+    }
+}
+
+#[test]
+fn only_the_public_constructors_read_the_detail() {
+    let node = "node".into();
+    let kind = NodeErrorKind::NotReady;
+    let detail = "the lock named \"connection refused\" keeps changing";
+
+    for (error, effect, cause) in [
+        (NodeError::not_applied(&node, kind, detail), Effect::None, Cause::CannotServe),
+        (NodeError::maybe_applied(&node, kind, detail), Effect::Unknown, Cause::CannotServe),
+        (NodeError::without_effect(&node, kind, detail), Effect::None, Cause::Refused),
+        (NodeError::with_unknown_effect(&node, kind, detail), Effect::Unknown, Cause::Refused),
+    ] {
+        assert_eq!((error.effect, error.cause), (effect, cause));
     }
 }

@@ -54,7 +54,7 @@ impl UserNode {
 /// The request may have reached the store before the panic.
 fn panicked(address: &Arc<str>) -> NodeError {
     let detail = "its implementation of `Node` has panicked; see the program's stderr";
-    NodeError::with_unknown_effect(address, NodeErrorKind::NotReady, detail)
+    NodeError::maybe_applied(address, NodeErrorKind::NotReady, detail)
 }
 
 /// Turns a panic of the future into an error.

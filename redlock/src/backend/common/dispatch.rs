@@ -111,7 +111,7 @@ impl Dispatch {
     }
 
     fn timeout(&self, detail: String) -> NodeError {
-        NodeError::with_unknown_effect(&self.node, NodeErrorKind::Timeout, detail)
+        NodeError::maybe_applied(&self.node, NodeErrorKind::Timeout, detail)
     }
 
     /// Takes a place behind all earlier requests about this name.
@@ -120,7 +120,7 @@ impl Dispatch {
         if queues.waiting >= MAX_WAITING_REQUESTS {
             let detail =
                 format!("{MAX_WAITING_REQUESTS} requests are waiting for this node's replies already");
-            return Err(NodeError::without_effect(&self.node, NodeErrorKind::Overloaded, detail));
+            return Err(NodeError::not_applied(&self.node, NodeErrorKind::Overloaded, detail));
         }
 
         queues.waiting += 1;

@@ -118,8 +118,13 @@ impl Failure {
 /// `ENFILE` and `EMFILE`, or `ERROR_TOO_MANY_OPEN_FILES`.
 const NO_DESCRIPTORS: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
 
+/// Whether the process or the system has run out of file descriptors.
+pub(crate) fn lacks_descriptors(error: &io::Error) -> bool {
+    error.raw_os_error().is_some_and(|code| NO_DESCRIPTORS.contains(&code))
+}
+
 pub(crate) fn io_cause(error: &io::Error) -> Cause {
-    if error.raw_os_error().is_some_and(|code| NO_DESCRIPTORS.contains(&code)) {
+    if lacks_descriptors(error) {
         return Cause::Local;
     }
 

@@ -17,7 +17,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::crypto::provider;
-use super::failure::{Failure, lack_of_descriptors};
+use super::failure::{Failure, lacks_descriptors};
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
 use super::{handshake, small_file, typos};
 use crate::env::lock;
@@ -197,8 +197,12 @@ impl TlsPems {
 
         let found = load_native_certs();
         // The roots are kept, so a shortage must not leave some of them out.
-        if let Some(lack) = found.errors.iter().find_map(|error| lack_of_descriptors(&error.to_string())) {
-            return Err(unusable(lack));
+        for error in &found.errors {
+            if let rustls_native_certs::ErrorKind::Io { inner, .. } = &error.kind
+                && lacks_descriptors(inner)
+            {
+                return Err(unusable(inner));
+            }
         }
 
         // Unparsable roots are common, and are skipped. Without any root, no server could be trusted.

@@ -32,7 +32,7 @@ use super::machine::Machine;
 use super::number_file::{NumberFile, read_number};
 use super::record::encode_number;
 use super::root::Root;
-use crate::backend::common::failure::{Failure, lack_of_descriptors};
+use crate::backend::common::failure::{Failure, lacks_descriptors};
 use crate::env::Env;
 use crate::id::{FencingToken, Instant};
 use crate::node::NodeErrorKind;
@@ -261,11 +261,12 @@ impl OpenDirectory {
 /// Identifies the clock of this process. `path` only appears in an error.
 fn this_machine(path: &Path) -> Result<Machine> {
     Machine::this().map_err(|error| {
-        if let Some(lack) = lack_of_descriptors(&error.to_string()) {
-            return cannot_io("open", path)(lack);
+        if lacks_descriptors(&error) {
+            return cannot_io("open", path)(error);
         }
 
-        let problem = format!("cannot tell one boot of this machine from another: {error}");
+        let advice = if cfg!(target_os = "linux") { "; mount /proc" } else { "" };
+        let problem = format!("cannot tell one boot of this machine from another: {error}{advice}");
         Failure::new(NodeErrorKind::Unsupported, problem)
     })
 }

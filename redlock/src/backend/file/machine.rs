@@ -31,11 +31,6 @@ impl Machine {
     /// Identifies the clock of this process.
     #[cfg(target_os = "linux")]
     pub(super) fn this() -> io::Result<Self> {
-        Self::from_proc().map_err(|error| io::Error::other(format!("{error}; mount /proc")))
-    }
-
-    #[cfg(target_os = "linux")]
-    fn from_proc() -> io::Result<Self> {
         use std::fs;
         use std::os::unix::fs::MetadataExt as _;
 

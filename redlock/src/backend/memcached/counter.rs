@@ -167,7 +167,7 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
     }
 
     let detail = "gave up after repeated write conflicts on #redlock:top; try again";
-    Err(NodeError::with_unknown_effect(&shard.node, NodeErrorKind::NotReady, detail))
+    Err(NodeError::maybe_applied(&shard.node, NodeErrorKind::NotReady, detail))
 }
 
 /// The highest counter that was noted. 0: there is none, or something else in its place.

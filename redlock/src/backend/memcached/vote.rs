@@ -391,7 +391,7 @@ impl Vote {
             // The lock is stored already, so this is an error and not a refusal.
             if self.is_late() {
                 let detail = "the request's deadline passed before its fencing counter was stored";
-                return Err(NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::Timeout, detail));
+                return Err(NodeError::maybe_applied(&self.shard.node, NodeErrorKind::Timeout, detail));
             }
 
             // The server's counter bound must cover the value before it is stored.
@@ -516,13 +516,13 @@ impl Vote {
     /// Others have changed the item each time.
     pub(super) fn contended(&self) -> NodeError {
         let detail = "gave up after repeated write conflicts on the lock's item; try again";
-        NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::NotReady, detail)
+        NodeError::maybe_applied(&self.shard.node, NodeErrorKind::NotReady, detail)
     }
 
     pub(super) fn invalid_counter(&self) -> NodeError {
         let key = String::from_utf8_lossy(&self.auxiliary);
         let detail = format!("the fencing counter is not an integer below 2^53; delete {key}");
-        NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::WrongType, detail)
+        NodeError::maybe_applied(&self.shard.node, NodeErrorKind::WrongType, detail)
     }
 }
 

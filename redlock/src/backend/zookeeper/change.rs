@@ -303,7 +303,7 @@ impl Attempt<'_> {
 
         if lives_until < end {
             let detail = "the reply came so late that the session may end before the TTL";
-            return Err(NodeError::with_unknown_effect(&shared.address, NodeErrorKind::NotReady, detail));
+            return Err(NodeError::maybe_applied(&shared.address, NodeErrorKind::NotReady, detail));
         }
         Ok(Written::Done(Reply::Granted(grant)))
     }

@@ -78,7 +78,7 @@ pub(super) async fn watch(shared: Arc<ZooKeeperState>, name: LockName) -> Result
 }
 
 fn session_ended(address: &Arc<str>) -> NodeError {
-    NodeError::without_effect(address, NodeErrorKind::Disconnected, "the session has ended")
+    NodeError::not_applied(address, NodeErrorKind::Disconnected, "the session has ended")
 }
 
 struct Waiter {

@@ -122,7 +122,7 @@ impl ZooKeeperState {
 
     /// An error of a request that was not sent.
     pub(super) fn error(&self, kind: NodeErrorKind, detail: impl Into<String>) -> NodeError {
-        NodeError::without_effect(&self.address, kind, detail)
+        NodeError::not_applied(&self.address, kind, detail)
     }
 
     /// An error of a request that has changed nothing.

@@ -56,7 +56,7 @@ impl Dispatcher {
 
     fn silence_error(&self, node: usize, silence: Duration) -> NodeError {
         let detail = format!("no reply within {silence:.1?}");
-        NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail)
+        NodeError::not_applied(&self.addresses[node], NodeErrorKind::Timeout, detail)
     }
 
     /// The time from which all these nodes count as dead. Until then they may only be reconnecting.

@@ -62,7 +62,7 @@ fn first_poll<T>(reply: &mut NodeFuture<T>) -> Poll<Result<T, NodeError>> {
 
 /// The error for a timeout. Its effect is unknown, because the node may have run the request, or may still run it.
 fn no_reply(address: &Arc<str>, timeout: Duration) -> NodeError {
-    NodeError::with_unknown_effect(address, NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))
+    NodeError::maybe_applied(address, NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))
 }
 
 impl Dispatcher {

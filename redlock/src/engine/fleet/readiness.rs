@@ -236,7 +236,7 @@ impl Obstacle {
     /// The obstacle that follows from a finding, if it keeps the node from granting.
     pub(crate) fn found(finding: &Finding) -> Option<Self> {
         if let FindingKind::SameServer { first, second } = &finding.kind {
-            let error = NodeError::without_effect(second, NodeErrorKind::Foreign, same_server(first));
+            let error = NodeError::not_applied(second, NodeErrorKind::Foreign, same_server(first));
             return Some(Self::failed(&error));
         }
 
@@ -258,7 +258,7 @@ impl Obstacle {
             FindingKind::DiskFails { .. } => (NodeErrorKind::ReadOnly, finding.kind.to_string()),
             _ => return None,
         };
-        Some(Self::failed(&NodeError::without_effect(node, kind, detail)))
+        Some(Self::failed(&NodeError::not_applied(node, kind, detail)))
     }
 
     /// Whether it stays until somebody changes a setting or a key.

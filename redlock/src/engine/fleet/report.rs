@@ -144,7 +144,7 @@ impl NodeReport {
             // The request has reached the node after its deadline.
             RefusalReason::Stale => {
                 let why = refusal.reason.to_string();
-                ObstacleKind::Failed(NodeError::without_effect(&self.node, NodeErrorKind::Timeout, why))
+                ObstacleKind::Failed(NodeError::not_applied(&self.node, NodeErrorKind::Timeout, why))
             }
             // The other refusals concern one lock, not the node.
             _ => return None,

@@ -104,7 +104,7 @@ impl Driver {
             }
 
             let detail = format!("its list has not ended after {MAX_PAGES} pages");
-            Err(NodeError::without_effect(address, NodeErrorKind::Protocol, detail))
+            Err(NodeError::not_applied(address, NodeErrorKind::Protocol, detail))
         })
     }
 
@@ -136,7 +136,7 @@ impl Driver {
     pub(crate) fn fork_error(&self, node: usize) -> NodeError {
         let detail =
             "its connection belongs to the parent of this forked process: build Locks after the fork";
-        NodeError::without_effect(&self.addresses[node], NodeErrorKind::Unreachable, detail)
+        NodeError::not_applied(&self.addresses[node], NodeErrorKind::Unreachable, detail)
     }
 
     /// Returns every reply, in order of arrival. Late ones are errors.

@@ -46,7 +46,7 @@ pub(crate) async fn update<E>(
         };
         if new.len() > Roster::MAX_BYTES {
             let detail = "the roster is too long; use shorter addresses";
-            let error = NodeError::without_effect(&address, NodeErrorKind::Unsupported, detail);
+            let error = NodeError::not_applied(&address, NodeErrorKind::Unsupported, detail);
             return Err(RosterError::Node(error));
         }
 
@@ -70,5 +70,5 @@ pub(crate) async fn update<E>(
     }
 
     let detail = "other clients keep changing the roster";
-    Err(RosterError::Node(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail)))
+    Err(RosterError::Node(NodeError::not_applied(&address, NodeErrorKind::NotReady, detail)))
 }

@@ -192,5 +192,5 @@ pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
 /// The placeholder for a probe that is still pending.
 fn no_reply_yet(node: &dyn Node) -> NodeError {
     let detail = "no reply yet";
-    NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail)
+    NodeError::not_applied(&node.address().into(), NodeErrorKind::Timeout, detail)
 }

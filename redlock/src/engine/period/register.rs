@@ -135,7 +135,7 @@ impl Register {
             }
 
             let address = self.driver.nodes()[*node].address().into();
-            *reply = Err(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail));
+            *reply = Err(NodeError::not_applied(&address, NodeErrorKind::NotReady, detail));
         }
 
         if self.has_quorum(&replies) { Ok(()) } else { Err(self.no_quorum(replies)) }

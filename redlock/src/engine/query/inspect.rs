@@ -320,7 +320,7 @@ fn may_hold_in_another_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
 fn of_another_set(node: &NodeView) -> NodeError {
     let detail = "it has the key of an owner that may hold the lock with one node more or less, as during a change of \
                   the node set; ask with the other list of nodes, or when the change is finished";
-    NodeError::without_effect(&node.address, NodeErrorKind::NotReady, detail)
+    NodeError::not_applied(&node.address, NodeErrorKind::NotReady, detail)
 }
 
 /// Inspects a name on every node, and waits for all of them.
@@ -438,7 +438,7 @@ fn view(
             Some(position) => replies.swap_remove(position).1,
             None => {
                 let detail = "not awaited: the other replies decide the result";
-                Err(NodeError::without_effect(&address, NodeErrorKind::Timeout, detail))
+                Err(NodeError::not_applied(&address, NodeErrorKind::Timeout, detail))
             }
         };
 

@@ -10,7 +10,7 @@ use crate::backend::redis::config::acl;
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::transport::connection::Outcome;
 use crate::env::lock;
-use crate::node::{NodeError, NodeErrorKind};
+use crate::node::{Cause, NodeError, NodeErrorKind};
 
 /// Reads the reply of one kind of script.
 pub(crate) type Decoder<T> = fn(Returned) -> Result<T, ProtocolError>;
@@ -21,6 +21,15 @@ pub(crate) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
 /// This happens to a process that had too little memory from its start.
 const UNKNOWN_SCRIPTS: &str =
     "the server has lost the lock scripts and refuses to load them, so its locks can only expire";
+
+/// The cause for a request whose connection has ended. It only tells whether the server was unable to serve, because
+/// other causes of that end, such as a missing script, would suggest that the request has not run.
+fn cause_of_loss(session: &Session) -> Cause {
+    match session.connection.end().map(|failure| failure.cause) {
+        Some(Cause::CannotServe | Cause::ConnectionLimit) => Cause::CannotServe,
+        _ => Cause::Other,
+    }
+}
 
 impl RedisNode {
     #[inline]
@@ -50,10 +59,10 @@ impl RedisNode {
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
             Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
             Outcome::NotSent(why) => self.not_connected(&why.detail).with_cause(why.cause),
-            Outcome::Lost(why) => self.disconnected(&why),
+            Outcome::Lost(why) => self.disconnected(&why).with_cause(cause_of_loss(session)),
             Outcome::GivenUp(waited) => {
                 let detail = format!("no reply within {waited:.1?}");
-                NodeError::with_unknown_effect(&self.address, NodeErrorKind::Timeout, detail)
+                NodeError::maybe_applied(&self.address, NodeErrorKind::Timeout, detail)
             }
         }
     }
@@ -77,12 +86,12 @@ impl RedisNode {
 
     pub(crate) fn not_connected(&self, why: &str) -> NodeError {
         let detail = format!("not connected: {why}");
-        NodeError::without_effect(&self.address, NodeErrorKind::Unreachable, detail)
+        NodeError::not_applied(&self.address, NodeErrorKind::Unreachable, detail)
     }
 
     pub(crate) fn disconnected(&self, why: &str) -> NodeError {
         let detail = format!("the connection ended before the reply: {why}");
-        NodeError::with_unknown_effect(&self.address, NodeErrorKind::Disconnected, detail)
+        NodeError::maybe_applied(&self.address, NodeErrorKind::Disconnected, detail)
     }
 
     /// The request has done nothing, since the server's marker is not the expected one.
@@ -92,7 +101,7 @@ impl RedisNode {
                 "it is new, restarted or flushed, and its marker cannot be written: {}",
                 error.detail
             );
-            return NodeError::without_effect(&self.address, error.kind, detail).with_cause(error.cause);
+            return NodeError::not_applied(&self.address, error.kind, detail).with_cause(error.cause);
         }
         let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
         Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address)
@@ -103,6 +112,6 @@ impl RedisNode {
         session.connection.control.send(ControlRequest::Close);
         let detail =
             format!("the reply to {} is malformed: {}; is this Redis or Valkey?", script.name(), why.0);
-        NodeError::with_unknown_effect(&self.address, NodeErrorKind::Protocol, detail)
+        NodeError::maybe_applied(&self.address, NodeErrorKind::Protocol, detail)
     }
 }

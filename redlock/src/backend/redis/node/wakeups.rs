@@ -401,7 +401,7 @@ fn nobody_waits() -> Failure {
 
 fn watch_error(node: &Arc<str>, why: &Failure) -> NodeError {
     let detail = format!("cannot tell when a lock becomes free: {}", why.detail);
-    NodeError::without_effect(node, why.kind, detail).with_cause(why.cause)
+    NodeError::not_applied(node, why.kind, detail).with_cause(why.cause)
 }
 
 #[test]

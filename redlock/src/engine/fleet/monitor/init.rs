@@ -165,5 +165,5 @@ impl NodeMonitor<'_> {
 
 fn conflict(driver: &Driver, node: usize) -> NodeError {
     let detail = "another client keeps changing its marker; stop clients that have other settings";
-    NodeError::without_effect(&driver.nodes()[node].address().into(), NodeErrorKind::NotReady, detail)
+    NodeError::not_applied(&driver.nodes()[node].address().into(), NodeErrorKind::NotReady, detail)
 }

@@ -68,7 +68,7 @@ async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Resu
         Either::Left((held, _)) => held,
         Either::Right(_) => {
             let detail = format!("its locks were not listed within {timeout:?}");
-            Err(NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail))
+            Err(NodeError::not_applied(&node.address().into(), NodeErrorKind::Timeout, detail))
         }
     }
 }

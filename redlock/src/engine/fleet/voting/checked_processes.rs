@@ -176,7 +176,7 @@ fn refusal_ends_with_its_server() {
 
     let server =
         |memory| Probed { identity: Identity::default(), incarnation: Some(Incarnation::new(memory)) };
-    let error = NodeError::without_effect(&"a".into(), NodeErrorKind::Unsupported, "evicts keys");
+    let error = NodeError::not_applied(&"a".into(), NodeErrorKind::Unsupported, "evicts keys");
     let checks = Checks::new(1, Protections::default());
     checks.refuse(0, server(1));
     checks.fail(0, CheckState::Unfit(error));

@@ -147,7 +147,7 @@ pub(crate) async fn run_for_client(
         }
         if cost.effect == RestartEffect::Unusable {
             let detail = cost.reason.clone();
-            node.reply = Err(NodeError::without_effect(&node.address, NodeErrorKind::Denied, detail));
+            node.reply = Err(NodeError::not_applied(&node.address, NodeErrorKind::Denied, detail));
         }
     }
 

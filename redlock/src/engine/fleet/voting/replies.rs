@@ -248,7 +248,7 @@ impl Driver {
         }
 
         let detail = "its marker has changed; checking it again";
-        Err(NodeError::without_effect(&self.addresses[node], NodeErrorKind::NotReady, detail))
+        Err(NodeError::not_applied(&self.addresses[node], NodeErrorKind::NotReady, detail))
     }
 
     /// Begins a query. Call it before the requests are sent.

@@ -183,15 +183,14 @@ pub(crate) fn conclude(
     if !refused.is_empty() {
         driver.checks.refuse(node, server);
         let detail = OneLine(&refused).to_string();
-        let error = NodeError::without_effect(&address.into(), NodeErrorKind::Unsupported, detail);
+        let error = NodeError::not_applied(&address.into(), NodeErrorKind::Unsupported, detail);
         return CheckState::Unfit(error);
     }
 
     // Without a reply, the lack of a refusal proves nothing.
     for finding in report.findings() {
         if let FindingKind::Unreachable { error } = &finding.kind {
-            let away =
-                NodeError::without_effect(&address.into(), NodeErrorKind::NotReady, error.detail.clone());
+            let away = NodeError::not_applied(&address.into(), NodeErrorKind::NotReady, error.detail.clone());
             return CheckState::Away(away.with_cause(error.cause));
         }
     }
@@ -213,7 +212,7 @@ fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState 
 
     let address = driver.nodes()[node].address().into();
     let detail = rejection::same_server(driver.nodes()[duplicate].address());
-    CheckState::Unfit(NodeError::without_effect(&address, NodeErrorKind::Foreign, detail))
+    CheckState::Unfit(NodeError::not_applied(&address, NodeErrorKind::Foreign, detail))
 }
 
 fn is_same_instance(instance: Option<&str>, other: &Identity) -> bool {

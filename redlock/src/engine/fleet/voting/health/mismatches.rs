@@ -99,6 +99,6 @@ impl NodeHealth {
             None => mismatch.to_string(),
         };
 
-        NodeError::without_effect(address, rejection::kind_of(mismatch), detail)
+        NodeError::not_applied(address, rejection::kind_of(mismatch), detail)
     }
 }

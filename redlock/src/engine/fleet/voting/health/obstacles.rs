@@ -82,7 +82,7 @@ impl NodeHealth {
                 kind
             } else if status == MemoryStatus::Unknown {
                 // The connection may have ended after a successful probe.
-                let error = NodeError::without_effect(&address, NodeErrorKind::Disconnected, "not connected");
+                let error = NodeError::not_applied(&address, NodeErrorKind::Disconnected, "not connected");
                 ObstacleKind::Failed(error)
             } else {
                 let Err(error) = self.simulate_grant(nodes, index, &mut counted, now) else { continue };

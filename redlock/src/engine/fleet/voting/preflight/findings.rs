@@ -69,9 +69,7 @@ fn apply_settings(kind: FindingKind, node: &Arc<str>, criteria: Criteria) -> Fin
                 "the server's INFO has no {field}, so it cannot be shown to be independent of the other \
                  nodes; use it as the only node, or replace it"
             );
-            FindingKind::Unusable {
-                error: NodeError::without_effect(node, NodeErrorKind::Unsupported, detail),
-            }
+            FindingKind::Unusable { error: NodeError::not_applied(node, NodeErrorKind::Unsupported, detail) }
         }
         kind => kind,
     }
