@@ -123,7 +123,7 @@ impl Shard {
     pub(super) fn session(&self) -> Result<Arc<Session>, NodeError> {
         match &*self.state.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
-            ConnectionState::Connecting => Err(self.not_connected("the first attempt is under way")),
+            ConnectionState::Connecting => Err(self.not_connected(&self.dialer.describe_first_attempt())),
             ConnectionState::Disconnected(failure) => {
                 Err(failure.clone().about("not connected").to_error(&self.node))
             }

@@ -90,11 +90,11 @@ impl Name {
     }
 
     fn lookup_to_share(&self, now: Instant) -> Option<Lookup> {
-        let (result, started) = self.latest.as_ref()?;
-        if now.saturating_since(*started) > MAX_SHARED_AGE {
-            return None;
-        }
+        self.running_lookup().filter(|lookup| now.saturating_since(lookup.started) <= MAX_SHARED_AGE)
+    }
 
+    fn running_lookup(&self) -> Option<Lookup> {
+        let (result, started) = self.latest.as_ref()?;
         let result = result.upgrade()?;
         if result.peek().is_some() {
             return None;
@@ -146,6 +146,22 @@ impl Dialer {
             }
             Err(failure)
         })
+    }
+
+    /// Explains why a node has no connection yet.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) fn describe_first_attempt(&self) -> String {
+        const UNDER_WAY: &str = "the first attempt is under way";
+
+        let now = self.env.now();
+        let names = lock(&self.names.0).clone();
+        for (server, name) in names {
+            let lookup = lock(&name).running_lookup();
+            if lookup.is_some_and(|lookup| now.saturating_since(lookup.started) >= HEAD_START) {
+                return format!("{UNDER_WAY}, and the DNS lookup of {} has not been answered", server.host);
+            }
+        }
+        UNDER_WAY.to_owned()
     }
 
     fn start_lookup(&self, server: &Endpoint) -> Lookup {

@@ -2,9 +2,10 @@
 
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisSentinels, ZooKeeperEnsemble};
+use redlock_testkit::asking::acquire;
 use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::resolver::{Outage, Resolver};
-use redlock_testkit::support::{Certificates, steady_sentinels};
+use redlock_testkit::support::{Certificates, LIMIT, steady_sentinels};
 
 use super::*;
 
@@ -70,5 +71,19 @@ fn sentinel_is_still_asked_for_its_master() {
         resolver.begin_outage(outage);
         group.server(0).command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
         assert_renews(&guard);
+    }
+}
+
+#[test]
+fn new_client_names_the_lookup_that_it_waits_for() {
+    let resolver = Resolver::new(&[]);
+    resolver.begin_outage(Outage::Hangs);
+    let builder = without_nodes().nodes(["redis://a.test", "memcached://b.test"]).connect_timeout(LIMIT);
+    let locks = block_on(builder.env(resolver).start_without_quorum().build()).unwrap();
+
+    for node in locks.nodes() {
+        eventually("the error names DNS", || {
+            acquire(node, "job", 1, 30_000).unwrap_err().detail.contains("DNS lookup")
+        });
     }
 }
