@@ -77,13 +77,16 @@ fn check_write_limit(info: &str, replicas: usize) -> Option<FindingKind> {
 
     // With a single replica, the setting would stop all locks whenever either server is down.
     let first_step = if replicas < 2 { "run at least two replicas, and then " } else { "" };
+
+    // A new master then grants nothing until a replica has copied its data, which Redis delays by 5 s by default.
     Some(FindingKind::Other {
         severity: Severity::Warning,
         what:
             "has no min-replicas-to-write, so an isolated master keeps granting locks alongside its successor"
                 .to_owned(),
         advice: Some(format!(
-            "{first_step}set `min-replicas-to-write 1` and `min-replicas-max-lag 10` on the master and every replica"
+            "{first_step}set `min-replicas-to-write 1`, `min-replicas-max-lag 10` and \
+             `repl-diskless-sync-delay 0` on the master and every replica"
         )),
     })
 }
