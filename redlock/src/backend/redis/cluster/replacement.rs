@@ -45,11 +45,14 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Reads the members again with each examination but the first. Otherwise an idle client would miss new replicas,
-    /// and take them for a new Cluster once they have replaced the old masters.
+    /// Reads the members again after an examination. Otherwise an idle client would miss new replicas, and take them
+    /// for a new Cluster once they have replaced the old masters.
     pub(super) fn refresh_members(&self) {
-        let is_first = lock(&self.known.processes).is_empty();
-        if !is_first {
+        // At the start, and for a new process, the members have just been read.
+        let known = lock(&self.known.processes).clone();
+        let masters = self.masters();
+        let mut processes = masters.iter().filter_map(|master| master.session().ok()?.server.process());
+        if !known.is_empty() && processes.all(|process| known.contains(&process)) {
             self.refresh_due.notify_one();
         }
     }
