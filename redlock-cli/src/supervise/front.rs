@@ -1,6 +1,7 @@
 //! The process that the user called.
 
 mod job_control;
+pub(super) mod watchdog;
 pub(super) mod witness;
 
 use std::env;
@@ -26,14 +27,9 @@ use super::systemd::Notifier;
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::signal_mask::without_signals;
+use watchdog::{Verdict, Watchdog};
 use witness::Witness;
 
-/// The shortest pause between two checks of the keeper.
-const MIN_PAUSE: Duration = Duration::from_millis(10);
-/// The longest such pause. Timers do not count the time that the machine sleeps, so the clock is read this often.
-const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// How long the keeper has to send what it could not send while this process was stopped.
-const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 /// No keeper can start with fewer open files, and the runtime panics with very few.
 const MIN_OPEN_FILES: u64 = 15;
 /// The exit code of a Rust program that has panicked.
@@ -117,12 +113,13 @@ async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Sig
 
         front.confirm_flush();
         front.report_closed_terminal();
-        front.detect_own_suspension();
+        front.watchdog.record_turn(Instant::now());
         if let Some(notifier) = &mut front.notifier {
-            notifier.ping(front.until.is_some());
+            notifier.ping(front.watchdog.deadline().is_some());
         }
 
-        let pause = front.pause();
+        let ping_interval = front.notifier.as_ref().and_then(|notifier| notifier.ping_interval);
+        let pause = front.watchdog.pause(ping_interval, Instant::now());
         tokio::select! {
             biased;
             () = front.channel.wait(), if !front.channel.is_closed() => {}
@@ -150,16 +147,7 @@ struct Front {
     channel: Channel,
     /// How the keeper has ended.
     keeper_status: Option<WaitStatus>,
-    /// The command must have ended by then. `None`: nothing runs under a lock.
-    until: Option<Instant>,
-    /// The number of checks in a row that found `until` in the past.
-    overdue_checks: u32,
-    /// When this process was last seen to run.
-    ran_at: Instant,
-    /// Until then `until` may be out of date, because this process was stopped.
-    catching_up_until: Instant,
-    /// Whether the keeper has stalled or died while the command ran. Nobody renews the lock then.
-    is_lost: bool,
+    watchdog: Watchdog,
     notifier: Option<Notifier>,
     /// The id of the running command, and of its process group if it leads one.
     command: Option<Pid>,
@@ -223,11 +211,7 @@ impl Front {
             keeper,
             channel: Channel::new(ours)?,
             keeper_status: None,
-            until: None,
-            overdue_checks: 0,
-            ran_at: Instant::now(),
-            catching_up_until: Instant::from_nanos(0),
-            is_lost: false,
+            watchdog: Watchdog::new(Instant::now()),
             notifier,
             command: None,
             witness,
@@ -259,17 +243,17 @@ impl Front {
             }
             ToFront::Until { nanos } => {
                 // The first deadline means that a command has begun to run under the lock.
-                if self.until.is_none() {
+                if self.watchdog.deadline().is_none() {
                     self.notify(Notifier::active);
                 }
-                self.until = Some(Instant::from_nanos(nanos));
+                self.watchdog.set_deadline(Some(Instant::from_nanos(nanos)));
             }
             ToFront::Free => {
                 if self.grouping == Grouping::Caller {
                     // An interactive shell takes the terminal by itself, and cannot return it if it is killed.
                     self.reclaim_terminal();
                 }
-                self.until = None;
+                self.watchdog.set_deadline(None);
                 self.command = None;
                 system::track_group(None);
             }
@@ -293,50 +277,15 @@ impl Front {
         }
     }
 
-    /// The loop turns at least once in [`MAX_PAUSE`], unless this process was stopped. The keeper could not send everything then.
-    fn detect_own_suspension(&mut self) {
-        let now = Instant::now();
-        if now.saturating_since(self.ran_at) > MAX_PAUSE + MAX_PAUSE / 2 {
-            self.catching_up_until = now.saturating_add(CATCH_UP_TIME);
-        }
-        self.ran_at = now;
-    }
-
-    /// The time until the next ping of the watchdog or the next check of the keeper.
-    fn pause(&self) -> Duration {
-        let mut pause = MAX_PAUSE;
-        if let Some(interval) = self.notifier.as_ref().and_then(|notifier| notifier.ping_interval) {
-            pause = pause.min(interval);
-        }
-        if let Some(until) = self.until {
-            pause = pause.min(until.saturating_since(Instant::now()));
-        }
-
-        pause.max(MIN_PAUSE)
-    }
-
-    /// Kills everything if the keeper has not reported in time that the lock is valid for longer: it is stopped or hangs.
+    /// Reads the keeper's latest reports, and kills everything if the watchdog orders it.
     fn check_keeper(&mut self) {
         self.channel.read();
         self.handle_messages();
 
-        let now = Instant::now();
-        let is_overdue = self.until.is_some_and(|until| now >= until);
-        if !is_overdue || now < self.catching_up_until {
-            self.overdue_checks = 0;
-            return;
-        }
-
-        // One overdue check proves nothing: a report may be on its way.
-        self.overdue_checks += 1;
-        if self.overdue_checks == 1 {
-            return;
-        }
-
-        if !self.is_lost {
+        let Verdict::Kill { is_first } = self.watchdog.check(Instant::now()) else { return };
+        if is_first {
             log::warn("the process that renews the lock has stalled; killing the command");
         }
-        self.is_lost = true;
         descendants::kill();
     }
 
@@ -346,11 +295,8 @@ impl Front {
 
         // A keeper that died without reporting that the lock is free has not released it.
         let has_crashed = code.is_none_or(|code| code == PANIC_EXIT_CODE);
-        let had_command = self.until.is_some() || self.command.is_some();
-        if has_crashed && had_command {
-            self.is_lost = true;
-        }
-        if self.is_lost {
+        let had_command = self.watchdog.deadline().is_some() || self.command.is_some();
+        if self.watchdog.has_killed() || (has_crashed && had_command) {
             self.kill_abandoned_command();
             return Ok(exit::TRY_LATER);
         }

@@ -1,4 +1,5 @@
-//! Random orders of events on virtual time. [`World`] stands for the lock, the processes and the keeper's loop.
+//! Random orders of events on virtual time. [`World`] stands for the lock, the processes and the keeper's loop, and
+//! [`Front`] for the loop around the watchdog.
 
 use std::collections::BTreeSet;
 
@@ -8,6 +9,7 @@ use rand::{RngExt as _, SeedableRng as _};
 use redlock::LockName;
 
 use super::*;
+use crate::supervise::front::watchdog::{Verdict, Watchdog};
 
 const SEEDS: u64 = 5_000;
 /// Renewals end after so many incidents, so each run ends.
@@ -48,6 +50,40 @@ struct Process {
     has_kill_order: bool,
 }
 
+#[derive(Clone)]
+struct Front {
+    watchdog: Watchdog,
+    next_check: Instant,
+}
+
+impl Front {
+    /// Receives a report of the keeper, which sends only changes.
+    fn receive(&mut self, deadline: Option<Instant>, now: Instant) {
+        if deadline != self.watchdog.deadline() {
+            self.watchdog.set_deadline(deadline);
+            self.sleep(now);
+        }
+    }
+
+    fn sleep(&mut self, now: Instant) {
+        self.watchdog.record_turn(now);
+        self.next_check = now + self.watchdog.pause(None, now);
+    }
+
+    /// Runs the checks before `end`, without any report. Returns the time of the first kill among them.
+    fn run_until(&mut self, end: Instant) -> Option<Instant> {
+        let mut killed_at = None;
+        while self.next_check < end {
+            let now = self.next_check;
+            if self.watchdog.check(now) != Verdict::Wait {
+                killed_at.get_or_insert(now);
+            }
+            self.sleep(now);
+        }
+        killed_at
+    }
+}
+
 struct World {
     seed: u64,
     random: StdRng,
@@ -60,7 +96,7 @@ struct World {
     /// Whether `--close` is given, and no stop was forced.
     may_leave_services: bool,
     reporter: Option<Reporter>,
-    front_deadline: Option<Instant>,
+    front: Front,
     /// The times of the remaining incidents, the next one last.
     schedule: Vec<Instant>,
     trace: Vec<String>,
@@ -96,7 +132,7 @@ impl World {
             processes: vec![command],
             may_leave_services: job.leaves_services,
             reporter: None,
-            front_deadline: None,
+            front: Front { watchdog: Watchdog::new(now), next_check: now },
             schedule,
             trace: Vec::new(),
         }
@@ -111,7 +147,9 @@ impl World {
                 return;
             }
 
-            self.front_deadline = self.lifecycle.front_deadline(self.validity()).or(self.front_deadline);
+            if let Some(deadline) = self.lifecycle.front_deadline(self.validity()) {
+                self.front.receive(Some(deadline), self.now);
+            }
             if has_processes {
                 self.handle(Event::Tick(self.reporter));
             }
@@ -127,10 +165,23 @@ impl World {
                 let others = alarms.iter().map(|(at, _)| *at).chain(self.schedule.last().copied());
                 let wake_up = others.fold(timer, Instant::min);
                 before_sleep(self, wake_up);
-                self.now = wake_up;
+                self.advance_to(wake_up);
             }
         }
         self.check(false, "the run does not end");
+    }
+
+    /// Lets the front run while the keeper sleeps or stalls. Its kill has no effect here, so that the keeper cannot rely on it.
+    fn advance_to(&mut self, time: Instant) {
+        if let Some(killed_at) = self.front.run_until(time) {
+            self.check(killed_at > self.kill_at(), "the front kills a keeper that still has time");
+        }
+        self.now = time;
+    }
+
+    /// The time by which the keeper must order the kill.
+    fn kill_at(&self) -> Instant {
+        self.valid_until.saturating_sub(self.lifecycle.margins.kill)
     }
 
     /// The events of the lock that the keeper waits for, with their times, by priority.
@@ -162,7 +213,10 @@ impl World {
             Incident::StopSignal => self.handle(Event::StopSignal(Signal::INT)),
             Incident::FailedCheck => self.handle(Event::Failure(String::new())),
             Incident::FrontDies => self.handle(Event::FrontDied),
-            Incident::KeeperStalls => self.now = self.now + self.ttl.mul_f64(self.random.random()),
+            Incident::KeeperStalls => {
+                let stall = self.ttl.mul_f64(self.random.random());
+                self.advance_to(self.now + stall);
+            }
             Incident::ReportsArrive => self.reporter = None,
             // After a kill, this is a child that the search has missed. Nobody follows survivors of a lost lock.
             Incident::Fork if !self.processes.is_empty() && !self.lifecycle.is_given_up => {
@@ -208,7 +262,7 @@ impl World {
             match action {
                 Action::Inspect => self.inspect(),
                 Action::Kill(_) => self.kill(),
-                Action::ClearDeadline => self.front_deadline = None,
+                Action::ClearDeadline => self.front.receive(None, self.now),
                 Action::TerminateService { .. } | Action::Terminate(Scope::All(_)) => {
                     self.may_leave_services = false
                 }
@@ -268,11 +322,13 @@ fn kill_is_ordered_before_the_validity_ends() {
                 return;
             }
 
-            let kill_at = world.valid_until.saturating_sub(world.lifecycle.margins.kill);
+            let kill_at = world.kill_at();
             world.check(wake_up <= kill_at, "work runs into the kill margin");
             world.check(world.loss != Some(LostReason::Superseded), "work runs beside another holder");
 
-            let has_backstop = world.front_deadline.is_some_and(|at| kill_at < at && at < world.valid_until);
+            // The keeper may never wake up again.
+            let killed_at = world.front.clone().run_until(world.valid_until);
+            let has_backstop = killed_at.is_some() && world.front.watchdog.deadline() > Some(kill_at);
             world.check(has_backstop, "the front would not kill in the place of a keeper that hangs");
         });
     }
@@ -286,10 +342,13 @@ fn lock_is_not_released_while_a_process_runs() {
         world.run(|world, _| {
             if world.validity().is_held && !world.lifecycle.unkillable.is_empty() {
                 situations.insert("kept for an unkillable process");
-                world.check(world.front_deadline.is_none(), "the front would kill the keeper");
+                world.check(world.front.watchdog.deadline().is_none(), "the front would kill the keeper");
             }
         });
 
+        if world.front.watchdog.has_killed() {
+            situations.insert("the front kills");
+        }
         if world.work().next().is_none() {
             situations.insert(if world.processes.is_empty() { "all have ended" } else { "a service stays" });
             continue;
@@ -301,5 +360,5 @@ fn lock_is_not_released_while_a_process_runs() {
         world.check(world.lifecycle.final_exit_code() != 0, "survivors count as a success");
     }
 
-    assert_eq!(situations.len(), 4, "the seeds reach only {situations:?}");
+    assert_eq!(situations.len(), 5, "the seeds reach only {situations:?}");
 }
