@@ -163,8 +163,13 @@ fn a_revoked_name_can_be_acquired_at_once_on_every_store() {
 fn a_list_may_take_longer_than_the_timeout_of_one_page() {
     let fleet = fleet(1);
     allow_scan(&fleet);
-    let fill = "for i = 1, 50000 do redis.call('SET', 'other:' .. i, '') end";
-    fleet.server(0).command(&["EVAL", fill, "0"]).unwrap();
+
+    // On a busy machine, one script for all keys would outlast the fixture's timeout.
+    let fill_page = "for i = 1, 1000 do redis.call('SET', 'other:' .. ARGV[1] .. ':' .. i, '') end";
+    for page in 0..50 {
+        fleet.server(0).command(&["EVAL", fill_page, "0", &page.to_string()]).unwrap();
+    }
+
     let locks = client(&fleet.urls()).build_blocking().unwrap();
     let _guard = locks.lock("a").acquire().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();

@@ -226,17 +226,48 @@ fn safeguards_without_a_seed_are_missed() {
     }
 }
 
-/// These seeds stand in for the scenarios that need real time. `seeds::mutants` shows that each fails without its safeguard.
+/// The safeguards that have no scenario in the first tier.
+fn safeguards_of_the_second_tier() -> impl Iterator<Item = &'static str> {
+    let lacks_scenario = |name: &&str| !FIRST_TIER.iter().any(|(_, switches)| switches.contains(name));
+    Protections::NAMES.iter().copied().filter(lacks_scenario)
+}
+
 #[test]
 fn seeds_cover_the_safeguards_of_the_second_tier() {
-    let lacks_scenario = |name: &&&str| !FIRST_TIER.iter().any(|(_, switches)| switches.contains(name));
-    let names = Protections::NAMES.iter().filter(lacks_scenario);
-    let (simulated, others): (Vec<&str>, _) = names.partition(|name| simulation::known_seed(name).is_some());
+    let unseeded = safeguards_of_the_second_tier().filter(|name| simulation::known_seed(name).is_none());
+
     // Their tests are in `stores::topology`, `stores::connecting::moves` and `simulation::guarded_nodes::max_ttl`.
-    assert_eq!(others, WITHOUT_SEED.map(|(switch, _)| switch));
-    for seed in BTreeSet::from_iter(simulated.into_iter().filter_map(simulation::known_seed)) {
-        assert_eq!(simulation::run(seed, Protections::default()).outcome.complaint(), None);
+    assert_eq!(Vec::from_iter(unseeded), WITHOUT_SEED.map(|(switch, _)| switch));
+}
+
+/// These seeds stand in for the scenarios that need real time. `seeds::mutants` shows that each fails without its safeguard.
+///
+/// They are split into shards, because on a busy machine they would exceed the time limit of a single test.
+mod seeds_pass_with_all_safeguards {
+    use super::*;
+
+    fn run_shard(name: &str) {
+        let shard = SHARDS.iter().position(|known| *known == name).unwrap();
+        let seeds: BTreeSet<_> = safeguards_of_the_second_tier().filter_map(simulation::known_seed).collect();
+        assert!(shard < seeds.len(), "the shard is empty");
+
+        for seed in seeds.into_iter().skip(shard).step_by(SHARDS.len()) {
+            assert_eq!(simulation::run(seed, Protections::default()).outcome.complaint(), None);
+        }
     }
+
+    macro_rules! shards {
+        ($($name:ident)*) => {
+            const SHARDS: &[&str] = &[$(stringify!($name)),*];
+
+            $(#[test]
+            fn $name() {
+                run_shard(stringify!($name));
+            })*
+        };
+    }
+
+    shards!(shard_1 shard_2 shard_3 shard_4 shard_5 shard_6 shard_7 shard_8);
 }
 
 #[test]
