@@ -4,6 +4,8 @@
 //! when the late message or the stalled client arrives.
 
 mod checks;
+#[cfg(test)]
+mod tests;
 mod tracker;
 
 use std::collections::BTreeSet;
@@ -236,10 +238,24 @@ impl<'a> Steps<'a> {
 
         // A renewal needs a long hold, which may have to begin first.
         let timeout = if self.has_long_holds() { 3 * ttl } else { ttl / 2 };
-        executor.wait_until(timeout, || trap.caught().is_some());
-        executor.wait_until(ttl / 2, || trap.caught().is_some() || !self.is_long_hold_open());
+        self.wait_while_fault_fits(timeout, executor, || trap.caught().is_some());
+        self.wait_while_fault_fits(ttl / 2, executor, || {
+            trap.caught().is_some() || !self.is_long_hold_open()
+        });
 
         self.inject_at_trap(trap, Duration::ZERO, &stall, executor);
+    }
+
+    /// Waits for a condition, but only while a fault can still begin. A longer wait would displace short faults.
+    fn wait_while_fault_fits(&self, timeout: Duration, executor: &Executor<'_>, is_met: impl Fn() -> bool) {
+        if let Some(time_to_begin) = self.time_to_begin(executor) {
+            executor.wait_until(timeout.min(time_to_begin), is_met);
+        }
+    }
+
+    /// The time that is left to begin a fault at a step. One that the end of the run cuts short would count, and test nothing.
+    fn time_to_begin(&self, executor: &Executor<'_>) -> Option<Duration> {
+        executor.remaining().checked_sub(self.plan.ttl * 5 / 4)
     }
 
     /// Lets each node in turn miss a whole hold, once in a run. In the end only one node has seen the highest
@@ -362,8 +378,7 @@ impl<'a> Steps<'a> {
         let ttl = self.plan.ttl;
         let is_stall = planned.kind == FaultKind::Stall;
 
-        // A fault that the end of the run cuts short would count, and test nothing.
-        let time_to_begin = executor.remaining().checked_sub(ttl * 5 / 4)?;
+        let time_to_begin = self.time_to_begin(executor)?;
         let caught = executor.wait_for(timeout.min(time_to_begin), || trap.caught())?;
         let injection = aimed_at(&caught, planned);
         executor.begin(&injection, None);

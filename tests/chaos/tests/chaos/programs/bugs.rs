@@ -4,9 +4,10 @@ use rustix::process::Signal;
 
 use super::run::{Run, status};
 
+const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
+
 fn start(options: &str, variant: &str) -> Run {
-    let client = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_client.py");
-    let program: Vec<_> = ["python3", client].into_iter().chain(variant.split(' ')).collect();
+    let program: Vec<_> = ["python3", CLIENT].into_iter().chain(variant.split(' ')).collect();
     // Each run ends as soon as it has its evidence, so only a very busy machine needs the whole time.
     Run::start(&format!("--for 3m --fail-fast {options}"), &program, &[])
 }
@@ -149,6 +150,22 @@ fn stall_finds_each_check_before_a_write() {
     for variant in ["get-then-expire", "deletes-stale-key"] {
         assert_leader_breaks("mutual_exclusion", "--nodes 1 --faults stall,client-kill", variant);
     }
+}
+
+/// Foreign keys on two of five nodes leave each leader a bare majority, so a stall delays only one `DEL`.
+#[test]
+#[ignore = "second tier: needs real time"]
+fn stall_that_delays_too_few_writes_is_repeated() {
+    let script = r#"
+        IFS=, read -ra nodes <<<"$CHAOS_NODES"
+        for node in "${nodes[@]:0:2}"; do
+            { echo SET job foreign NX >&4; read -r _ <&4; } 4<>"/dev/tcp/${node/://}"
+        done
+        exec python3 "$0" deletes-stale-key --leader"#;
+    let options = "--seed 4294967296 --for 3m --nodes 5 --faults stall,client-kill";
+    let mut run = Run::start(options, &["bash", "-c", script, CLIENT], &[]);
+
+    run.wait_for_matches(" by DEL)", 2);
 }
 
 #[test]

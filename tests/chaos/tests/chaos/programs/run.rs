@@ -92,7 +92,7 @@ impl Run {
         self.wait_for_matches(text, 1);
     }
 
-    fn wait_for_matches(&mut self, text: &str, count: usize) {
+    pub(super) fn wait_for_matches(&mut self, text: &str, count: usize) {
         let read = || (self.is_running(), self.read("stderr").matches(text).count() >= count);
         let (_, is_found) = poll(EXIT_TIMEOUT, read, |&(is_running, is_found)| is_found || !is_running);
         assert!(is_found, "expected {text:?} {count} times: {}", self.read("stderr"));
