@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use redlock::testing::servers::EtcdEnsemble;
 use redlock::{Locks, LocksBuilder};
+use redlock_testkit::servers::Server;
 
 use super::servers::{NODES, Servers, with_ttl};
 use crate::Result;
@@ -26,17 +27,7 @@ impl Servers for Etcd {
         with_ttl(Locks::builder().nodes([self.ensemble.url()]), self.ttl)
     }
 
-    fn pid(&self, node: usize) -> Option<u32> {
-        let member = self.ensemble.member(node);
-        member.pid().filter(|_| member.is_running())
-    }
-
-    fn kill(&self, node: usize) {
-        self.ensemble.member(node).kill();
-    }
-
-    fn launch(&self, nodes: &[usize]) -> Result<()> {
-        nodes.iter().try_for_each(|&node| self.ensemble.member(node).launch())?;
-        Ok(nodes.iter().try_for_each(|&node| self.ensemble.member(node).wait_until_ready())?)
+    fn server(&self, node: usize) -> &dyn Server {
+        self.ensemble.member(node)
     }
 }

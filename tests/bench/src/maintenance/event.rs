@@ -54,14 +54,14 @@ impl Event {
                 servers.wait(command).map(|()| started)
             }),
             Self::OneDead => {
-                servers.kill(0);
+                servers.server(0).kill();
                 // etcd may have to elect another leader.
                 sleep(2 * OUTAGE);
                 restart(1, OUTAGE)
             }
             Self::AllDown => {
                 let all: Vec<usize> = (0..NODES).collect();
-                all.iter().for_each(|&node| servers.kill(node));
+                all.iter().for_each(|&node| servers.server(node).kill());
                 sleep(OUTAGE);
                 launch(&all)
             }

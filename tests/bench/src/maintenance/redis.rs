@@ -12,6 +12,7 @@ use std::time::Duration;
 use redlock::testing::servers::{RedisFleet, RedisServer, redis_program};
 use redlock::{Locks, LocksBuilder};
 use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::servers::Server;
 use tempfile::TempDir;
 
 use super::manifest::Manifest;
@@ -72,15 +73,11 @@ impl Servers for Redis {
         with_ttl(builder, self.ttl)
     }
 
-    fn pid(&self, node: usize) -> Option<u32> {
-        let server = self.fleet.server(node);
-        server.pid().filter(|_| server.is_running())
+    fn server(&self, node: usize) -> &dyn Server {
+        self.fleet.server(node)
     }
 
-    fn kill(&self, node: usize) {
-        self.fleet.server(node).kill();
-    }
-
+    /// Uses a thread for each node, because the launch of a Redis server blocks.
     fn launch(&self, nodes: &[usize]) -> Result<()> {
         let launch = |node: usize| {
             self.fleet.server(node).restart()?;

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use redlock::LocksBuilder;
+use redlock_testkit::servers::Server;
 use redlock_testkit::support::try_eventually;
 use rustix::process::{Pid, Signal, kill_process};
 
@@ -21,13 +22,13 @@ pub(super) trait Servers {
     /// A client's configuration.
     fn builder(&self) -> LocksBuilder;
 
-    /// The process of a node, while it runs.
-    fn pid(&self, node: usize) -> Option<u32>;
-
-    fn kill(&self, node: usize);
+    fn server(&self, node: usize) -> &dyn Server;
 
     /// Starts these nodes together, and waits until they answer.
-    fn launch(&self, nodes: &[usize]) -> Result<()>;
+    fn launch(&self, nodes: &[usize]) -> Result<()> {
+        nodes.iter().try_for_each(|&node| self.server(node).launch())?;
+        Ok(nodes.iter().try_for_each(|&node| self.server(node).wait_until_ready())?)
+    }
 
     /// Makes later starts use this program.
     fn install(&self, _program: &Path) -> Result<()> {
@@ -41,11 +42,14 @@ pub(super) trait Servers {
 
     /// Stops a node as a service manager does.
     fn stop(&self, node: usize) -> Result<()> {
-        let pid = self.pid(node).and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+        let server = self.server(node);
+        let pid = server.pid().filter(|_| server.is_running());
+        let pid = pid.and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
         kill_process(pid.ok_or("a server has ended by itself")?, Signal::TERM)?;
+
         let signalled = Instant::now();
-        until("the server stops", || Ok(self.pid(node).is_none() || signalled.elapsed() > STOP_TIMEOUT))?;
-        self.kill(node);
+        until("the server stops", || Ok(!server.is_running() || signalled.elapsed() > STOP_TIMEOUT))?;
+        server.kill();
         Ok(())
     }
 }

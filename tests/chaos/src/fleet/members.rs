@@ -1,28 +1,11 @@
 //! The actions on the members of an etcd or ZooKeeper ensemble.
 
 use std::fs;
-use std::time::Duration;
 
-use redlock::testing::servers::{EtcdMember, ServerError, ZooKeeperMember};
+use redlock::testing::servers::ServerError;
+use redlock_testkit::servers::Server;
 
 use super::{Action, Fleet, FleetError, text};
-
-/// The time limit for a member to accept requests.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
-
-type ServerResult = Result<(), ServerError>;
-
-/// One process of an ensemble, which keeps its data when it is killed.
-pub(super) trait Member {
-    fn address(&self) -> String;
-    fn pid(&self) -> Option<u32>;
-    fn is_running(&self) -> bool;
-    fn kill(&self);
-    fn launch(&self) -> ServerResult;
-    fn wait_until_ready(&self) -> ServerResult;
-    fn pause(&self) -> ServerResult;
-    fn resume(&self) -> ServerResult;
-}
 
 pub(super) fn actions() -> Vec<Action> {
     use Action::{Kill, Pause, Resume, Start};
@@ -35,7 +18,7 @@ pub(super) fn failure(error: ServerError) -> FleetError {
 }
 
 /// Implements [`Fleet::act`].
-pub(super) fn act<M: Member>(
+pub(super) fn act<M: Server>(
     fleet: &dyn Fleet,
     members: &[&M],
     node: usize,
@@ -49,29 +32,28 @@ pub(super) fn act<M: Member>(
             Ok(())
         }
         Action::Start if member.is_running() => Ok(()),
-        Action::Start => start(member, members),
+        Action::Start => member.launch().and_then(|()| {
+            // No member accepts requests without a majority.
+            if has_majority(members) { member.wait_until_ready() } else { Ok(()) }
+        }),
         Action::Pause => member.pause(),
         Action::Resume => member.resume(),
         _ => return Err(FleetError::Unsupported { fleet: fleet.kind(), action }),
     };
-    result.map_err(|error| text::server_failure(&member.address(), error))
+
+    result.map_err(|error| match error.downcast() {
+        Ok(error) => text::server_failure(&member.address(), error),
+        Err(error) => text::failure(&member.address(), &error.to_string()),
+    })
 }
 
-/// Starts a member, and waits until it accepts requests.
-fn start<M: Member>(member: &M, members: &[&M]) -> ServerResult {
-    member.launch()?;
-
+fn has_majority(members: &[&impl Server]) -> bool {
     let up = members.iter().filter(|member| is_up(**member)).count();
-    if 2 * up <= members.len() {
-        // No member accepts requests without a majority.
-        return Ok(());
-    }
-
-    member.wait_until_ready()
+    2 * up > members.len()
 }
 
 /// Whether a member is running and not paused.
-fn is_up(member: &impl Member) -> bool {
+fn is_up(member: &impl Server) -> bool {
     let paused = member.pid().is_some_and(is_paused);
     member.is_running() && !paused
 }
@@ -81,28 +63,4 @@ fn is_paused(pid: u32) -> bool {
 
     // The state follows the name, which is in parentheses.
     stat.rsplit(')').next().is_some_and(|rest| rest.contains('T'))
-}
-
-/// Implements methods of [`Member`] with the type's own methods of the same name.
-macro_rules! delegate {
-    ($($method:ident -> $result:ty),*) => {
-        $(fn $method(&self) -> $result {
-            self.$method()
-        })*
-    };
-}
-
-impl Member for EtcdMember {
-    delegate!(address -> String, pid -> Option<u32>, is_running -> bool, kill -> ());
-    delegate!(launch -> ServerResult, pause -> ServerResult, resume -> ServerResult);
-    delegate!(wait_until_ready -> ServerResult);
-}
-
-impl Member for ZooKeeperMember {
-    delegate!(address -> String, pid -> Option<u32>, is_running -> bool, kill -> ());
-    delegate!(launch -> ServerResult, pause -> ServerResult, resume -> ServerResult);
-
-    fn wait_until_ready(&self) -> ServerResult {
-        self.wait_until_ready(READY_TIMEOUT)
-    }
 }

@@ -1,12 +1,15 @@
 //! The control of one server process, whatever its store.
 
 use std::fs;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use redlock::testing::servers::{EtcdMember, MemcachedServer, RedisServer, ZooKeeperMember};
 
 use super::wait_until;
-use crate::support::LIMIT;
+
+/// The time limit for a ZooKeeper member to accept requests.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub trait Server {
     fn address(&self) -> String;
@@ -134,7 +137,7 @@ impl Server for ZooKeeperMember {
     }
 
     fn wait_until_ready(&self) -> Result<()> {
-        Ok(self.wait_until_ready(LIMIT)?)
+        Ok(self.wait_until_ready(READY_TIMEOUT)?)
     }
 }
 
