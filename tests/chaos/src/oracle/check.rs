@@ -16,6 +16,7 @@ fn failed_check(event: &Event) -> Option<Violation> {
     Some(Violation {
         rule: Rule::DataCheck,
         blocked_lock: None,
+        open_detail: None,
         detail: format!("--check exited with code {code}\n{output}").trim_end().to_owned(),
         span: (*at, *at),
         holds: Vec::new(),

@@ -12,7 +12,6 @@
 //! killed holder.
 
 use super::indexed::{Hold, IndexedHistory, LEAD, holder};
-use super::verdict::OVERLAP_LABEL;
 use super::{Rule, Violation};
 use crate::history::nanos;
 use crate::text::between;
@@ -81,10 +80,22 @@ fn end_of_claim(indexed: &IndexedHistory<'_>, hold: &Hold<'_>) -> u64 {
 }
 
 fn violation(indexed: &IndexedHistory<'_>, earlier: Claim<'_, '_>, later: Claim<'_, '_>) -> Violation {
+    let mut detail =
+        format!("two holders of {}: {}", later.hold.name, describe(indexed, earlier, later.hold));
+    let mut open_detail = None;
+
+    let overlap_end = earlier.hold.certain_until.min(later.hold.certain_until);
+    if overlap_end > later.hold.acquired_at {
+        let overlap = between(later.hold.acquired_at, overlap_end);
+        open_detail = Some(format!("{detail} (overlap: at least {overlap})"));
+        detail += &format!(" (overlap: {overlap})");
+    }
+
     Violation {
         rule: Rule::MutualExclusion,
         blocked_lock: None,
-        detail: format!("two holders of {}: {}", later.hold.name, describe(indexed, earlier, later.hold)),
+        detail,
+        open_detail,
         span: (later.hold.acquired_at, earlier.end.min(later.end)),
         holds: vec![earlier.hold.key(), later.hold.key()],
     }
@@ -103,14 +114,7 @@ fn describe(indexed: &IndexedHistory<'_>, earlier: Claim<'_, '_>, second: &Hold<
 
     let began = if second.is_continued { describe_continued(indexed, second) } else { "acquired it" };
     let held = if first.is_continued { describe_continued(indexed, first) } else { "held it" };
-    let mut text = format!("{new_holder} {began} while {old_holder} {held}");
-
-    let overlap_end = first.certain_until.min(second.certain_until);
-    if overlap_end > second.acquired_at {
-        text += &format!(" ({OVERLAP_LABEL} {})", between(second.acquired_at, overlap_end));
-    }
-
-    text
+    format!("{new_holder} {began} while {old_holder} {held}")
 }
 
 fn describe_continued(indexed: &IndexedHistory<'_>, hold: &Hold<'_>) -> &'static str {

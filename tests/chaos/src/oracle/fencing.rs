@@ -50,6 +50,7 @@ fn violation(earlier: &Hold<'_>, later: &Hold<'_>) -> Violation {
     Violation {
         rule: Rule::TokenOrder,
         blocked_lock: None,
+        open_detail: None,
         detail: format!(
             "the fencing token of {} did not increase: {} held it after {}",
             later.name,

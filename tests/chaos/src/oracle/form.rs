@@ -164,6 +164,7 @@ impl<'h> Form<'h> {
         self.violations.push(Violation {
             rule: Rule::WellFormed,
             blocked_lock: None,
+            open_detail: None,
             detail,
             span: (at, at),
             holds,

@@ -17,6 +17,7 @@ fn leftover_key(run: &Run, event: &Event) -> Option<Violation> {
     Some(Violation {
         rule: Rule::NothingLeft,
         blocked_lock: None,
+        open_detail: None,
         detail: format!("{key} is still on {node_name} after all clients have ended"),
         span: (*at, *at),
         holds: Vec::new(),

@@ -59,6 +59,7 @@ fn grown_ttl(indexed: &IndexedHistory<'_>, hold: &Hold<'_>) -> Option<Violation>
     Some(Violation {
         rule: Rule::Liveness,
         blocked_lock: None,
+        open_detail: None,
         detail: format!(
             "the renewals of client {} kept raising the TTL of {}, so a crash would block the lock for {}; a \
              renewal must replace the TTL, and not add to it",
@@ -85,6 +86,7 @@ fn blocked_lock(lock: &IdleLock, (from, to): Span) -> Violation {
     Violation {
         rule: Rule::Liveness,
         blocked_lock: Some(lock.name.clone()),
+        open_detail: None,
         detail: format!(
             "the lock {} had {}, but none in the {} after the faults, although clients kept requesting it",
             lock.name,
@@ -121,6 +123,7 @@ fn nobody_enters(indexed: &IndexedHistory<'_>) -> Option<Violation> {
     Some(Violation {
         rule: Rule::Liveness,
         blocked_lock: None,
+        open_detail: None,
         detail: "no client acquired a lock after the faults had ended".to_owned(),
         span: (faults_repaired, faults_repaired),
         holds: Vec::new(),
@@ -218,6 +221,7 @@ fn slow_wait(run: &Run, wait: &Wait, (from, to): Span) -> Violation {
     Violation {
         rule: Rule::Liveness,
         blocked_lock: None,
+        open_detail: None,
         detail: format!(
             "client {} waited for the free lock {} for {}, although a majority of the nodes had been healthy \
              for {}",
@@ -270,6 +274,7 @@ fn violation(process: &Process<'_>, faults_repaired: u64, what: &str) -> Violati
     Violation {
         rule: Rule::Liveness,
         blocked_lock: None,
+        open_detail: None,
         detail: format!("client {} {what} after the faults had ended", process.client),
         span: (faults_repaired, process.ended_at.unwrap_or(faults_repaired).max(faults_repaired)),
         holds: Vec::new(),

@@ -31,6 +31,7 @@ fn violation(hold: &Hold<'_>, loss: &Loss<'_>) -> Violation {
     Violation {
         rule: Rule::LostInTime,
         blocked_lock: None,
+        open_detail: None,
         detail: format!(
             "{} was notified of the loss of {} ({}) {late} after its validity had ended",
             holder(hold),

@@ -65,6 +65,7 @@ fn violation(first: &Hold<'_>, next: &Hold<'_>, period: u64) -> Violation {
     Violation {
         rule: Rule::OncePerPeriod,
         blocked_lock: None,
+        open_detail: None,
         detail: format!(
             "{} started twice in a period of {}: {} started it {} after {}",
             next.name,

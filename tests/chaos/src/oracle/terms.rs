@@ -53,5 +53,12 @@ fn violation(term: &Hold<'_>, next: Option<&Hold<'_>>, due: u64, worked_at: u64)
     let mut holds = vec![term.key()];
     holds.extend(next.map(Hold::key));
 
-    Violation { rule: Rule::WorkInTerm, blocked_lock: None, detail, span: (due, worked_at), holds }
+    Violation {
+        rule: Rule::WorkInTerm,
+        blocked_lock: None,
+        open_detail: None,
+        detail,
+        span: (due, worked_at),
+        holds,
+    }
 }

@@ -28,6 +28,7 @@ fn violation(hold: &Hold<'_>, added: &Added<'_>) -> Violation {
     Violation {
         rule: Rule::FencedUpdates,
         blocked_lock: None,
+        open_detail: None,
         detail: format!(
             "the resource accepted the update {} of client {} {token} for {}, and then lost it",
             added.element, hold.client, hold.name

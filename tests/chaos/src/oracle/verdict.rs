@@ -185,19 +185,18 @@ pub struct Violation {
     pub blocked_lock: Option<String>,
     /// A description with clients, tokens and durations.
     pub detail: String,
+    /// Replaces `detail` during a run, if that states the length of an overlap.
+    pub(super) open_detail: Option<String>,
     /// The start and the end, in nanoseconds of the history's clock. They are equal for an instant.
     pub span: (u64, u64),
     /// The client and the id of each involved hold.
     pub holds: Vec<(usize, HoldId)>,
 }
 
-/// Precedes the length of an overlap in [`Violation::detail`].
-pub(super) const OVERLAP_LABEL: &str = "overlap:";
-
 impl Violation {
     /// The description during a run, when an overlap may still grow.
-    pub fn provisional_detail(&self) -> String {
-        self.detail.replace(&format!(" ({OVERLAP_LABEL} "), &format!(" ({OVERLAP_LABEL} at least "))
+    pub fn provisional_detail(&self) -> &str {
+        self.open_detail.as_ref().unwrap_or(&self.detail)
     }
 }
 

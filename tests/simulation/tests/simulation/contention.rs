@@ -42,10 +42,11 @@ fn few_retries_mostly_win_beside_a_busy_client() {
     assert!(figures.turns >= 30 && figures.turns >= 3 * figures.failed, "{figures:?}");
 }
 
+/// The visitor is the second group of its workload.
 #[track_caller]
-fn assert_visitor_is_always_served(workload: &Workload, round_trips: u32) {
-    let figures = measure(workload, round_trips)[1];
-    assert!(figures.turns >= 5 && figures.failed == 0, "{figures:?} in {workload:?}");
+pub(crate) fn assert_visitor_is_always_served(workload: &Workload, figures: &[Figures], min_turns: u32) {
+    let visitor = figures[1];
+    assert!(visitor.turns >= min_turns && visitor.failed == 0, "{visitor:?} in {workload:?}");
 }
 
 #[test]
@@ -57,13 +58,15 @@ fn ten_retries_always_win_beside_a_busy_client() {
         (Kind::Permits(2), Kind::Permits(2)),
     ] {
         let groups = [Group::new(busy, 1, 4, LONG_HOLD), workloads::visitor(visiting, Wait::Retries(10))];
-        assert_visitor_is_always_served(&on_redis(FAR, groups), 250);
+        let workload = on_redis(FAR, groups);
+        assert_visitor_is_always_served(&workload, &measure(&workload, 250), 5);
     }
 }
 
 #[test]
 fn retries_of_several_tasks_starve_no_queued_waiter() {
-    assert_visitor_is_always_served(&workloads::waiter_beside_retries(Kind::Lock, 3), 200);
+    let workload = workloads::waiter_beside_retries(Kind::Lock, 3);
+    assert_visitor_is_always_served(&workload, &measure(&workload, 200), 5);
 }
 
 #[test]
@@ -87,7 +90,7 @@ fn worker_loop_lets_a_rival_in() {
         let mut workload = Workload { store, ..workloads::worker_loop() };
         workload.groups[0].wait = wait;
         workload.groups.iter_mut().for_each(|group| group.kind = kind);
-        assert_visitor_is_always_served(&workload, 4_000);
+        assert_visitor_is_always_served(&workload, &measure(&workload, 4_000), 5);
     }
 }
 
@@ -171,7 +174,7 @@ fn brief_holders_of_permits_keep_their_handovers() {
 fn loop_over_many_names_lets_a_rival_in() {
     let mut workload = workloads::worker_loop();
     workload.groups[0].kind = Kind::Names(40);
-    assert_visitor_is_always_served(&workload, 4_000);
+    assert_visitor_is_always_served(&workload, &measure(&workload, 4_000), 5);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use redlock_simulation::contention::{Kind, Wait, Workload, workloads};
 
 use super::record::Run;
+use crate::contention::assert_visitor_is_always_served;
 
 pub(super) fn permits_are_mostly_in_use(runs: &[Run]) {
     for workload in [workloads::permits_for_tasks(), workloads::scarce_permits()] {
@@ -26,7 +27,8 @@ pub(super) fn long_holders_of_permits_take_turns(runs: &[Run]) {
 
 pub(super) fn retries_starve_no_queued_waiter(runs: &[Run]) {
     for (kind, tasks) in [(Kind::Lock, 1), (Kind::Permits(2), 2)] {
-        assert_visitor_is_always_served(find(runs, &workloads::waiter_beside_retries(kind, tasks)));
+        let workload = workloads::waiter_beside_retries(kind, tasks);
+        assert_visitor_is_always_served(&workload, &find(runs, &workload).figures, 6);
     }
 }
 
@@ -35,7 +37,7 @@ pub(super) fn last_attempts_starve_no_queued_waiter(runs: &[Run]) {
         let mut workload = workloads::waiter_beside_retries(kind, 1);
         workload.groups[0].clients = 8;
         workload.groups[0].wait = Wait::Retries(1);
-        assert_visitor_is_always_served(find(runs, &workload));
+        assert_visitor_is_always_served(&workload, &find(runs, &workload).figures, 6);
     }
 }
 
@@ -63,10 +65,4 @@ fn find<'a>(runs: &'a [Run], workload: &Workload) -> &'a Run {
 
 fn turns_per_second(run: &Run) -> f64 {
     f64::from(run.figures[0].turns) / run.duration.as_secs_f64()
-}
-
-#[track_caller]
-fn assert_visitor_is_always_served(run: &Run) {
-    let figures = run.figures[1];
-    assert!(figures.turns >= 6 && figures.failed == 0, "{figures:?} in {:?}", run.workload);
 }
