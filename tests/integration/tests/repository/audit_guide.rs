@@ -69,6 +69,25 @@ fn functions_exist() {
     }
 }
 
+/// rustdoc does not check the links of private modules.
+#[test]
+fn steps_of_the_algorithm_link_to_functions() {
+    let header = source(&path("redlock/src/engine/acquire.rs"));
+    let lines = header.lines().take_while(|line| line.starts_with("//!"));
+    let links: BTreeSet<_> =
+        lines.flat_map(markdown::code).filter_map(|name| name.split_once("::")).collect();
+    assert!(links.len() >= 9, "{links:?}");
+
+    let sources: Vec<_> = files(&path("redlock/src")).iter().map(|file| source(file)).collect();
+    for (scope, function) in links {
+        let defines_it = |text: &String| {
+            let has_scope = text.contains(&format!("impl {scope} ")) || text.contains(&format!("> {scope}<"));
+            has_scope && text.contains(&format!("fn {function}("))
+        };
+        assert!(sources.iter().any(defines_it), "{scope}::{function}");
+    }
+}
+
 #[test]
 fn tests_exist() {
     let unit_tests = source(&path("redlock/src/protocol")) + &source(&path("redlock/src/engine"));
