@@ -37,6 +37,7 @@
 //! | A reader's lease is never handed over | `Terms::handovers` | | `within::sharing` |
 //! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |
 //! | **validation, query** | | | |
+//! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
 //! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
 //! | A vote counts only in the client's node set, or the open next one | `restart::mismatch_except_fleet` | `node_set_epoch` | `scenarios::replaced_node` |
 //! | A missing reply never means "nobody" | `Snapshot::is_held_by_nobody` | | `deciding_silent_node_means_unknown` |
@@ -155,6 +156,7 @@
 //! | `keeper/lifecycle.rs`, `keeper/stop.rs` | Pure. The kill is ordered before the validity ends. A valid lock is kept while a process runs, except after `--close` | `lifecycle::` |
 //! | `keeper.rs`, `keeper/lease.rs`, `keeper/supervisor.rs` | The events of the lock come first, and each action is carried out | `run::loss` |
 //! | `keeper/tree.rs`, `system` | The kill reaches every process | `run::outliving`, `run::hidden` |
+//! | `front/watchdog.rs` | Pure. If the keeper hangs, the front orders the kill before the validity ends | `front::watchdog::`, `lifecycle::` |
 //! | `front.rs`, `exec.rs` | The command is killed if the keeper dies or hangs | `run::signals` |
 
 #[cfg_attr(
