@@ -132,7 +132,7 @@ impl Shard {
 
     pub(super) fn not_connected(&self, why: &str) -> NodeError {
         let detail = format!("not connected: {why}");
-        NodeError::without_effect(&self.node, NodeErrorKind::Unreachable, detail)
+        NodeError::not_applied(&self.node, NodeErrorKind::Unreachable, detail)
     }
 
     /// Sends, and waits for the replies.
@@ -142,7 +142,7 @@ impl Shard {
             Outcome::NotSent(why) => Err(self.not_connected(&why.detail).with_cause(why.cause)),
             Outcome::Lost(why) => {
                 let detail = format!("the connection ended before the reply: {}", why.detail);
-                Err(NodeError::with_unknown_effect(&self.node, NodeErrorKind::Disconnected, detail)
+                Err(NodeError::maybe_applied(&self.node, NodeErrorKind::Disconnected, detail)
                     .with_cause(why.cause))
             }
         }
@@ -160,7 +160,7 @@ impl Shard {
     pub(super) fn unexpected(&self, session: &Session) -> NodeError {
         session.connection.control.send(ControlRequest::Close);
         let detail = "the replies do not match the requests; is this memcached?";
-        NodeError::with_unknown_effect(&self.node, NodeErrorKind::Protocol, detail)
+        NodeError::maybe_applied(&self.node, NodeErrorKind::Protocol, detail)
     }
 
     /// Has the marker read again because it is not the expected one, and returns the error for the request.
@@ -183,7 +183,7 @@ impl Shard {
         if ttl.get() > MAX_TTL {
             let detail =
                 format!("a TTL of {:?} is longer than the 30 days that memcached can keep", ttl.get());
-            return Err(NodeError::without_effect(&self.node, NodeErrorKind::Unsupported, detail));
+            return Err(NodeError::not_applied(&self.node, NodeErrorKind::Unsupported, detail));
         }
 
         // The TTLs in use decide how long the connection may stay silent.
@@ -192,7 +192,7 @@ impl Shard {
         let end = self.clock().end(self.env.now(), ttl.get());
         if end > MAX_END {
             let detail = "memcached cannot store an expiry after January 2038";
-            return Err(NodeError::without_effect(&self.node, NodeErrorKind::Unsupported, detail));
+            return Err(NodeError::not_applied(&self.node, NodeErrorKind::Unsupported, detail));
         }
 
         Ok(end)
