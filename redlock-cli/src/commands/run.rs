@@ -84,7 +84,7 @@ pub(crate) struct Args {
     /// Without this option, redlock waits indefinitely for the lock, but does not wait for nodes.
     #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Hold the lock for at least this long, however early the command ends: 10s, 30s; a plain number is seconds
+    /// Keep others out for at least this long, however early the command ends: 10s, 30s; a plain number is seconds
     ///
     /// This makes a job run once when several machines start it within a few seconds. Unless --wait is given,
     /// redlock does not wait for the lock, because a caller that waited this long would run the job again.

@@ -31,8 +31,8 @@ const TIME_TO_START: Duration = Duration::from_secs(60);
 /// starts the quarantine of a new or restarted node, and admits the node afterwards. It never shortens a
 /// quarantine or takes a lock, and you can interrupt it at any time.
 ///
-/// If two host names resolve to the same server, the command waits up to a minute, because one may be stale
-/// after a restart.
+/// If two host names resolve to the same server, the command waits up to a minute for that to change, because
+/// one may be stale after a restart.
 ///
 /// On a terminal, progress is shown live. Otherwise a line is written to stderr whenever a node's state changes.
 #[derive(Debug, clap::Args)]

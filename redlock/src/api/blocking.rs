@@ -4,8 +4,8 @@
 //!
 //! # Inside an async runtime
 //! Use the async API there. These calls also work on a worker thread, and log once when used there. However,
-//! a blocked worker cannot run other tasks, so the call deadlocks if one of them holds the lock. Run blocking
-//! code in `tokio::task::spawn_blocking`.
+//! a blocked worker cannot run other tasks, so the call deadlocks if one of them holds the lock that it is
+//! waiting for. Run blocking code in `tokio::task::spawn_blocking`.
 
 mod election;
 mod semaphore;

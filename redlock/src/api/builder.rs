@@ -457,7 +457,7 @@ impl LocksBuilder {
 impl LocksBuilder {
     /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most two
     /// seconds, and the missing nodes are retried in the background. Until a quorum is available, acquiring
-    /// waits as long as its limits allow. It still waits for any address that the other nodes do not
+    /// waits as long as its limits allow. `build` still waits for any address that the other nodes do not
     /// recognise as a member.
     ///
     /// If two host names lead to one server, one may be stale after a restart. Startup then retries for a

@@ -190,7 +190,7 @@ impl Lock {
     /// dead waiter can keep it out for up to 2 s.
     ///
     /// Under heavy contention, a call sleeps through some of its attempts, but never the last. Skipped
-    /// attempts still count. Heavy contention means more than 128 tasks of this process, or clients that keep
+    /// attempts still count. Heavy contention means more than 128 tasks in this process, or clients that keep
     /// splitting the votes of nodes without a wait queue.
     pub fn retries(self, retries: u32) -> Self {
         self.with(|lock| lock.max_retries = Some(retries))
@@ -410,9 +410,9 @@ impl Lock {
     /// A future that is kept but no longer polled blocks the later waiters of its `Locks`, as with any fair mutex.
     ///
     /// Cancel safe: a dropped future holds nothing, and whatever it was granted is released in the
-    /// background. It also loses its place in the queue. So do not call `acquire()` in each iteration of a
-    /// `select!` loop: every call starts at the end of the queue, and may never get the lock. Create the
-    /// future once, outside the loop:
+    /// background. It also loses its place in the queue. For that reason, do not call `acquire()` in each
+    /// iteration of a `select!` loop: every call starts at the end of the queue, and may never get the lock.
+    /// Create the future once, outside the loop:
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -532,8 +532,8 @@ impl Lock {
     /// the lock is released.
     ///
     /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them. Give each a
-    /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also end at
-    /// [`Held::stop_requested`], or it keeps the lock forever after this call has ended.
+    /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also exit once
+    /// [`Held::stop_requested`] completes, or it keeps the lock forever after this call has ended.
     ///
     /// Returns once a majority of the nodes has confirmed the release. A failed release is not an error.
     ///

@@ -371,7 +371,7 @@ pub struct ShutdownReport {
     /// Locks that were not kept until their [work tokens](crate::Working) were dropped, so that their work may
     /// overlap with the next holder.
     ///
-    /// Either a token was still alive at the timeout, and its lock also counts in `open_guards`. Or the token was
+    /// Either a token was still alive at the timeout, and its lock also counts in `open_guards`, or the token was
     /// dropped during the shutdown but after the loss of its lock, for example because it outlasted a leader's
     /// [`grace`](crate::Election::grace).
     pub unprotected_work: usize,

@@ -11,8 +11,8 @@
 //!
 //! Some nodes do not stop `build` if the others form a quorum: one that refuses writes, has no connection
 //! left or does not reply, a replica, and one that refuses the login or the TLS handshake. They do not vote.
-//! Late nodes, and each restarted Redis or memcached, vote only once they pass. A setting that becomes unsafe
-//! later only causes a warning.
+//! Nodes that connect late, and each restarted Redis or memcached, vote only once they pass. A setting that
+//! becomes unsafe later only causes a warning.
 //!
 //! # Errors
 //! * Redis below 6.0 (`BuildError::Misconfigured`), Garnet, Kvrocks, an active replica of KeyDB, a sentinel, or a

@@ -75,7 +75,7 @@ impl Semaphore {
         Self { lock: self.lock.takeover_delay(delay) }
     }
 
-    /// As [`Lock::hold_at_least`]: each permit is granted at most once in this time.
+    /// As [`Lock::hold_at_least`]: each permit stays taken for at least this long, however early it is released.
     pub fn hold_at_least(self, time: Duration) -> Self {
         Self { lock: self.lock.hold_at_least(time) }
     }

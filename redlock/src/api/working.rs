@@ -28,7 +28,7 @@ use crate::protocol::LostReason;
 /// # }
 /// ```
 ///
-/// A loop must also end when its owner has gone, so let it check [`Held::is_stop_requested`] or await
+/// A loop must also end when its owner has gone, so it should check [`Held::is_stop_requested`] or await
 /// [`Held::stop_requested`]. **Do not loop on [`Held::is_valid`] or wait for [`Held::lost`]:** the token itself keeps the
 /// lock valid, so that work would never end.
 ///
@@ -111,8 +111,8 @@ impl Held {
         }
     }
 
-    /// Whether the lock was lost or its owner has gone: see [`stop_requested`](Held::stop_requested). It does not
-    /// wait and needs no runtime, so a thread can call it between its steps.
+    /// Whether the lock was lost or its owner has gone: see [`stop_requested`](Held::stop_requested). It does
+    /// not block or need a runtime, so a thread can call it between its steps.
     pub fn is_stop_requested(&self) -> bool {
         // A forked child must not take the mutex. The validity is read last, because a handoff ends it permanently,
         // whereas the next holder replaces the record of the tokens.

@@ -13,9 +13,9 @@
 //! * Files of unused locks are removed as new ones are created, each after its fencing retention. Files of
 //!   released locks are removed earlier if the file system is nearly full. Tokens keep increasing in both
 //!   cases.
-//! * All users of a directory must have the same clock. Known network file systems are rejected, as are
-//!   processes from a second time namespace while one from the first is present. Containers of one machine
-//!   share its clock, whatever boot id they show.
+//! * All users of a directory must have the same clock. Known network file systems are rejected, as is a
+//!   process whose time namespace differs from that of the directory's current users. Containers of one
+//!   machine share its clock, whatever boot id they show.
 //! * Removing, replacing or moving the directory frees its locks. A holder notices at its next renewal.
 //!   Fencing tokens then restart from the clock, above the earlier ones unless the clock was set back
 //!   meanwhile. With the restart guard, a client that had the old directory open stops acquiring locks for

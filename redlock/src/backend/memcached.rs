@@ -101,7 +101,7 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// |---|---|---|
 /// | restart, crash | all are forgotten | with the restart guard: refuses new locks until `maxExpiration` has passed; holders are given their locks back. Without it, the next caller gets the lock immediately, while the holder still believes that it holds it |
 /// | `flush_all` | all are forgotten | the same: the marker is gone, too, or the canary beside it. Start the server with `-F` to forbid it |
-/// | eviction | individual locks are forgotten, when the memory is full | **it cannot be detected**: another owner gets the lock immediately. A holder notices at its next renewal. Start the server with `-M`, for locks alone, with far more memory than it needs: it then refuses new locks when it is full |
+/// | eviction | individual locks are forgotten, when the memory is full | **the restart guard cannot detect it**: another owner gets the lock immediately. A holder notices at its next renewal. Start the server with `-M`, for locks alone, with far more memory than it needs: it then refuses new locks when it is full |
 /// | a full server with `-M` | stay | new locks, and renewals, are refused: holders lose them when they end |
 /// | SIGSTOP, a machine that sleeps | stay; those that were due to expire meanwhile do so when it resumes | nothing is needed |
 ///

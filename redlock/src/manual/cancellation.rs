@@ -10,7 +10,7 @@
 //! | [`describe`](Held::describe) | As [`extend`](Held::extend). Some nodes may show the new text; all of them do after the next renewal. |
 //! | [`finish`](LockGuard::finish), [`release`](LockGuard::release) | The lock is no longer held. The release continues in the background. |
 //! | [`lost`](Held::lost), [`at_risk`](Held::at_risk), [`state_changed_from`](Held::state_changed_from) | Nothing. |
-//! | [`build`](LocksBuilder::build) | No connection and no thread. |
+//! | [`build`](LocksBuilder::build) | Nothing. Its connections and threads end. |
 //! | [`preflight`](Locks::preflight), [`look`](Locks::look), [`list`](Locks::list) | Nothing. |
 //! | [`revoke`](Locks::revoke) | The holder may or may not lose its lock. |
 //! | [`LockGuard`] | The lock is no longer held. It is released in the background, without blocking. |

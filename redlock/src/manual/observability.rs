@@ -7,7 +7,7 @@
 //! A call logs on your thread, like any other library. Background lines are queued for the `redlock-log` thread,
 //! which passes them to the global subscriber inside a tokio runtime. Up to 20,000 lines can wait, and DEBUG is
 //! dropped first. A queued line is timestamped when it is written. Starting or shutting down a client waits up to
-//! 200 ms for the queue, the notice of a loss 5 ms, and the exit of the process 1 s.
+//! 200 ms for the queue to drain. Reporting a lost lock waits up to 5 ms, and process exit up to 1 s.
 //!
 //! That runtime ends with the client, so a layer whose tasks must outlive the client should spawn them through a
 //! stored `Handle`. As with any thread that logs, do not keep stdout locked if your writer wraps it in a mutex.
@@ -16,12 +16,12 @@
 //! thread has been stuck on one line for 50 ms. DEBUG lines are also queued while that thread is busy with a log
 //! that takes over 0.5 ms per line.
 //!
-//! Such a line has your current span as its explicit parent, and keeps
+//! A line that a call has queued has your current span as its explicit parent, and keeps
 //! that span open until it is written. The span is not entered, so filters on spans do not see it, and the JSON
 //! format of `tracing-subscriber` shows it under `span` but not under `spans`. With a scoped subscriber, the line
 //! has no parent.
 //!
-//! Everything is logged in place if every client has its own environment, and on a thread that
+//! Nothing is queued if every client has its own environment, nor on a thread that
 //! has created one of the test environments for tokio or virtual time.
 //!
 //! Use a non-blocking writer in production. "A log that stalls" in `docs/monitoring.md` explains what happens

@@ -24,14 +24,15 @@
 //! | code | if it panics | if it blocks |
 //! |---|---|---|
 //! | `tracing` subscriber | The line is dropped, and counted. | Background lines are queued, and eventually dropped. A call that logs can block. See [logging](super::observability). |
-//! | [credentials provider](LocksBuilder::credentials_provider) | The login is repeated. | Only logins wait. While two calls for a node are blocked, it gets no further login. |
-//! | [password](LocksBuilder::password_file) and [TLS](TlsFiles) files | | Their last content is used after a second, until that read returns. A start needs their first read. |
+//! | [credentials provider](LocksBuilder::credentials_provider) | The login is retried. | Only logins wait. While two calls for a node are blocked, no further login to it is attempted. |
+//! | [password](LocksBuilder::password_file) and [TLS](TlsFiles) files | | Their last content is used after a second, until that read returns. Startup waits for the first read. |
 //! | [overrun hook](Election::on_overrun) | Nothing else happens. | It occupies a thread. |
 //! | `metrics` recorder | The value is lost. | **It must not:** renewals stop. |
 //! | [your own store](node::Node) | The request fails, with an unknown effect. | **It must not:** renewals stop. |
 //! | a task on [`Locks::env`] | The task ends. | **It must not:** renewals stop. |
 //!
 //! Any other panic of a background task makes [`Election::health`] and [`Locks::readiness`] fail permanently.
-//! With `panic = "abort"`, each panic ends the process. Your panic hook runs in place, and must not block.
+//! With `panic = "abort"`, each panic ends the process. Your panic hook runs on the panicking thread, and
+//! must not block.
 
 use crate::{Election, Locks, LocksBuilder, TlsFiles, node};

@@ -39,12 +39,13 @@ pub enum Health {
     /// Unhealthy: the candidate cannot win until somebody changes a password or a setting.
     /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the reason.
     CannotWin,
-    /// Unhealthy: the work has sent no heartbeat within
+    /// Unhealthy: the work has not sent a heartbeat within
     /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and still leads or is still
     /// stuck. Alternatively, it has stalled in two terms in a row, and has not recovered.
     ///
-    /// Or [work tokens](crate::Term::working) alone have kept the leadership for a TTL, and neither a
-    /// [`grace`](crate::Election::grace) that you have set nor the timeout of a shutdown is running.
+    /// This is also returned if [work tokens](crate::Term::working) alone have kept the leadership for a TTL,
+    /// and neither a [`grace`](crate::Election::grace) that you have set nor the timeout of a shutdown is
+    /// running.
     Stalled {
         /// How long ago the heartbeat, or the end of the tokens, was due.
         since: Duration,

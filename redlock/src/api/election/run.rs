@@ -76,10 +76,10 @@ impl Election {
     /// * **The leadership is lost**: the future of the work is dropped immediately.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that blocks its thread, or
-    /// threads and tasks that the work has spawned. Give each of those a token from [`Term::working`], and let
-    /// loops end at [`Term::stop_requested`]. Only
-    /// [`abort_on_overrun`](Election::abort_on_overrun) can stop such work after a loss. Check [`Term::remaining`]
-    /// before a side effect, and pass [`Term::epoch`] to resources that can refuse an older one.
+    /// threads and tasks that the work has spawned. Give each of those a token from [`Term::working`], and
+    /// have loops check [`Term::stop_requested`]. Only [`abort_on_overrun`](Election::abort_on_overrun) can
+    /// stop such work after a loss. Check [`Term::remaining`] before a side effect, and pass [`Term::epoch`]
+    /// to resources that can refuse an older one.
     ///
     /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown. While no
     /// quorum of nodes replies, it continues to campaign. It also keeps campaigning while the nodes refuse

@@ -194,8 +194,8 @@ impl ZooKeeperConfig {
     /// Connects with TLS, and trusts the authorities whose certificates are in this PEM file. There is no default for it.
     ///
     /// ZooKeeper's client library can only use the process's default crypto provider. If the program has not
-    /// installed one in rustls by the time the node starts, the cargo feature's provider is installed, and a
-    /// later `install_default()` fails.
+    /// installed one in rustls by the time the node starts, the cargo feature's provider becomes that
+    /// default, and a later `install_default()` fails.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.tls.get_or_insert_default().ca = Some(path.into());

@@ -34,9 +34,9 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_m
 /// for as long as the load lasts.
 const MAX_SKIPS: usize = 2;
 
-/// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for people and
-/// reports, and may be outdated when it is returned. To find out whether you hold a lock yourself, ask its
-/// guard.
+/// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for display
+/// and reporting, and may be outdated when it is returned. To find out whether you hold a lock yourself, ask
+/// its guard.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct LockView {
@@ -72,7 +72,7 @@ pub struct NodeView {
     pub(crate) is_awaited: bool,
 }
 
-/// Whether somebody holds a lock: yes, no or unknown. From [`LockView::occupancy`].
+/// Whether somebody holds a lock: yes, no or unknown. Returned by [`LockView::occupancy`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Occupancy {
     /// A writer, or at least one reader, has the lock on a quorum of nodes.
@@ -170,8 +170,8 @@ impl LockView {
     /// without a reply have stored. A node that has lost its data counts as one without a reply, because
     /// the holder may restore the lock there. So does a node whose vote would not count for this client.
     ///
-    /// With an even number of nodes that keep markers, half of them rule out no owner. The other half may be part of
-    /// a quorum of the previous or the next [node set](crate::LocksBuilder::change_nodes).
+    /// With an even number of nodes that keep markers, half of them cannot rule out an owner. The other half
+    /// may be part of a quorum of the previous or the next [node set](crate::LocksBuilder::change_nodes).
     pub fn is_held_by_nobody(&self) -> bool {
         self.snapshot().is_held_by_nobody()
     }
@@ -181,7 +181,7 @@ impl LockView {
         self.snapshot().could_hold(None)
     }
 
-    /// Whether a quorum of nodes has replied. The [holder](LockView::occupancy) can be unknown all the same.
+    /// Whether a quorum of nodes has replied. The [holder](LockView::occupancy) may still be unknown.
     pub fn is_known(&self) -> bool {
         self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()
     }
