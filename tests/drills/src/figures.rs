@@ -33,6 +33,8 @@ pub(crate) enum Figure {
     Lag,
     /// As `GrantsResume`, but only from the shard's first grant after the event.
     SecondStop,
+    /// The time that a client which was idle since before the event needs for a lock at the end, in seconds.
+    IdleClient,
     /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile, because on a
     /// busy machine the medians of equal clients differ by a factor of two. NaN with too few locks.
     Latency,
@@ -53,7 +55,7 @@ impl Figure {
     /// A single round decides these figures.
     pub(crate) const SAFETY: [Self; 2] = [Self::TwoHolders, Self::StaleTokens];
 
-    pub(crate) const ALL: [Self; 18] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::TwoHolders,
         Self::StaleTokens,
         Self::LeadersStopped,
@@ -65,6 +67,7 @@ impl Figure {
         Self::NewClient,
         Self::Lag,
         Self::SecondStop,
+        Self::IdleClient,
         Self::Latency,
         Self::LocksStuck,
         Self::FailedJobs,
@@ -87,6 +90,7 @@ impl Figure {
             Self::NewClient => "new client",
             Self::Lag => "running lag",
             Self::SecondStop => "second stop",
+            Self::IdleClient => "idle client",
             Self::Latency => "free lock",
             Self::LocksStuck => "locks stuck",
             Self::FailedJobs => "failed jobs",
@@ -118,6 +122,7 @@ impl Figure {
             | Self::NewClient
             | Self::Lag
             | Self::SecondStop
+            | Self::IdleClient
             | Self::SlowestJob => {
                 format!("{value:.1} s")
             }
@@ -151,6 +156,7 @@ impl Figures {
         figures[Figure::NewClient] = joined.unwrap_or(end) - joining;
         figures[Figure::Lag] = lag(&entries, &resumed, joined);
         figures[Figure::SecondStop] = second_stop(&entries, &resumed, end);
+        figures[Figure::IdleClient] = idle_wait(&entries, end);
         figures[Figure::Latency] = cycle_time(&entries) * 1_000.0;
         figures[Figure::LocksStuck] = stuck_locks(&entries);
         figures[Figure::Connections] = connections(&entries);
@@ -270,6 +276,11 @@ fn second_stop(entries: &[Entry<'_>], resumed: &HashMap<&str, f64>, end: f64) ->
     longest_wait(later, end)
 }
 
+fn idle_wait(entries: &[Entry<'_>], end: f64) -> f64 {
+    let Some(waking) = times(entries, "waking").next() else { return f64::NAN };
+    times(entries, "woken").next().unwrap_or(end) - waking
+}
+
 fn longest_wait<'a>(entries: impl Iterator<Item = &'a Entry<'a>>, end: f64) -> f64 {
     let mut waiting_since = HashMap::new();
     let mut longest: f64 = 0.0;
@@ -369,6 +380,14 @@ mod tests {
         let log = "5 joining\n6 overlap a\n7 lost a Some(Superseded)\n7 lost b Some(Superseded)\n9 end";
         let figures = Figures::from_log(log).unwrap();
         assert_eq!([figures[Figure::TwoHolders], figures[Figure::LocksLost]], [1.0, 1.0]);
+    }
+
+    #[test]
+    fn idle_client_waits_until_its_lock_or_the_end() {
+        for (entries, wait) in [("6 waking\n7 woken", 1.0), ("6 waking", 3.0)] {
+            let figures = Figures::from_log(&format!("5 joining\n{entries}\n9 end")).unwrap();
+            assert_eq!(figures[Figure::IdleClient], wait);
+        }
     }
 
     #[test]

@@ -11,8 +11,10 @@ const MAX_LAG: f64 = 3.0;
 const MAX_WAIT: f64 = 1.5;
 /// A client opens one session at each member, to check that they are one ensemble.
 const SESSIONS_OF_A_START: usize = 3;
-/// A service has a rival and three new clients beside its running ones.
-const FURTHER_CLIENTS: usize = 4;
+/// A service has a rival, an idle client and three new clients beside its running ones.
+const FURTHER_CLIENTS: usize = 5;
+/// An idle client checks its store after at most this many seconds.
+const CHECK_INTERVAL: f64 = 15.0;
 
 /// The greatest value that the manual allows for a figure in this cell, if there is one.
 pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
@@ -30,7 +32,12 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         Figure::Lag if cell.event == Event::Emptied && cell.layout.is_ensemble() => {
             Some(cell.long_ttl().as_secs_f64() + MAX_LAG)
         }
-        Figure::Lag => Some(MAX_LAG),
+        // An idle client begins that wait at its next check, so a part of it can be left.
+        Figure::IdleClient if cell.event == Event::Emptied && cell.layout.is_ensemble() => {
+            let quarantine_end = CHECK_INTERVAL + cell.long_ttl().as_secs_f64();
+            Some(quarantine_end - cell.observation_time().as_secs_f64() + MAX_LAG)
+        }
+        Figure::Lag | Figure::IdleClient => Some(MAX_LAG),
         Figure::SecondStop => Some(MAX_WAIT),
         Figure::LocksStuck | Figure::FailedJobs | Figure::SessionsLeft => Some(0.0),
         Figure::SessionRequests => Some((clients(cell) * SESSIONS_OF_A_START) as f64),

@@ -31,6 +31,8 @@ const ABSENCE_TIME: Duration = Duration::from_millis(1_500);
 const SLOW_FLUSH_TIME: Duration = Duration::from_millis(800);
 const SLOW_DISK_TIME: Duration = Duration::from_secs(12);
 const DISK_STALL_TIME: Duration = Duration::from_millis(3_500);
+/// More writes than all clients make in a round after their quarantine.
+const EARLIER_WRITES: usize = 1_000;
 
 /// A callback for each unfinished state of a new store. The creation continues when it returns.
 type OnStep<'a> = &'a mut dyn FnMut() -> Result<()>;
@@ -47,6 +49,13 @@ impl Site {
         let disk = Disk::default();
         let start = || options(cell).start(cell.layout);
         let servers = if cell.event.slows_disk() { disk.attach(start)? } else { start()? };
+
+        // An idle client can tell that etcd was emptied only while the revision is below the old one.
+        if let (Event::Emptied, Servers::Etcd(ensemble)) = (cell.event, &servers) {
+            for _ in 0..EARLIER_WRITES {
+                ensemble.put("earlier", "write")?;
+            }
+        }
 
         let route = match &servers {
             Servers::Sentinel(group) => sentinel::route(group, cell.event)?,

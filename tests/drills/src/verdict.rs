@@ -151,7 +151,7 @@ fn limit(figure: Figure, baseline: f64) -> f64 {
         Figure::GrantsResume => 0.7,
         // By chance, an unconfirmed release blocks the lock for its TTL.
         Figure::ContendedGap => 3.0,
-        Figure::NewClient => 1.5,
+        Figure::NewClient | Figure::IdleClient => 1.5,
         Figure::Latency => 1.0,
         // By chance, a job needs one more attempt to connect.
         Figure::SlowestJob => 3.0,

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use redlock::{Election, FencingToken, Leadership, LockGuard, Locks, LocksBuilder};
-use tokio::time::{MissedTickBehavior, interval, sleep};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use crate::holders::Holders;
 use crate::journal::Journal;
@@ -19,6 +19,9 @@ const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
 const LONG_LOCK: &str = "{b}long";
 const AWAITED_LOCK: &str = "{b}awaited";
 const CONTENDED_LOCK: &str = "{b}contended";
+const IDLE_LOCK: &str = "{b}idle";
+/// Longer than any cell allows for the idle client's lock.
+const WAKE_LIMIT: Duration = Duration::from_secs(10);
 const CONTENDED_HOLD_TIME: Duration = Duration::from_millis(600);
 pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(4);
 /// New servers on a busy machine are slow at first.
@@ -213,6 +216,20 @@ impl Load {
         self.report("resuming");
         self.take_first_lock(&locks, &format!("{{b}}resumed{number}")).await;
         self.report("resumed");
+    }
+
+    /// Takes one lock with the client that stays idle throughout the event, so that it knows the old store.
+    pub(crate) async fn use_once(&self, idle: &Locks) -> Result<()> {
+        let guard = idle.lock(IDLE_LOCK).wait_at_most(SETUP_LIMIT).acquire().await?;
+        Ok(guard.release().await?)
+    }
+
+    /// Takes that client's next lock. Only its periodic checks can have told it of the event.
+    pub(crate) async fn wake(&self, idle: &Locks) {
+        self.report("waking");
+        if timeout(WAKE_LIMIT, self.take_first_lock(idle, IDLE_LOCK)).await.is_ok() {
+            self.report("woken");
+        }
     }
 
     async fn take_first_lock(&self, locks: &Locks, name: &str) {

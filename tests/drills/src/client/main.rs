@@ -50,6 +50,9 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
     let load = Load::new(settings()?);
     let locks = builder.clone().init().await?;
     let rival = builder.clone().build().await?;
+    let idle = builder.clone().build().await?;
+    load.use_once(&idle).await?;
+
     let mut running = vec![locks.clone()];
     for _ in 1..variable::<usize>("RUNNING_CLIENTS")? {
         running.push(builder.clone().build().await?);
@@ -90,6 +93,10 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
     for (number, locks) in running.iter().enumerate() {
         tokio::spawn(load.clone().resume(locks.clone(), number));
     }
+
+    await_phase("wake").await?;
+    load.wake(&idle).await;
+    println!("awake");
 
     await_phase("end").await?;
     load.report(&format!("connections {}", connections::take_count()));

@@ -35,6 +35,11 @@ pub(super) fn play(cell: Cell, players: &[Player<'_>]) -> Result<(Vec<Figures>, 
 
     let starvation = Starvation::detect(stage.clients.iter().map(Client::pid), cell.max_cpu_wait());
     let sessions_after = count_sessions(cell, &stage.sites)?;
+
+    begin_phase(&mut stage.clients, "wake");
+    for client in &mut stage.clients {
+        client.wait_for("awake")?;
+    }
     begin_phase(&mut stage.clients, "end");
     begin_phase(&mut stage.standbys, "end");
 
