@@ -167,16 +167,22 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         let by_suspects = self.suspects.iter().map(|suspect| suspect.decide(grant, now));
         let by_followers = self.followers.iter().map(|follower| follower.decide(grant, self.listed_at));
 
+        let mut silence = None;
         let mut must_wait = false;
         let mut all_gaps = Vec::new();
         for decision in by_suspects.chain(by_followers) {
             match decision {
+                // A known promotion takes precedence, because releases must then follow it.
+                Decision::Refuse(objection @ Objection::Silent(_)) => silence = silence.or(Some(objection)),
                 Decision::Refuse(objection) => return Decision::Refuse(objection),
                 Decision::Wait => must_wait = true,
                 Decision::Count(gaps) => all_gaps.extend(gaps),
             }
         }
 
+        if let Some(objection) = silence {
+            return Decision::Refuse(objection);
+        }
         if must_wait { Decision::Wait } else { Decision::Count(all_gaps) }
     }
 

@@ -30,7 +30,9 @@ impl RedisNode {
         let stored = self.retry_on_noscript(&session, send).await?;
 
         // In a planned failover the old master still accepts writes, but its successor never gets them.
-        if request.write.is_some() && self.state.config.topology.has_sentinels() {
+        // A start must not fail here: the successor may have it already, and the job would be skipped for a period.
+        let ends_period = request.write.as_ref().is_some_and(|write| write.record.due == 0);
+        if ends_period && self.state.config.topology.has_sentinels() {
             let confirmed = confirm_writes(&self.state, &session).await;
             confirmed.map_err(|failure| to_error(failure.with_effect(Effect::Unknown)))?;
         }

@@ -86,7 +86,8 @@ fn check_write_limit(info: &str, replicas: usize) -> Option<FindingKind> {
                 .to_owned(),
         advice: Some(format!(
             "{first_step}set `min-replicas-to-write 1`, `min-replicas-max-lag 10` and \
-             `repl-diskless-sync-delay 0` on the master and every replica"
+             `repl-diskless-sync-delay 0` on the master and every replica; from then on, plan a failover only \
+             while two replicas are in sync"
         )),
     })
 }

@@ -70,6 +70,15 @@ fn after(inquiry: Inquiry, sentinels: Option<SentinelEvidence>) -> ReplicaSet<u8
 }
 
 #[test]
+fn silent_replica_does_not_hide_a_promoted_one() {
+    let mut set = after(Inquiry::Silent, Some(Inconclusive));
+    assert!(list(&mut set, 0, &[]));
+    set.record_inquiry(&1, Inquiry::Promoted);
+
+    assert_eq!(decide(&set, &acquire(10_000), 2_000), Decision::Refuse(Objection::Promoted(1)));
+}
+
+#[test]
 fn evidence_decides_on_a_replica_that_has_left() {
     let unexplained = || Decision::Count(vec![Gap::Unexplained(2)]);
     for (inquiry, sentinels, millis, expected) in [

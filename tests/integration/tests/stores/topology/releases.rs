@@ -1,5 +1,9 @@
 //! A release reaches the next master, also if the old one no longer replicates it.
 
+use std::sync::{Arc, OnceLock};
+
+use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, wrapper};
+
 use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
@@ -86,6 +90,37 @@ fn period_that_the_promoted_replica_keeps_is_not_reported_as_given_back() {
 
     let error = block_on(guard.give_back_period()).unwrap_err();
     assert!(format!("{error:#}").contains("failover"), "{error:#}");
+}
+
+/// Keeps the first write of a period.
+#[derive(Debug)]
+struct StartRecorder(Arc<dyn Node>, OnceLock<PeriodRequest>);
+
+impl wrapper::NodeWrapper for StartRecorder {
+    fn inner(&self) -> &Arc<dyn Node> {
+        &self.0
+    }
+
+    fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        if request.write.is_some() {
+            self.1.get_or_init(|| request.clone());
+        }
+        Arc::clone(&self.0).period(request)
+    }
+}
+
+/// The promoted replica may have the start, so a failure would use up the period of a job that never ran.
+#[test]
+fn promotion_does_not_fail_the_start_of_a_period() {
+    let group = slow_sentinels();
+    let node = Arc::clone(&locks(by_sentinels(&group)).nodes()[0]);
+    let recorder = Arc::new(StartRecorder(Arc::clone(&node), OnceLock::new()));
+    let locks = block_on(patient().node(recorder.clone()).restart_guard(false).build()).unwrap();
+    let _guard = block_on(locks.lock("job").once_per(LONG).acquire()).unwrap();
+
+    group.server(1).promote().unwrap();
+    await_replicas(group.server(0), 1);
+    block_on(node.period(recorder.1.get().unwrap().clone())).unwrap();
 }
 
 #[test]
