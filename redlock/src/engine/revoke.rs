@@ -245,7 +245,7 @@ fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[Inde
     let verdict = if is_done { "done" } else { "incomplete" };
 
     let round =
-        RoundSummary { lock: Some(name), operation: "revoke", verdict, started, route: Route::Queued };
+        RoundSummary { lock: Some(name), operation: "revoke", verdict, started, route: Route::InPlace };
     driver.log_round(round, &|node| {
         let outcome = describe_reply(replies, node, |reply| match reply {
             Reply::Granted(_) => "revoked".to_owned(),

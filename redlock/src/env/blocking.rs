@@ -10,7 +10,9 @@ use std::task::{Context, Poll, Wake, Waker};
 use futures::future::maybe_done;
 use tokio::runtime::Handle;
 
-use super::lock;
+use super::log_thread::EXIT_WAIT;
+use super::real::mark_as_library_thread;
+use super::{LogThread, lock};
 
 /// Polls the future on this thread.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
@@ -46,13 +48,21 @@ fn complete(mut future: Pin<&mut (dyn Future<Output = ()> + Send + '_)>) {
         return block_on(future);
     }
 
+    let work = || {
+        // This thread must queue its lines, because the waiting caller may have locked stdout.
+        mark_as_library_thread();
+        block_on(future.as_mut());
+    };
     let has_run = std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name("redlock-call".into());
-        thread.spawn_scoped(scope, || block_on(future.as_mut())).is_ok()
+        thread.spawn_scoped(scope, work).is_ok()
     });
     if !has_run {
         block_on(future);
     }
+
+    // Our own exit handler may have run already.
+    LogThread::flush(EXIT_WAIT);
 }
 
 /// Waiting on a `watch` channel panics once tokio's thread-local is gone.

@@ -79,7 +79,11 @@ fn calls_work_at_exit() {
     in_child(|url| {
         // SAFETY: The handler is a plain function, which lives as long as the process.
         assert_eq!(unsafe { libc::atexit(make_last_calls) }, 0);
+        tracing_subscriber::fmt().init();
         make_calls(url);
+
+        // No other thread can log from here on.
+        let _output = std::io::stdout().lock();
         std::process::exit(0);
     });
 }

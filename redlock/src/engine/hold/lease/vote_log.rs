@@ -40,8 +40,12 @@ impl Lease {
             Some(Conclusion::Failed) => self.acquire_failure(&replies.votes(nodes)),
         };
 
-        // The result of an extension can be a loss notice, and a cancellation must not wait either.
-        let route = if is_extension || conclusion.is_none() { Route::Queued } else { Route::InPlace };
+        let route = match conclusion {
+            Some(Conclusion::Held { .. }) => Route::InPlace,
+            Some(_) if !is_extension => Route::InPlace,
+            // A failed extension can be a loss notice, and a cancellation must not wait either.
+            Some(_) | None => Route::Queued,
+        };
 
         let round = RoundSummary { lock: Some(&self.name), operation, verdict, started, route };
         self.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));

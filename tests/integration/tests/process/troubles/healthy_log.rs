@@ -59,17 +59,18 @@ fn filter_on_an_outer_span_selects_the_callers_lines() {
 
         let _outer = info_span!("service").entered();
         let _inner = info_span!("request", id = 7).entered();
-        let _guard = block_on(locks.lock("a").acquire()).unwrap();
+        let guard = block_on(locks.lock("a").acquire()).unwrap();
+        block_on(guard.extend()).unwrap();
         let _leadership = block_on(locks.election("chief").campaign()).unwrap();
 
-        for text in ["round has ended", "candidate leads"] {
+        for text in ["\"acquire\"", "\"extend\"", "candidate leads"] {
             assert!(await_line(text).contains("service:request{id=7}"), "{text}");
         }
     });
 }
 
 /// Causes the warning "settings conflict" inside two spans. It precedes a loss notice, so it is normally queued.
-fn warn_of_a_margin(guard: &redlock::LockGuard) {
+pub(super) fn warn_of_a_margin(guard: &redlock::LockGuard) {
     let _outer = info_span!("service").entered();
     let _inner = info_span!("request", id = 7).entered();
     guard.at_risk(2 * guard.ttl().get()).now_or_never().unwrap();
@@ -97,6 +98,19 @@ fn queued_line_reaches_a_scoped_subscriber() {
 
         // The log thread could not close a span of that subscriber.
         assert!(!await_line("settings conflict").contains("request"));
+    });
+}
+
+#[test]
+fn background_line_does_not_hide_its_event_from_a_scoped_subscriber() {
+    isolated(|| {
+        let locks = block_on(patient().memory().wait_queue(false).build()).unwrap();
+        with_default(fmt().with_writer(writer).finish(), || {
+            log_in_background(&locks, 1);
+            drop(locks.election("ranked").priority(1));
+        });
+
+        await_line(WARNING);
     });
 }
 
@@ -198,6 +212,22 @@ fn lines_of_a_call_are_written_when_it_returns() {
     });
 
     output.prints("\"\nwon\n").prints("shutdown has run out of time");
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn panic_of_a_leader_is_logged_before_the_unwinding_goes_on() {
+    let output = with_slow_log(|locks| {
+        let leadership = block_on(locks.election("chief").campaign()).unwrap();
+        let work = move || {
+            let _leadership = leadership;
+            panic!("the test's work");
+        };
+        thread::spawn(work).join().unwrap_err();
+        std::process::abort();
+    });
+
+    output.prints("work of leader has panicked");
 }
 
 #[test]

@@ -17,7 +17,7 @@ use tracing::{Event, Level, Span, Subscriber, debug_span, info, info_span};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use tracing_subscriber::{fmt, registry};
 
-use super::healthy_log::client;
+use super::healthy_log::{client, warn_of_a_margin};
 use super::stalled_log::{WARNING, log_in_background};
 use super::trap::{lines_with, writer};
 
@@ -109,11 +109,11 @@ fn span_is_only_entered_by_the_program() {
         let locks = client();
 
         let _job = info_span!("job").entered();
-        let leadership = block_on(locks.election("import").campaign()).unwrap();
-        block_on(leadership.verify()).unwrap();
+        let _leadership = block_on(locks.election("import").campaign()).unwrap();
+        warn_of_a_margin(&block_on(locks.lock("a").acquire()).unwrap());
 
-        eventually("the queued line is written", || !lines_with("extend").is_empty());
-        assert_eq!(*ENTERED_BY.lock().unwrap(), [thread::current().id()]);
+        eventually("the queued line is written", || !lines_with("settings conflict").is_empty());
+        assert_eq!(*ENTERED_BY.lock().unwrap(), [thread::current().id(); 3]);
     });
 }
 

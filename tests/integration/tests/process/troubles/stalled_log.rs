@@ -117,6 +117,9 @@ fn leadership_that_expires_during_its_line_is_not_returned() {
     isolated(|| {
         let locks = client_with_log(Trouble::Blocks, Level::INFO);
         let election = locks.election("a").ttl(SHORT_TTL).heartbeat_timeout(Duration::from_millis(100));
+
+        // No work has begun, so there is no overrun either.
+        let election = election.abort_on_overrun();
         assert!(stall_beyond_validity(&locks, election.try_campaign()).unwrap().is_none());
     });
 }
