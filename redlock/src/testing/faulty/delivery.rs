@@ -12,7 +12,7 @@ use super::{Event, FaultyNode, Op};
 use crate::env::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{
-    Cause, ClockReading, Effect, Incarnation, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
+    ClockReading, Effect, Incarnation, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
     PeriodRequest, Watch,
 };
 
@@ -77,8 +77,7 @@ impl FaultyNode {
     ) -> Result<T, NodeError> {
         let fault = self.fault_for(what.op);
         if matches!(fault.fate, Fate::Refuse) {
-            let error = self.error(NodeErrorKind::Unreachable, Effect::None, "connection refused");
-            return Err(error.with_cause(Cause::Refused));
+            return Err(self.error(NodeErrorKind::Unreachable, Effect::None, "connection refused"));
         }
 
         let (sender, receiver) = oneshot::channel();
@@ -219,8 +218,8 @@ impl FaultyNode {
 
     fn error(&self, kind: NodeErrorKind, effect: Effect, detail: &str) -> NodeError {
         match effect {
-            Effect::None => NodeError::not_applied(&self.address, kind, detail),
-            Effect::Unknown => NodeError::maybe_applied(&self.address, kind, detail),
+            Effect::None => NodeError::without_effect(&self.address, kind, detail),
+            Effect::Unknown => NodeError::with_unknown_effect(&self.address, kind, detail),
         }
     }
 }
