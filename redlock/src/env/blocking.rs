@@ -3,6 +3,7 @@
 //! The caller may be inside any executor, in the destructor of a thread-local, or in an exit handler. The usual
 //! executors keep their state in thread-locals, and panic in those places.
 
+use std::cell::Cell;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
@@ -11,8 +12,16 @@ use futures::future::maybe_done;
 use tokio::runtime::Handle;
 
 use super::log_thread::EXIT_WAIT;
-use super::real::mark_as_library_thread;
 use super::{LogThread, lock};
+
+thread_local! {
+    static IS_STAND_IN: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Whether this thread makes a call for one that is ending. It must not log, because that one may have locked stdout.
+pub(crate) fn is_stand_in() -> bool {
+    IS_STAND_IN.get()
+}
 
 /// Polls the future on this thread.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
@@ -49,8 +58,7 @@ fn complete(mut future: Pin<&mut (dyn Future<Output = ()> + Send + '_)>) {
     }
 
     let work = || {
-        // This thread must queue its lines, because the waiting caller may have locked stdout.
-        mark_as_library_thread();
+        IS_STAND_IN.set(true);
         block_on(future.as_mut());
     };
     let has_run = std::thread::scope(|scope| {

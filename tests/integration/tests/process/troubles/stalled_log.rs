@@ -125,6 +125,22 @@ fn leadership_that_expires_during_its_line_is_not_returned() {
 }
 
 #[test]
+fn extension_that_expires_during_its_line_returns_the_renewed_validity() {
+    isolated(|| {
+        let locks = block_on(patient().memory().build()).unwrap();
+        let guard = block_on(locks.lock("a").ttl(SHORT_TTL).acquire()).unwrap();
+        let slow_writer = || {
+            thread::sleep(SHORT_TTL);
+            std::io::sink()
+        };
+
+        let subscriber = tracing_subscriber::fmt().with_max_level(Level::DEBUG).with_writer(slow_writer);
+        let end = tracing::subscriber::with_default(subscriber.finish(), || block_on(guard.extend()));
+        assert!(end.unwrap() > redlock::Instant::now());
+    });
+}
+
+#[test]
 fn failed_leader_resigns_before_it_logs_the_error() {
     isolated(|| {
         let locks = client_with_log(Trouble::Blocks, Level::ERROR);
