@@ -82,7 +82,7 @@ impl ClientState {
 
     /// Runs the overrun hooks' timers. The first call starts it, so other clients do without its thread.
     pub(crate) fn watchdog(&self) -> &Watchdog {
-        self.watchdog.get_or_init(|| Watchdog::start(&*self.driver.env))
+        self.watchdog.get_or_init(|| Watchdog::start(&self.driver.env))
     }
 
     /// Stops acquisitions and leaders, and releases every lease that no caller has received. Then waits until all

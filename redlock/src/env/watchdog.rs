@@ -1,15 +1,15 @@
 //! Runs the tasks that must be on time even if the log has stalled the I/O thread, where h2 and rustls log at DEBUG.
 
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, resume_unwind};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _, stream};
-use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
-use super::real::start_thread;
+use super::real::{mark_library_thread, move_to_new_thread};
 use super::side_thread::set_side_runtime;
-use super::{Env, block_on, is_library_thread, side_runtime};
+use super::{Env, block_on, side_runtime};
 
 type Task = BoxFuture<'static, ()>;
 
@@ -18,12 +18,12 @@ pub(crate) struct Watchdog(mpsc::UnboundedSender<Task>);
 
 impl Watchdog {
     /// This needs the I/O thread once, so call it before there is anything to watch.
-    pub(crate) fn start(env: &dyn Env) -> Self {
+    pub(crate) fn start(env: &Arc<dyn Env>) -> Self {
         let (sender, mut receiver) = mpsc::unbounded_channel::<Task>();
         let tasks = stream::poll_fn(move |context| receiver.poll_recv(context));
 
-        // One task's panic must not end the others.
-        let running = tasks.for_each_concurrent(None, |task| AssertUnwindSafe(task).catch_unwind().map(drop));
+        let task_env = Arc::clone(env);
+        let running = tasks.for_each_concurrent(None, move |task| isolate(task, Arc::clone(&task_env)));
 
         env.spawn(on_own_thread(running.boxed()).boxed());
         Self(sender)
@@ -35,26 +35,51 @@ impl Watchdog {
     }
 }
 
+/// Keeps a task's panic from ending the other tasks. It resumes in a task of `env`, where the supervisor notices it.
+async fn isolate(task: Task, env: Arc<dyn Env>) {
+    if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
+        env.spawn(Box::pin(async move { resume_unwind(panic) }));
+    }
+}
+
 /// Moves a task from the I/O thread to a new one. It stays if no thread can start, and in other environments.
 async fn on_own_thread(task: Task) {
-    let runtime = match Handle::try_current() {
-        Ok(runtime) if is_library_thread() => runtime,
-        _ => return task.await,
-    };
     let side_runtime = side_runtime();
-
-    // A failed start drops its closure, so the task follows through a channel.
-    let (sender, receiver) = oneshot::channel::<Task>();
-    let work = move || {
+    let run = move |task: Task| {
+        mark_library_thread();
         set_side_runtime(side_runtime);
-        let _context = runtime.enter();
-        if let Ok(task) = block_on(receiver) {
-            block_on(task);
-        }
+        block_on(task);
     };
 
-    match start_thread("redlock-watch", work) {
-        Ok(()) => drop(sender.send(task)),
-        Err(_) => task.await,
+    if let Err(task) = move_to_new_thread("redlock-watch", task, run) {
+        task.await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+    use crate::env::{RealEnv, Supervisor};
+
+    #[test]
+    fn panic_reaches_the_supervisor_and_spares_other_tasks() {
+        const LIMIT: Duration = Duration::from_secs(30);
+
+        let supervisor = Supervisor::new(Arc::new(RealEnv::start(|_| ()).unwrap()));
+        let env: Arc<dyn Env> = supervisor.clone();
+        let watchdog = Watchdog::start(&env);
+        watchdog.spawn(Box::pin(async { resume_unwind(Box::new(())) }));
+
+        let started = Instant::now();
+        while !supervisor.has_lost_task() {
+            assert!(started.elapsed() < LIMIT, "the panic went unnoticed");
+            std::thread::sleep(Duration::from_millis(1));
+        }
+
+        let (sender, receiver) = std::sync::mpsc::channel();
+        watchdog.spawn(Box::pin(async move { sender.send(()).unwrap() }));
+        receiver.recv_timeout(LIMIT).unwrap();
     }
 }
