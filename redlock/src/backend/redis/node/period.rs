@@ -2,6 +2,8 @@
 //!
 //! A record is valid in any incarnation of the server, so these requests ignore the restart guard.
 
+use std::sync::Arc;
+
 use fred::interfaces::Resp3Frame;
 
 use crate::backend::common::failure::Failure;
@@ -12,7 +14,7 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::config::acl;
-use crate::backend::redis::sentinel::confirm_writes;
+use crate::backend::redis::sentinel::{confirm_writes, track_period};
 use crate::backend::redis::session::state::Session;
 use crate::id::millis_up;
 use crate::node::{Cause, Effect, NodeError, PeriodRecord, PeriodRequest};
@@ -29,14 +31,33 @@ impl RedisNode {
         let send = || async { self.send_period(&session, prefix, &request).await.map_err(to_error) };
         let stored = self.retry_on_noscript(&session, send).await?;
 
-        // In a planned failover the old master still accepts writes, but its successor never gets them.
-        // A start must not fail here: the successor may have it already, and the job would be skipped for a period.
-        let ends_period = request.write.as_ref().is_some_and(|write| write.record.due == 0);
-        if ends_period && self.state.config.topology.has_sentinels() {
+        let Some(write) = &request.write else { return Ok(stored) };
+        if !self.state.config.topology.has_sentinels() {
+            return Ok(stored);
+        }
+
+        // In a planned failover the old master still accepts writes, but no longer replicates them.
+        track_period(&self.state, Arc::clone(&session), self.period_call(&session, prefix, &request));
+
+        // A start must not fail here: the successor gets it anyway, so the job would be skipped for a period.
+        let ends_period = write.record.due == 0;
+        if ends_period {
             let confirmed = confirm_writes(&self.state, &session).await;
             confirmed.map_err(|failure| to_error(failure.with_effect(Effect::Unknown)))?;
         }
         Ok(stored)
+    }
+
+    fn period_call(&self, session: &Session, prefix: &str, request: &PeriodRequest) -> ScriptCall {
+        let mut call = ScriptCall::new(session.hashes.of(Script::Period), [period_key(prefix, request)]);
+        let Some(write) = &request.write else { return call };
+        call.texts = vec![write.record.to_text(), millis_up(write.retention()).to_string()];
+
+        // With this length the script compares the headers, so that only a greater version replaces a record.
+        if self.state.protections.period_order() {
+            call.texts.push(PeriodRecord::HEADER_BYTES.to_string());
+        }
+        call
     }
 
     /// Sends the read or write once. Returns the record in the server's reply.
@@ -46,18 +67,8 @@ impl RedisNode {
         prefix: &str,
         request: &PeriodRequest,
     ) -> Result<Option<PeriodRecord>, Failure> {
-        let key = keys::Siblings::of(&keys::main(prefix, &request.name)).period();
-        let mut call = ScriptCall::new(session.hashes.of(Script::Period), [key.clone()]);
-        if let Some(write) = &request.write {
-            call.texts = vec![write.record.to_text(), millis_up(write.retention()).to_string()];
-
-            // With this length the script compares the headers, so that only a greater version replaces a record.
-            if self.state.protections.period_order() {
-                call.texts.push(PeriodRecord::HEADER_BYTES.to_string());
-            }
-        }
-
-        let outcome = session.connection.call_numbered(call).await;
+        let key = period_key(prefix, request);
+        let outcome = session.connection.call_numbered(self.period_call(session, prefix, request)).await;
         let reply = match outcome.of_command(Script::Period.name(), false) {
             Ok(reply) => reply,
             Err(failure) => {
@@ -76,4 +87,8 @@ impl RedisNode {
             _ => Err(not_redis("the period record in its reply is not a string")),
         }
     }
+}
+
+fn period_key(prefix: &str, request: &PeriodRequest) -> Vec<u8> {
+    keys::Siblings::of(&keys::main(prefix, &request.name)).period()
 }

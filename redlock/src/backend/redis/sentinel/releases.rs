@@ -3,6 +3,9 @@
 //! The caller gets the old master's reply at once. A [check](super::confirm) follows the release in the same pipeline.
 //! If it shows a promotion, the release goes straight to the promoted replica. So it needs no wait for the sentinels,
 //! and holds whether they finish or abandon the failover. A release affects only its owner, so it is safe on any server.
+//!
+//! Period records take the same path, so they reach the next master before the release of their lock does. A repeated
+//! record is safe too, because it never replaces a later one.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -19,11 +22,12 @@ use super::suspects::is_successor;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
-use crate::backend::redis::codec::failure::server_error;
+use crate::backend::redis::codec::failure::{has_reason, server_error};
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::operation::Operation;
-use crate::backend::redis::codec::reply::ScriptReply;
-use crate::backend::redis::codec::scripts::Hashes;
+use crate::backend::redis::codec::reply::{self, ScriptReply};
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::scripts::{Hashes, Script};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::marker::Marker;
 use crate::backend::redis::session::script_loading::Bundle;
@@ -54,13 +58,17 @@ const WINDOW: usize = 256;
 /// The releases that have had no check yet.
 #[derive(Default)]
 pub(super) struct NewReleases {
-    queue: Mutex<VecDeque<SentRelease>>,
+    queue: Mutex<VecDeque<SentWrite>>,
     due: Notify,
 }
 
-struct SentRelease {
-    name: LockName,
-    operation: Operation,
+enum Write {
+    Release { name: LockName, operation: Operation },
+    Period(ScriptCall),
+}
+
+struct SentWrite {
+    write: Write,
     session: Arc<Session>,
     sent_at: Instant,
     hold: Option<Arc<dyn ShutdownHold>>,
@@ -74,12 +82,22 @@ pub(crate) fn track_release(
     operation: Operation,
     hold: Arc<dyn ShutdownHold>,
 ) {
-    let release = SentRelease { name, operation, session, sent_at: state.env.now(), hold: Some(hold) };
+    track(state, session, Write::Release { name, operation }, Some(hold));
+}
+
+/// Records the write of a period record that the master has accepted.
+pub(crate) fn track_period(state: &NodeState, session: Arc<Session>, call: ScriptCall) {
+    // The release of its lock follows, and a shutdown waits for that.
+    track(state, session, Write::Period(call), None);
+}
+
+fn track(state: &NodeState, session: Arc<Session>, write: Write, hold: Option<Arc<dyn ShutdownHold>>) {
+    let sent = SentWrite { write, session, sent_at: state.env.now(), hold };
 
     let releases = &state.failover.releases;
     let mut queue = lock(&releases.queue);
     if queue.len() < MAX_RELEASES {
-        queue.push_back(release);
+        queue.push_back(sent);
     }
     drop(queue);
 
@@ -89,7 +107,7 @@ pub(crate) fn track_release(
 /// Checks the releases, and repeats those that the next master may lack.
 pub(crate) async fn follow_releases(state: &NodeState) -> Infallible {
     let new = &state.failover.releases;
-    let mut open: VecDeque<SentRelease> = VecDeque::new();
+    let mut open: VecDeque<SentWrite> = VecDeque::new();
 
     loop {
         open.extend(take(&mut *lock(&new.queue)));
@@ -111,7 +129,7 @@ pub(crate) async fn follow_releases(state: &NodeState) -> Infallible {
     }
 }
 
-fn give_up_old(open: &mut VecDeque<SentRelease>, now: Instant) {
+fn give_up_old(open: &mut VecDeque<SentWrite>, now: Instant) {
     open.drain(..count_older(open, MAX_AGE, now).max(open.len().saturating_sub(MAX_RELEASES)));
 
     for release in open.range_mut(..count_older(open, MAX_HOLD, now)) {
@@ -119,12 +137,12 @@ fn give_up_old(open: &mut VecDeque<SentRelease>, now: Instant) {
     }
 }
 
-fn count_older(open: &VecDeque<SentRelease>, age: Duration, now: Instant) -> usize {
+fn count_older(open: &VecDeque<SentWrite>, age: Duration, now: Instant) -> usize {
     open.partition_point(|release| now.saturating_since(release.sent_at) >= age)
 }
 
 /// Makes one attempt, and removes the releases that need no other. Returns whether it has found no sign of a failover.
-async fn settle(state: &NodeState, open: &mut VecDeque<SentRelease>) -> bool {
+async fn settle(state: &NodeState, open: &mut VecDeque<SentWrite>) -> bool {
     let Some(session) = state.connectivity.now().session().cloned() else { return false };
 
     // The client may have followed the sentinels already.
@@ -152,13 +170,13 @@ async fn settle(state: &NodeState, open: &mut VecDeque<SentRelease>) -> bool {
     true
 }
 
-fn end_holds(open: &mut VecDeque<SentRelease>) {
+fn end_holds(open: &mut VecDeque<SentWrite>) {
     for release in open {
         release.hold = None;
     }
 }
 
-async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentRelease>) -> Result<(), Failure> {
+async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentWrite>) -> Result<(), Failure> {
     let suspects = state.failover.master().replicas.suspects();
     if suspects.is_empty() {
         return Ok(());
@@ -210,19 +228,18 @@ async fn repeat(
     state: &NodeState,
     connection: &Connection,
     hashes: &Hashes,
-    open: &mut VecDeque<SentRelease>,
+    open: &mut VecDeque<SentWrite>,
     mut count: usize,
 ) -> Result<(), Failure> {
     while count > 0 {
         let window = count.min(WINDOW);
         let mut calls = Vec::new();
-        for SentRelease { name, operation, .. } in open.range(..window) {
-            let key = keys::main(&state.config.prefix, name);
-            calls.push(connection.call_script(operation.alone(hashes.of(operation.script()), &key, &[])));
+        for sent in open.range(..window) {
+            calls.push(send(state, connection, hashes, &sent.write));
         }
 
-        let outcomes = state.dialer.step("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
-        if !outcomes.iter().all(is_final) {
+        let are_final = state.dialer.step("the releases", join_all(calls).map(Ok::<_, Failure>)).await?;
+        if are_final.contains(&false) {
             return Err(Failure::new(NodeErrorKind::NotReady, "the server has not run all releases"));
         }
 
@@ -232,13 +249,39 @@ async fn repeat(
     Ok(())
 }
 
-/// Whether a release has run, or never will. A key of another type must not hold back the other releases.
-fn is_final(outcome: &Outcome<ScriptReply>) -> bool {
-    match outcome {
-        Outcome::Replied(ScriptReply::Returned(_)) => true,
-        Outcome::Replied(ScriptReply::Refused(text)) => {
-            server_error(text).is_some_and(|kind| !kind.is_transient())
+/// Sends a write at the first poll. Returns whether it has run, or never will.
+async fn send(state: &NodeState, connection: &Connection, hashes: &Hashes, write: &Write) -> bool {
+    match write {
+        Write::Release { name, operation } => {
+            let key = keys::main(&state.config.prefix, name);
+            send_release(connection, operation.alone(hashes.of(operation.script()), &key, &[])).await
         }
+        Write::Period(call) => {
+            send_period(connection, ScriptCall { hash: hashes.of(Script::Period).clone(), ..call.clone() })
+                .await
+        }
+    }
+}
+
+async fn send_release(connection: &Connection, call: ScriptCall) -> bool {
+    match connection.call_script(call).await {
+        Outcome::Replied(ScriptReply::Returned(_)) => true,
+        Outcome::Replied(ScriptReply::Refused(text)) => is_permanent(&text),
         _ => false,
     }
+}
+
+async fn send_period(connection: &Connection, call: ScriptCall) -> bool {
+    let Outcome::Replied(frame) = connection.call_numbered(call).await else { return false };
+    let Some(text) = reply::error(&frame) else { return true };
+
+    if has_reason(&text, "NOSCRIPT") {
+        connection.on_missing_script();
+    }
+    is_permanent(&text)
+}
+
+/// Whether repeating a refused write is pointless. A key of another type must not hold back the other writes.
+fn is_permanent(refusal: &str) -> bool {
+    server_error(refusal).is_some_and(|kind| !kind.is_transient())
 }

@@ -1,6 +1,6 @@
 //! A release reaches the next master, also if the old one no longer replicates it.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, wrapper};
 
@@ -9,6 +9,10 @@ use super::*;
 
 fn shut_down(locks: &Locks) {
     assert_eq!(block_on(locks.shutdown(LIMIT)).unsettled, 0);
+}
+
+fn client_of(server: &RedisServer) -> Locks {
+    block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap()
 }
 
 #[test]
@@ -78,7 +82,7 @@ fn failing_replicas_leave_no_release_unsettled() {
 }
 
 #[test]
-fn period_that_the_promoted_replica_keeps_is_not_reported_as_given_back() {
+fn period_given_back_in_a_failover_is_unconfirmed_and_repeated() {
     let group = slow_sentinels();
     let locks = locks(by_sentinels(&group));
     let acquire = |name| block_on(locks.lock(name).once_per(LONG).acquire()).unwrap();
@@ -90,37 +94,42 @@ fn period_that_the_promoted_replica_keeps_is_not_reported_as_given_back() {
 
     let error = block_on(guard.give_back_period()).unwrap_err();
     assert!(format!("{error:#}").contains("failover"), "{error:#}");
+
+    drop(guard);
+    shut_down(&locks);
+    assert!(block_on(client_of(group.server(1)).period("during")).unwrap().is_none());
 }
 
-/// Keeps the first write of a period.
+/// Promotes a replica just before a period record is written.
 #[derive(Debug)]
-struct StartRecorder(Arc<dyn Node>, OnceLock<PeriodRequest>);
+struct PromoteBeforeWrite(Arc<dyn Node>, Arc<RedisSentinels>);
 
-impl wrapper::NodeWrapper for StartRecorder {
+impl wrapper::NodeWrapper for PromoteBeforeWrite {
     fn inner(&self) -> &Arc<dyn Node> {
         &self.0
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        let Self(node, group) = &*self;
         if request.write.is_some() {
-            self.1.get_or_init(|| request.clone());
+            group.server(1).promote().unwrap();
+            await_replicas(group.server(0), 1);
         }
-        Arc::clone(&self.0).period(request)
+        Arc::clone(node).period(request)
     }
 }
 
-/// The promoted replica may have the start, so a failure would use up the period of a job that never ran.
 #[test]
-fn promotion_does_not_fail_the_start_of_a_period() {
-    let group = slow_sentinels();
+fn start_of_a_period_reaches_the_promoted_replica() {
+    let group = Arc::new(slow_sentinels());
     let node = Arc::clone(&locks(by_sentinels(&group)).nodes()[0]);
-    let recorder = Arc::new(StartRecorder(Arc::clone(&node), OnceLock::new()));
-    let locks = block_on(patient().node(recorder.clone()).restart_guard(false).build()).unwrap();
+    let node = Arc::new(PromoteBeforeWrite(node, Arc::clone(&group)));
+    let locks = block_on(patient().node(node).restart_guard(false).ttl(LONG).build()).unwrap();
+
     let _guard = block_on(locks.lock("job").once_per(LONG).acquire()).unwrap();
 
-    group.server(1).promote().unwrap();
-    await_replicas(group.server(0), 1);
-    block_on(node.period(recorder.1.get().unwrap().clone())).unwrap();
+    let successor = client_of(group.server(1));
+    eventually("the period is running there", || block_on(successor.period("job")).unwrap().is_some());
 }
 
 #[test]
