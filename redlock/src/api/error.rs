@@ -91,6 +91,8 @@ impl fmt::Display for QuarantineAdvice<'_> {
             Some(left) if left > DEFAULT_MAX_TTL.get() + MARGIN => {
                 write!(f, ". A quarantine lasts for maxExpiration, which max_ttl or a long TTL raises, so keep both short; {TTL_ADVICE}")
             }
+            // The quarantine has run its time, so something else keeps the node out, such as missing replicas.
+            Some(Duration::ZERO) => Ok(()),
             // A store without a marker gets its quarantine also without the restart guard.
             Some(_) if self.0.quorum.nodes() == 1 && self.0.has_guarded_node() => f.write_str(
                 ". If a second holder after a restart is harmless, give all clients restartGuard = false (in Rust: restart_guard(false))",

@@ -1,4 +1,4 @@
-//! Errors advise `init` for new nodes, even while the client is still writing or reading their first markers.
+//! Errors advise `init` for new nodes, even while their first markers are being written, and give no advice that cannot help.
 
 use std::ops::Range;
 
@@ -77,4 +77,19 @@ fn flushed_nodes_get_no_advice() {
     fail_acquires(&fleet, 0..3, NodeErrorKind::NotReady);
 
     assert!(!advises_init(&fleet, &fleet.locks));
+}
+
+/// A master without its replicas refuses that write, and would refuse locks without the guard too.
+#[test]
+fn restart_guard_is_not_blamed_if_the_admission_cannot_be_written() {
+    let fleet = Fleet::new(1);
+    let error = || fleet.run(fleet.locks.lock(NAME).try_acquire()).unwrap_err().to_string();
+    fleet.stores[0].flush();
+    fleet.inspect();
+    assert!(error().contains("restartGuard = false"), "{}", error());
+
+    fleet.fail(0..1, Call::Mark);
+    fleet.time.advance(MAX_TTL + SECOND);
+    fleet.inspect();
+    assert!(!error().contains("restartGuard"), "{}", error());
 }
