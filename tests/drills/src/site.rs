@@ -51,7 +51,9 @@ impl Site {
         let servers = if cell.event.slows_disk() { disk.attach(start)? } else { start()? };
 
         // An idle client can tell that etcd was emptied only while the revision is below the old one.
-        if let (Event::Emptied, Servers::Etcd(ensemble)) = (cell.event, &servers) {
+        if cell.event == Event::Emptied
+            && let Servers::Etcd(ensemble) = &servers
+        {
             for _ in 0..EARLIER_WRITES {
                 ensemble.put("earlier", "write")?;
             }

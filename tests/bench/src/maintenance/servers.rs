@@ -43,9 +43,12 @@ pub(super) trait Servers {
     /// Stops a node as a service manager does.
     fn stop(&self, node: usize) -> Result<()> {
         let server = self.server(node);
-        let pid = server.pid().filter(|_| server.is_running());
-        let pid = pid.and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
-        kill_process(pid.ok_or("a server has ended by itself")?, Signal::TERM)?;
+        if !server.is_running() {
+            return Err("a server has ended by itself".into());
+        }
+
+        let pid = server.pid().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+        kill_process(pid.ok_or("a server has no process id")?, Signal::TERM)?;
 
         let signalled = Instant::now();
         until("the server stops", || Ok(!server.is_running() || signalled.elapsed() > STOP_TIMEOUT))?;
