@@ -12,6 +12,7 @@ mod cause;
 )]
 pub(crate) mod clock;
 pub(crate) mod description;
+mod ensemble;
 mod error;
 mod examination;
 pub(crate) mod fence;
@@ -22,7 +23,6 @@ mod period;
 mod queue;
 mod reply;
 mod request;
-mod sessions;
 mod sharing;
 // Not re-exported: with `use node::*`, both traits would offer each method of a wrapper.
 pub mod wrapper;
@@ -44,6 +44,7 @@ pub use abilities::{Abilities, Durability, LateRequests};
 pub(crate) use cause::Cause;
 pub use clock::ClockReading;
 pub use description::Description;
+pub(crate) use ensemble::EnsembleNode;
 pub use error::{Effect, NodeError, NodeErrorKind};
 #[cfg(feature = "redis")]
 pub(crate) use examination::AofDefect;
@@ -64,7 +65,6 @@ pub use queue::{Blocker, QueuePlace, Ticket};
 pub use reply::{Grant, Identity, Inspection, Refusal, RefusalReason, Released, Reply};
 pub(crate) use request::ShutdownHold;
 pub use request::{AcquireRequest, ExtendRequest, NodeRequest, RaiseRequest, ReleaseRequest, RevokeRequest};
-pub(crate) use sessions::SessionOwner;
 pub use sharing::{LockMode, ReaderEntry};
 
 /// The callback for the reply to a request: see [`Node::submit`].

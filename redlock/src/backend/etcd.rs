@@ -53,9 +53,9 @@ use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, LateRequests, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest, RaiseRequest,
-    ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Abilities, AcquireRequest, ClockReading, Durability, EnsembleNode, Examination, ExtendRequest, Identity,
+    Incarnation, Inspection, LateRequests, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest,
+    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -347,6 +347,12 @@ impl Node for EtcdNode {
 
     fn clock(&self) -> Option<ClockReading> {
         None
+    }
+}
+
+impl EnsembleNode for EtcdNode {
+    fn describe_pending_lookup(&self) -> Option<String> {
+        self.shared.ensemble.transport.dialer.describe_pending_lookup()
     }
 }
 

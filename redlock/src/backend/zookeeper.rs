@@ -49,9 +49,9 @@ use crate::compact::boxed;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
-    Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord,
-    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, SessionOwner, Watch,
+    Abilities, AcquireRequest, ClockReading, Durability, EnsembleNode, Examination, ExtendRequest, Identity,
+    Incarnation, Inspection, LateRequests, NamePage, Node, NodeError, NodeErrorKind, NodeFuture,
+    PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, Watch,
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
@@ -336,7 +336,11 @@ impl Node for ZooKeeperNode {
     }
 }
 
-impl SessionOwner for ZooKeeperNode {
+impl EnsembleNode for ZooKeeperNode {
+    fn describe_pending_lookup(&self) -> Option<String> {
+        self.shared.dialer.describe_pending_lookup()
+    }
+
     fn close_idle_sessions(&self) -> BoxFuture<'_, ()> {
         Box::pin(keeper::close_if_idle(&self.shared))
     }

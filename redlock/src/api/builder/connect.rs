@@ -20,7 +20,7 @@ use crate::engine::fleet::{Driver, Probed, start, status_log};
 use crate::engine::settings::Settings;
 use crate::env::{Env, Supervisor};
 use crate::id::Ttl;
-use crate::node::{Identity, Node, NodeError, SessionOwner};
+use crate::node::{EnsembleNode, Identity, Node, NodeError};
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::{describe_metrics, log};
@@ -134,8 +134,8 @@ impl LocksBuilder {
 
             let supervisor = Supervisor::new(self.environment()?);
             let env: Arc<dyn Env> = supervisor.clone();
-            let mut session_owners = Vec::new();
-            let nodes = self.start_nodes_into(&env, &settings, &mut session_owners)?;
+            let mut ensembles = Vec::new();
+            let nodes = self.start_nodes_into(&env, &settings, &mut ensembles)?;
             refuse_duplicates(&nodes)?;
 
             let sent = env.now();
@@ -177,7 +177,7 @@ impl LocksBuilder {
             };
 
             driver.supervisor.get_or_init(|| supervisor);
-            driver.session_owners.get_or_init(|| session_owners);
+            driver.ensembles.get_or_init(|| ensembles);
 
             // A server votes only after its checks. Those that have not replied are checked in the background.
             for (node, server) in servers.into_iter().enumerate() {
@@ -267,12 +267,12 @@ impl LocksBuilder {
         self.start_nodes_into(env, settings, &mut Vec::new())
     }
 
-    /// Also collects the nodes whose sessions a shutdown closes.
+    /// Also collects the nodes for etcd and ZooKeeper.
     fn start_nodes_into(
         &self,
         env: &Arc<dyn Env>,
         settings: &Settings,
-        session_owners: &mut Vec<Arc<dyn SessionOwner>>,
+        ensembles: &mut Vec<Arc<dyn EnsembleNode>>,
     ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
         let scheme = self.likely_scheme();
         #[cfg(feature = "redis")]
@@ -289,13 +289,8 @@ impl LocksBuilder {
                 Source::Config(config) => self.with_access(config.clone()),
             };
 
-            let node = config.with_likely_scheme(scheme).start(
-                index,
-                env,
-                settings,
-                self.protections,
-                session_owners,
-            );
+            let node =
+                config.with_likely_scheme(scheme).start(index, env, settings, self.protections, ensembles);
             nodes.push(node.map_err(reclassify_shortage)?);
         }
 

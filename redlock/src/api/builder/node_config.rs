@@ -10,7 +10,7 @@ use crate::backend::common::typos;
 use crate::backend::common::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
-use crate::node::{Node, SessionOwner};
+use crate::node::{EnsembleNode, Node};
 use crate::protections::Protections;
 use crate::protocol::safety::replacement::QuarantineTimer;
 
@@ -271,10 +271,10 @@ impl NodeConfig {
         settings: &Settings,
         protections: Protections,
         #[cfg_attr(
-            not(feature = "zookeeper"),
-            allow(unused_variables, clippy::ptr_arg, reason = "no sessions")
+            not(any(feature = "etcd", feature = "zookeeper")),
+            allow(unused_variables, clippy::ptr_arg, reason = "no ensembles")
         )]
-        session_owners: &mut Vec<Arc<dyn SessionOwner>>,
+        ensembles: &mut Vec<Arc<dyn EnsembleNode>>,
     ) -> Result<Arc<dyn Node>, BuildError> {
         let env = Arc::clone(env);
         let mut node = self.clone();
@@ -302,14 +302,16 @@ impl NodeConfig {
                 let mut config = (**config).clone();
                 config.quarantine = quarantine_timer(settings);
                 config.takes_locks = !settings.is_read_only;
-                EtcdNode::start(config, env, protections)?
+                let node = EtcdNode::start(config, env, protections)?;
+                ensembles.push(node.clone());
+                node
             }
             #[cfg(feature = "zookeeper")]
             Self::ZooKeeper(config) => {
                 let mut config = (**config).clone().longest_ttl(settings.max_ttl.get());
                 config.quarantine = Some(quarantine_timer(settings));
                 let node = ZooKeeperNode::start(config.for_reader(settings.is_read_only), env, protections)?;
-                session_owners.push(node.clone());
+                ensembles.push(node.clone());
                 node
             }
             #[cfg(all(feature = "file", unix))]

@@ -16,7 +16,7 @@ use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::hold::renewal::Renewal;
 use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::id::MemoryStatus;
-use crate::node::{Node, NodeError, RefusalReason, Reply, SessionOwner};
+use crate::node::{Cause, EnsembleNode, Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::safety::coarse_clock::token_time;
 use crate::protocol::{DriftFactor, Quorum, Vote};
@@ -30,7 +30,7 @@ pub(crate) struct Driver {
     pub(crate) env: Arc<dyn Env>,
     /// The same object as `env`, if this is the driver of a `Locks`.
     pub(crate) supervisor: OnceLock<Arc<Supervisor>>,
-    pub(crate) session_owners: OnceLock<Vec<Arc<dyn SessionOwner>>>,
+    pub(crate) ensembles: OnceLock<Vec<Arc<dyn EnsembleNode>>>,
     pub(crate) quorum: Quorum,
     pub(crate) drift: DriftFactor,
     /// Whether a node holds renewals back until its replicas have them.
@@ -78,7 +78,7 @@ impl Driver {
             dispatcher: Dispatcher::new(&env, quorum, &addresses, &meters),
             env,
             supervisor: OnceLock::new(),
-            session_owners: OnceLock::new(),
+            ensembles: OnceLock::new(),
             quorum,
             drift,
             awaits_replicas: nodes.iter().any(|node| node.abilities().awaits_replicas),
@@ -153,9 +153,13 @@ impl Driver {
         self.unsettled.load(Ordering::SeqCst)
     }
 
+    fn ensembles(&self) -> &[Arc<dyn EnsembleNode>] {
+        self.ensembles.get().map_or(&[], Vec::as_slice)
+    }
+
     pub(crate) async fn close_idle_sessions(&self) {
-        for owner in self.session_owners.get().map_or(&[][..], Vec::as_slice) {
-            owner.close_idle_sessions().await;
+        for ensemble in self.ensembles() {
+            ensemble.close_idle_sessions().await;
         }
     }
 
@@ -241,6 +245,9 @@ impl Driver {
             if let Some(health) = health {
                 vote = health.explain(index, address, vote);
             }
+            if let NodeVote::Failed(error) = &mut vote {
+                self.explain_silence(error);
+            }
 
             let quarantine = if vote.is_quarantined() { self.quarantine(index) } else { None };
             reports.push(NodeReport {
@@ -254,6 +261,19 @@ impl Driver {
             });
         }
         reports
+    }
+
+    /// Names the DNS lookup that a silent node is waiting for. The engine times requests out, so the node cannot do that.
+    fn explain_silence(&self, error: &mut NodeError) {
+        if error.cause != Cause::Silent || self.is_forked() {
+            return;
+        }
+
+        let ensemble = self.ensembles().iter().find(|ensemble| *ensemble.address() == *error.node);
+        let Some(lookup) = ensemble.and_then(|ensemble| ensemble.describe_pending_lookup()) else { return };
+
+        error.detail = format!("{}, and {lookup}", error.detail);
+        error.cause = Cause::NoContact;
     }
 
     /// Whether the node is in quarantine, or is new and about to begin one.

@@ -153,15 +153,27 @@ impl Dialer {
     pub(crate) fn describe_first_attempt(&self) -> String {
         const UNDER_WAY: &str = "the first attempt is under way";
 
+        match self.describe_pending_lookup() {
+            Some(lookup) => format!("{UNDER_WAY}, and {lookup}"),
+            None => UNDER_WAY.to_owned(),
+        }
+    }
+
+    /// Describes a slow lookup of a name that has no addresses to fall back on.
+    pub(crate) fn describe_pending_lookup(&self) -> Option<String> {
         let now = self.env.now();
         let names = lock(&self.names.0).clone();
         for (server, name) in names {
+            if !lock(&name).addresses.is_empty() {
+                continue;
+            }
+
             let lookup = lock(&name).running_lookup();
             if lookup.is_some_and(|lookup| now.saturating_since(lookup.started) >= HEAD_START) {
-                return format!("{UNDER_WAY}, and the DNS lookup of {} has not been answered", server.host);
+                return Some(format!("the DNS lookup of {} has not been answered", server.host));
             }
         }
-        UNDER_WAY.to_owned()
+        None
     }
 
     fn start_lookup(&self, server: &Endpoint) -> Lookup {

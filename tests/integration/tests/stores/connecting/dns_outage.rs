@@ -87,3 +87,27 @@ fn new_client_names_the_lookup_that_it_waits_for() {
         });
     }
 }
+
+fn assert_timeout_names_the_lookup(url: &str) {
+    let resolver = Resolver::new(&[]);
+    resolver.begin_outage(Outage::Hangs);
+    let builder = without_nodes().nodes([url]).connect_timeout(LIMIT).node_timeout(Duration::from_millis(50));
+    let locks = block_on(builder.env(resolver).start_without_quorum().build()).unwrap();
+
+    for limit in [0, 10, 200] {
+        let lock = locks.lock("job").wait_at_most(Duration::from_millis(limit));
+        let error = block_on(lock.acquire()).unwrap_err().to_string();
+        assert_eq!(error.matches("DNS lookup of node.test").count(), 1, "{error}");
+    }
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn etcd_timeout_names_the_lookup() {
+    assert_timeout_names_the_lookup("etcd://node.test");
+}
+
+#[test]
+fn zookeeper_timeout_names_the_lookup() {
+    assert_timeout_names_the_lookup("zookeeper://node.test");
+}
