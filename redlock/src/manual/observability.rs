@@ -7,10 +7,12 @@
 //! A call logs on your thread, like any other library. Background lines are queued for the `redlock-log` thread,
 //! which passes them to the global subscriber inside a tokio runtime. Up to 20,000 lines can wait, and DEBUG is
 //! dropped first. A queued line is timestamped when it is written. Starting or shutting down a client waits up to
-//! 200 ms for the queue to drain. Reporting a lost lock waits up to 5 ms, and process exit up to 1 s.
+//! 200 ms for the queue to drain. A lost lock, a failed acquire or extension and the end of a leadership wait up to
+//! 5 ms, and process exit up to 1 s.
 //!
 //! That runtime ends with the client, so a layer whose tasks must outlive the client should spawn them through a
 //! stored `Handle`. As with any thread that logs, do not keep stdout locked if your writer wraps it in a mutex.
+//! With other writers, the first queued line and all that follow it wait until you unlock stdout.
 //!
 //! A call also queues its line if a delay would be unsafe, for example before it reports a loss, or if the log
 //! thread has been stuck on one line for 50 ms. DEBUG lines are also queued while that thread is busy with a log
@@ -19,7 +21,8 @@
 //! A line that a call has queued has your current span as its explicit parent, and keeps
 //! that span open until it is written. The span is not entered, so filters on spans do not see it, and the JSON
 //! format of `tracing-subscriber` shows it under `span` but not under `spans`. With a scoped subscriber, the line
-//! has no parent.
+//! has no parent. Filters on spans can only be asked on the log thread, so one that enables DEBUG makes each release queue
+//! a line, even if that line is then filtered out.
 //!
 //! Nothing is queued if every client has its own environment, nor on a thread that
 //! has created one of the test environments for tokio or virtual time.

@@ -18,7 +18,7 @@
 //! The [`blocking`](crate::blocking) API works inside any executor, in destructors and in exit handlers. On Windows,
 //! do not call it from the destructor of a thread-local. Your subscriber may have lost its own thread-locals in those
 //! places: `tracing_subscriber::fmt` then panics if a call logs, just as it does for your own lines. The library catches
-//! that panic, unless the program has `panic = "abort"`.
+//! that panic, but your panic hook runs first, and `panic = "abort"` ends the process.
 //!
 //! # Your code on the library's threads
 //! | code | if it panics | if it blocks |

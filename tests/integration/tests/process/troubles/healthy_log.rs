@@ -6,6 +6,7 @@ use std::{env, io, thread};
 use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::Locks;
+use redlock::testing::servers::RedisServer;
 use redlock::testing::tokio_env;
 use redlock::testing::virtual_env::VirtualEnv;
 use redlock_testkit::child::{Finished, finish};
@@ -111,6 +112,47 @@ fn background_line_does_not_hide_its_event_from_a_scoped_subscriber() {
         });
 
         await_line(WARNING);
+    });
+}
+
+/// Checks that a program can close its log right after `call`. The library waits only 5 ms for the line, which a busy
+/// machine can miss. So the call gets several tries, each with a new client and name.
+fn assert_written_on_return(text: &str, call: impl Fn(&Locks, &RedisServer, &str)) {
+    let slow_writer = || {
+        thread::sleep(Duration::from_millis(2));
+        writer()
+    };
+    set_global_default(fmt().with_writer(slow_writer).finish()).unwrap();
+    let server = RedisServer::start().unwrap();
+
+    let is_written = |attempt| {
+        let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
+        call(&locks, &server, &format!("job-{attempt}"));
+        let is_written = lines_with(text).len() > attempt;
+
+        eventually("the line is written", || lines_with(text).len() > attempt);
+        is_written
+    };
+    assert!((0..200).any(is_written));
+}
+
+#[test]
+fn loss_is_logged_before_the_extension_fails() {
+    isolated(|| {
+        assert_written_on_return("lock is lost", |locks, server, name| {
+            let guard = block_on(locks.lock(name).acquire()).unwrap();
+            server.command(&["SET", &format!("redlock:{name}"), "another owner"]).unwrap();
+            block_on(guard.extend()).unwrap_err();
+        });
+    });
+}
+
+#[test]
+fn resignation_is_logged_when_the_leadership_is_dropped() {
+    isolated(|| {
+        assert_written_on_return("leader has resigned", |locks, _, name| {
+            drop(block_on(locks.election(name).campaign()).unwrap());
+        });
     });
 }
 
