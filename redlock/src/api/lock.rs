@@ -307,6 +307,7 @@ impl Lock {
     /// | The job is cancelled or revoked, or its client dies just before it | The period is used up, until a reset |
     /// | No quorum replies | An error, never a skip |
     /// | Nodes restart empty | Each skipped attempt copies the record to them, even in quarantine; `redlock wait` does not. If all lose it between two attempts, the job is due. Persistence prevents that for restarts |
+    /// | Sentinel or a Cluster fails over | A start that was not replicated can be lost. In a planned Sentinel failover, the client repeats it on the new master, which must accept writes before the lock expires or the client exits |
     /// | A node misses that a period was reset or given back | The job is due as long as one replying node has recorded it |
     /// | Clocks differ or are set | The period follows the median clock of the nodes, and is as exact as they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks count |
     /// | A directory's machine reboots | The record stays, unless the directory is in memory, as that of `--local` usually is |

@@ -1,7 +1,9 @@
 //! Requests for the record of a period.
 
+use std::sync::Weak;
 use std::time::Duration;
 
+use super::ShutdownHold;
 use crate::id::{LockName, PeriodRecord, Ttl};
 
 /// A store keeps a record this much longer than needed, because its clock may differ from the median.
@@ -24,6 +26,8 @@ pub struct PeriodWrite {
     pub record: PeriodRecord,
     /// The median time of the nodes, in microseconds.
     pub(crate) now: u64,
+    /// Asks a node behind sentinels to repeat the write after a failover. It is valid until the reply.
+    pub(crate) hold: Option<Weak<dyn ShutdownHold>>,
 }
 
 impl PeriodRequest {
@@ -34,6 +38,10 @@ impl PeriodRequest {
 }
 
 impl PeriodWrite {
+    pub(crate) fn new(record: PeriodRecord, now: u64) -> Self {
+        Self { record, now, hold: None }
+    }
+
     /// Whether the record replaces the stored one.
     pub fn replaces(&self, stored: Option<&PeriodRecord>) -> bool {
         stored.is_none_or(|stored| stored.version < self.record.version)

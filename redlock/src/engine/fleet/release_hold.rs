@@ -1,29 +1,33 @@
-//! Makes a shutdown wait for a release that a node has confirmed, and may still repeat on its next master.
+//! Makes a shutdown wait for a release or period record that a node has written, and may still repeat on its next master.
 
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use super::Driver;
-use crate::node::{ReleaseRequest, ShutdownHold};
+use crate::node::ShutdownHold;
 
 /// Counts as an unsettled release from [`begin`](Self::begin) until the node drops it. It keeps the client running.
 #[derive(Default)]
 pub(crate) struct ReleaseHold(AssertUnwindSafe<OnceLock<Arc<Driver>>>);
 
 impl ReleaseHold {
-    /// Adds a hold to the request, if a replica can replace this node's server.
+    /// Puts a hold into the `slot` of a release or a period record, if a replica can replace this node's server.
     #[inline]
-    pub(crate) fn attach(driver: &Driver, node: usize, request: &mut ReleaseRequest) -> Option<Arc<Self>> {
+    pub(crate) fn attach(
+        driver: &Driver,
+        node: usize,
+        slot: &mut Option<Weak<dyn ShutdownHold>>,
+    ) -> Option<Arc<Self>> {
         if !driver.nodes()[node].abilities().awaits_replicas {
             return None;
         }
 
         let hold = Arc::new(Self::default());
-        request.hold = Some(Arc::<Self>::downgrade(&hold));
+        *slot = Some(Arc::<Self>::downgrade(&hold));
         Some(hold)
     }
 
-    /// Call it when the node has confirmed the release. The lease itself repeats one that has failed.
+    /// Call it when the node has replied. A failed release needs no hold, because the lease itself repeats it.
     pub(crate) fn begin(&self, driver: &Arc<Driver>) {
         if self.0.set(Arc::clone(driver)).is_ok() {
             driver.count_release();

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use crate::engine::dispatch::Rank;
+use crate::engine::fleet::release_hold::ReleaseHold;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply, count_validated};
@@ -191,7 +192,7 @@ impl Register {
         Box::pin(async move {
             let driver = &self.driver;
             let validator = driver.query_validator(Purpose::Record);
-            let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
+            let write = record.map(|record| PeriodWrite::new(record.clone(), self.now()));
             let request = PeriodRequest { name: self.name.clone(), write };
 
             let started = driver.time_round();
@@ -211,12 +212,26 @@ impl Register {
     }
 
     /// The request to one node, with or without that node's prefix.
-    fn call(&self, node: usize, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+    fn call(&self, node: usize, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        let hold = match &mut request.write {
+            Some(write) => ReleaseHold::attach(&self.driver, node, &mut write.hold),
+            None => None,
+        };
+
         let store = Arc::clone(&self.driver.nodes()[node]);
-        match self.scope {
+        let reply = match self.scope {
             Scope::OwnPrefix => store.period(request),
             Scope::AllPrefixes => store.period_by_key(request),
-        }
+        };
+        let Some(hold) = hold else { return reply };
+
+        // The node also repeats a write that it reports as unconfirmed, so the result does not matter.
+        let driver = Arc::clone(&self.driver);
+        Box::pin(async move {
+            let result = reply.await;
+            hold.begin(&driver);
+            result
+        })
     }
 
     fn log_round(

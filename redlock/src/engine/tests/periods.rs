@@ -12,7 +12,7 @@ fn store_period(fleet: &Fleet, store: usize) {
     let due = (fleet.time.now() + DAY).as_micros();
     let record = PeriodRecord { version: HIGH_TOKEN, started: now, due, expires: due, holder: String::new() };
 
-    let request = PeriodRequest { name: name(), write: Some(PeriodWrite { record, now }) };
+    let request = PeriodRequest { name: name(), write: Some(PeriodWrite::new(record, now)) };
     fleet.run(fleet.store(store).period(request)).unwrap();
 }
 

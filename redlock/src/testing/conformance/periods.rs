@@ -18,7 +18,7 @@ fn record(version: u64) -> PeriodRecord {
 }
 
 async fn send(client: &Client, claim: &Claim, version: Option<u64>) -> TestResult<Option<PeriodRecord>> {
-    let write = version.map(|version| PeriodWrite { record: record(version), now: 0 });
+    let write = version.map(|version| PeriodWrite::new(record(version), 0));
     let request = PeriodRequest { name: claim.name.clone(), write };
     Ok(client.reply("a period request", client.node().period(request)).await?.value)
 }

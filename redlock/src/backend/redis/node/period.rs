@@ -2,7 +2,7 @@
 //!
 //! A record is valid in any incarnation of the server, so these requests ignore the restart guard.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use fred::interfaces::Resp3Frame;
 
@@ -37,7 +37,14 @@ impl RedisNode {
         }
 
         // In a planned failover the old master still accepts writes, but no longer replicates them.
-        track_period(&self.state, Arc::clone(&session), self.period_call(&session, prefix, &request));
+        if let Some(hold) = write.hold.as_ref().and_then(Weak::upgrade) {
+            track_period(
+                &self.state,
+                Arc::clone(&session),
+                self.period_call(&session, prefix, &request),
+                hold,
+            );
+        }
 
         // A start must not fail here: the successor gets it anyway, so the job would be skipped for a period.
         let ends_period = write.record.due == 0;

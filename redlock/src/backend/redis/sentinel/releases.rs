@@ -82,17 +82,21 @@ pub(crate) fn track_release(
     operation: Operation,
     hold: Arc<dyn ShutdownHold>,
 ) {
-    track(state, session, Write::Release { name, operation }, Some(hold));
+    track(state, session, Write::Release { name, operation }, hold);
 }
 
 /// Records the write of a period record that the master has accepted.
-pub(crate) fn track_period(state: &NodeState, session: Arc<Session>, call: ScriptCall) {
-    // The release of its lock follows, and a shutdown waits for that.
-    track(state, session, Write::Period(call), None);
+pub(crate) fn track_period(
+    state: &NodeState,
+    session: Arc<Session>,
+    call: ScriptCall,
+    hold: Arc<dyn ShutdownHold>,
+) {
+    track(state, session, Write::Period(call), hold);
 }
 
-fn track(state: &NodeState, session: Arc<Session>, write: Write, hold: Option<Arc<dyn ShutdownHold>>) {
-    let sent = SentWrite { write, session, sent_at: state.env.now(), hold };
+fn track(state: &NodeState, session: Arc<Session>, write: Write, hold: Arc<dyn ShutdownHold>) {
+    let sent = SentWrite { write, session, sent_at: state.env.now(), hold: Some(hold) };
 
     let releases = &state.failover.releases;
     let mut queue = lock(&releases.queue);

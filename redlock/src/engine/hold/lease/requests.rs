@@ -271,7 +271,7 @@ impl Lease {
             request.leaving = entries.take_for_release(node, self.owner);
         }
         let is_leaving = request.leaving.is_some();
-        let hold = ReleaseHold::attach(&self.driver, node, &mut request);
+        let hold = ReleaseHold::attach(&self.driver, node, &mut request.hold);
 
         // A release is useful until the key expires.
         let mut envelope = Envelope::new(RequestKind::Release(self.owner), self.node_timeout, now);

@@ -120,16 +120,18 @@ impl wrapper::NodeWrapper for PromoteBeforeWrite {
 }
 
 #[test]
-fn start_of_a_period_reaches_the_promoted_replica() {
+fn shutdown_takes_the_start_of_a_period_to_the_promoted_replica() {
     let group = Arc::new(slow_sentinels());
     let node = Arc::clone(&locks(by_sentinels(&group)).nodes()[0]);
     let node = Arc::new(PromoteBeforeWrite(node, Arc::clone(&group)));
     let locks = block_on(patient().node(node).restart_guard(false).ttl(LONG).build()).unwrap();
 
-    let _guard = block_on(locks.lock("job").once_per(LONG).acquire()).unwrap();
+    // With a minimum hold time, no release follows that the shutdown would wait for.
+    drop(block_on(locks.lock("job").once_per(LONG).hold_at_least(LONG / 2).acquire()).unwrap());
+    shut_down(&locks);
 
-    let successor = client_of(group.server(1));
-    eventually("the period is running there", || block_on(successor.period("job")).unwrap().is_some());
+    assert_eq!(group.server(1).command(&["KEYS", "*period*"]).unwrap().texts().len(), 1);
+    assert!(block_on(client_of(group.server(1)).period("job")).unwrap().is_some());
 }
 
 #[test]
