@@ -59,6 +59,10 @@ impl Resolver {
         *self.outage.lock().unwrap() = Some(outage);
     }
 
+    pub fn end_outage(&self) {
+        *self.outage.lock().unwrap() = None;
+    }
+
     pub fn set_host(&self, host: &str, address: &str) {
         self.hosts.lock().unwrap().insert(host.to_owned(), address.parse().unwrap());
     }

@@ -110,6 +110,14 @@ impl LocksBuilder {
     /// long.
     ///
     /// After a timeout, loading the scripts gets up to 16 times as long.
+    ///
+    /// # While DNS is down
+    /// If a lookup takes more than 250 ms or fails temporarily, a running client tries the addresses from the last
+    /// answer. It still has to wait for DNS in these cases:
+    /// - It has never resolved the name, as with a new master that Sentinel or a Cluster announces by name.
+    /// - It needs a new session on ZooKeeper with TLS.
+    /// - The address may belong to another server by now. The client assumes so if the server refuses its login or its
+    ///   certificate. Without the restart guard, it also does if Redis or memcached has restarted, or reports no id.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = Some(timeout);
         self

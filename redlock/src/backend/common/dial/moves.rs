@@ -32,7 +32,7 @@ impl Dialer {
         }
 
         // A remembered address may be outdated already, so it is checked immediately.
-        let mut is_due = self.names.used_fallback(server);
+        let mut is_due = known.iter().any(|&address| self.names.is_unconfirmed(server, address));
         loop {
             if !is_due {
                 sleep(&*self.env, self.access.resolve_interval).await;

@@ -5,6 +5,8 @@
 //!
 //! Remembered addresses are only used while one of them accepts connections. The server may be running elsewhere by now,
 //! so a refusal at its old address must not suggest to a safety rule that it has stopped.
+//!
+//! Another server may have taken over the address, too. At any sign of that, the name is forgotten until DNS answers.
 
 use std::collections::VecDeque;
 use std::io;
@@ -20,6 +22,8 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, io_message};
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+use crate::id::Incarnation;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
@@ -46,8 +50,11 @@ struct Name {
     asked_at: Instant,
     /// The newest lookup and its start.
     latest: Option<(WeakShared<BoxFuture<'static, Resolved>>, Instant)>,
-    /// Whether the latest connection had to use remembered addresses.
-    used_fallback: bool,
+    /// The addresses of the latest fallback that no answer has confirmed since.
+    unconfirmed: Vec<SocketAddr>,
+    /// The server process of the latest connection without the restart guard.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    process: Option<Incarnation>,
 }
 
 struct Lookup {
@@ -69,8 +76,8 @@ impl Names {
         name
     }
 
-    pub(super) fn used_fallback(&self, server: &Endpoint) -> bool {
-        lock(&self.entry(server)).used_fallback
+    pub(super) fn is_unconfirmed(&self, server: &Endpoint, address: SocketAddr) -> bool {
+        lock(&self.entry(server)).unconfirmed.contains(&address)
     }
 }
 
@@ -87,6 +94,12 @@ impl Name {
             Err(_) => self.addresses.clear(),
         }
         self.asked_at = asked_at;
+        self.unconfirmed.retain(|address| !self.addresses.contains(address));
+    }
+
+    /// Makes the next connection wait for a new lookup.
+    fn forget(&mut self, now: Instant) {
+        *self = Self { asked_at: now, ..Self::default() };
     }
 
     fn lookup_to_share(&self, now: Instant) -> Option<Lookup> {
@@ -135,10 +148,7 @@ impl Dialer {
                 }
             };
 
-            let Err(mut failure) = result else {
-                lock(&name).used_fallback = false;
-                return result;
-            };
+            let Err(mut failure) = result else { return result };
             match self.try_remembered(&name).await {
                 Some(Ok(addresses)) => return Ok(addresses),
                 Some(Err(last)) => failure.detail += &format!("; at its last known address: {last}"),
@@ -146,6 +156,50 @@ impl Dialer {
             }
             Err(failure)
         })
+    }
+
+    /// Fails if a remembered address leads to another process than before. Call it for each connection without the
+    /// restart guard, because an empty server would grant the locks that are held at the name's new address.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) fn verify_process(
+        &self,
+        server: &Endpoint,
+        peer: SocketAddr,
+        process: Incarnation,
+    ) -> Result<(), Failure> {
+        let name = self.names.entry(server);
+        let mut name = lock(&name);
+
+        let has_changed = name.process.is_some_and(|known| known != process);
+        if has_changed && name.unconfirmed.contains(&peer) {
+            name.forget(self.env.now());
+            return Err(may_have_moved(server, "another server process replies"));
+        }
+
+        name.process = Some(process);
+        Ok(())
+    }
+
+    /// Makes a permanent failure transient if it may come from another server at a remembered address.
+    pub(super) fn doubt_remembered(&self, failure: Failure) -> Failure {
+        if failure.kind.is_transient() {
+            return failure;
+        }
+
+        let names = lock(&self.names.0).clone();
+        let mut doubted = None;
+        for (server, name) in names {
+            let mut name = lock(&name);
+            if !name.unconfirmed.is_empty() {
+                name.forget(self.env.now());
+                doubted = Some(server);
+            }
+        }
+
+        match doubted {
+            Some(server) => may_have_moved(&server, &failure.detail).with_effect(failure.effect),
+            None => failure,
+        }
     }
 
     /// Explains why a node has no connection yet.
@@ -232,9 +286,15 @@ impl Dialer {
         if !name.addresses.contains(&reached) {
             return None;
         }
-        name.used_fallback = true;
+        name.unconfirmed = name.addresses.clone();
         Some(Ok(name.addresses.clone()))
     }
+}
+
+fn may_have_moved(server: &Endpoint, sign: &str) -> Failure {
+    let detail =
+        format!("DNS has not confirmed the last known address of {}; at that address: {sign}", server.host);
+    no_contact(Failure::new(NodeErrorKind::Unreachable, detail))
 }
 
 fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {

@@ -167,9 +167,9 @@ impl Dialer {
     /// Records a failed attempt. A refusal of secrets that can change names any unusable file, and is
     /// transient for a while if they worked before.
     pub(crate) fn on_failure(&self, mut failure: Failure) -> Failure {
-        // These settings have worked, so the server is far more likely to be restarting.
+        // These settings have worked, so the server is far more likely to be restarting, or to have moved.
         if self.was_accepted() {
-            failure = failure.without_tls_question();
+            failure = self.doubt_remembered(failure.without_tls_question());
         }
 
         let now = self.env.now();

@@ -23,6 +23,7 @@ use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
 use crate::compact::boxed;
 use crate::env::lock;
+use crate::id::Incarnation;
 use crate::node::{Cause, NodeErrorKind};
 
 /// Runs until the node is dropped.
@@ -104,11 +105,23 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
     };
     let session =
         handshake.await.map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
+    if !config.restart_guard {
+        verify_process(state, &session)?;
+    }
 
     if credentials.is_some() {
         guard.connection.on_login();
     }
     Ok(Connected { guard, session, valid_for: credentials.and_then(|credentials| credentials.valid_for) })
+}
+
+fn verify_process(state: &NodeState, session: &Session) -> Result<(), Failure> {
+    #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
+    let Peer::Tcp(peer) = session.connection.peer else { return Ok(()) };
+
+    // A server without an id cannot be recognised, so it counts as a new one each time.
+    let process = session.process.unwrap_or_else(|| Incarnation::new(state.env.jitter()));
+    state.dialer.verify_process(&session.config.endpoint(), peer, process)
 }
 
 /// Suggests a scheme only if that would change the port, as the scheme of another store does.

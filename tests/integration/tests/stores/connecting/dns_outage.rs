@@ -74,11 +74,70 @@ fn sentinel_is_still_asked_for_its_master() {
     }
 }
 
+/// `replace` puts another server at the address. The client must neither use it nor give up until DNS answers.
+fn assert_waits_for_dns(builder: LocksBuilder, address: &str, replace: impl FnOnce()) -> Arc<dyn Node> {
+    let resolver = Resolver::new(&[address]);
+    let node = node(&builder.env(resolver.clone()));
+    eventually("the node connects", || probe(&node).is_ok());
+
+    resolver.begin_outage(Outage::Fails);
+    replace();
+    eventually("the address is forgotten", || {
+        let error = probe(&node).unwrap_err();
+        assert!(error.kind.is_transient(), "{error}");
+        error.detail.contains("DNS") && !error.detail.contains("last known address")
+    });
+
+    resolver.end_outage();
+    node
+}
+
+#[test]
+fn unguarded_client_uses_a_new_redis_only_after_dns_has_answered() {
+    let server = RedisServer::start().unwrap();
+    let builder = client("redis://node.test");
+
+    let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
+    eventually("the node reconnects", || probe(&node).is_ok());
+}
+
+#[test]
+fn unguarded_client_uses_a_new_memcached_only_after_dns_has_answered() {
+    let server = MemcachedServer::start().unwrap();
+    let builder = client("memcached://node.test");
+
+    let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
+    eventually("the node reconnects", || probe(&node).is_ok());
+}
+
+#[test]
+fn guarded_client_reconnects_to_a_restarted_server() {
+    let server = RedisServer::start().unwrap();
+    let resolver = Resolver::new(&[&server.address()]);
+    let node = node(&client("redis://node.test").restart_guard(true).env(resolver.clone()));
+    eventually("the node connects", || probe(&node).is_ok());
+
+    resolver.begin_outage(Outage::Fails);
+    server.restart().unwrap();
+    eventually("the node reconnects", || probe(&node).is_ok());
+}
+
+#[test]
+fn refused_login_is_permanent_only_after_dns_has_answered() {
+    let server = RedisServer::start().unwrap();
+    set_password(&server, "secret");
+    let builder = client("redis://node.test").login("locker", "secret");
+
+    let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
+    eventually("the refusal counts", || probe(&node).is_err_and(|error| !error.kind.is_transient()));
+}
+
 #[test]
 fn new_client_names_the_lookup_that_it_waits_for() {
     let resolver = Resolver::new(&[]);
     resolver.begin_outage(Outage::Hangs);
     let builder = without_nodes().nodes(["redis://a.test", "memcached://b.test"]).connect_timeout(LIMIT);
+    let builder = builder.redis(RedisConfig::cluster(["c.test"]).unwrap());
     let locks = block_on(builder.env(resolver).start_without_quorum().build()).unwrap();
 
     for node in locks.nodes() {
