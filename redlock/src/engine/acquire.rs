@@ -273,7 +273,7 @@ impl<'a> Acquisition<'a> {
             Step::Sleep { until } => self.sleep(until),
             Step::AwaitTurn { refresh_at } => self.await_turn(refresh_at),
             Step::AwaitCapacity { poll_at } => self.await_queue_capacity(poll_at),
-            Step::Watch { poll_at } => self.watch(poll_at),
+            Step::Watch { poll_at } => self.watch(self.within_limit(poll_at)),
         };
 
         interruptible(client, deadline, wait).await.map(StepResult::Next)
@@ -300,8 +300,10 @@ impl<'a> Acquisition<'a> {
         }
 
         // Without a wait queue, other processes get the lock only in the gaps that this one leaves.
-        if let Some(gap_end) = self.join_streak() {
-            interruptible(client, self.request.deadline, self.env().sleep_until(gap_end)).await?;
+        if let Some(gap) = self.join_streak()
+            && let Some(acquired) = interruptible(client, self.request.deadline, self.leave_gap(gap)).await?
+        {
+            return Ok(StepResult::Done(acquired));
         }
 
         if let Some(health) = &client.driver.health

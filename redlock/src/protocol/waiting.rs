@@ -55,8 +55,8 @@
 //! * Its attempts are limited.
 //!
 //! A loop leaves the lock free briefly every 1 to 6 s, because it cannot see whether others wait. Single attempts and
-//! calls with a short wait limit leave no such gap. Neither does a process that holds further permits of the
-//! semaphore. A loop that holds more than 5,000 names at once may leave none either.
+//! calls with a wait limit of a few round trips leave no such gap. Neither does a process that holds further permits
+//! of the semaphore. A loop that holds more than 5,000 names at once may leave none either.
 
 mod absences;
 pub(super) mod backoff;

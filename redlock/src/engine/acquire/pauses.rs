@@ -8,7 +8,7 @@ use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
 use crate::id::Instant;
 use crate::node::OwnerId;
-use crate::protocol::{AcquireVote, RoundFailure, Step};
+use crate::protocol::{AcquireVote, RoundFailure, Step, yielding};
 
 impl Acquisition<'_> {
     /// Pauses after a split vote. The replies that arrive meanwhile may show a holder.
@@ -44,9 +44,13 @@ impl Acquisition<'_> {
                 until = until.saturating_add(delay);
             }
 
-            // Rounds are useless while too few nodes are connected, and their return wakes the caller.
             let lacks_nodes =
                 self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
+            if !lacks_nodes {
+                until = self.within_limit(until);
+            }
+
+            // Rounds are useless while too few nodes are connected, and their return wakes the caller.
             let disconnected = lacks_nodes.then(|| self.client.driver.disconnected());
             if let Some(nodes) = &disconnected
                 && nodes.block_quorum()
@@ -69,6 +73,14 @@ impl Acquisition<'_> {
 
             Step::Attempt
         })
+    }
+
+    /// Brings one poll forward, so that a call does not sleep through the end of its wait limit.
+    pub(super) fn within_limit(&self, poll_at: Instant) -> Instant {
+        let Some(budget) = self.request.budget() else { return poll_at };
+
+        let last_chance = yielding::latest_end(budget.started, budget, self.waiter.last_round());
+        if self.env().now() < last_chance { poll_at.min(last_chance) } else { poll_at }
     }
 
     /// Waits until the nodes report a free slot, this process releases one, or it is time to poll.

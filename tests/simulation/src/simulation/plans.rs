@@ -96,10 +96,32 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if seed % (4 * PERIOD) == 12 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Floods);
     }
+    let is_plain = setting.procedures.is_empty() && setting.capacities.is_empty();
+    if seed % (4 * PERIOD) == 2 && of(seed).name == mixed::PLAN.name && is_plain {
+        add_loops(dice, &mut setting);
+    }
     if seed.is_multiple_of(2) && setting.servers() == 1 && setting.suffers(Trouble::Forget) {
         setting.troubles.push((20, Trouble::ForgetUnguarded));
     }
     setting
+}
+
+/// Lets the first client keep a lock busy, in a run that is long enough for its gaps.
+fn add_loops(dice: &Dice<'_>, setting: &mut Setting) {
+    setting.features.push(Feature::Loops);
+    setting.steps = setting.steps.max(24);
+    setting.clients[0].tasks = 1;
+
+    // Short waits only have to succeed on healthy nodes, and if they last several round trips.
+    if dice.below(3) > 0 {
+        setting.network = Network::Slow;
+        setting.troubles.clear();
+        setting.clients[0].distances.clear();
+    }
+
+    for client in &mut setting.clients {
+        client.acquire_interval = Duration::from_millis(dice.one_of(&[20, 100, 200, 200]));
+    }
 }
 
 /// Maps 0, 1, 2 and so on to the seeds of a plan.

@@ -6,6 +6,7 @@ mod elections;
 mod features;
 mod floods;
 mod locking;
+mod loops;
 mod periods;
 mod process;
 mod queries;
@@ -111,6 +112,9 @@ impl Process {
 
     async fn operate(&self) {
         let world = &self.world;
+        if self.client == 0 && world.setting.has(Feature::Loops) {
+            return Box::pin(self.keep_busy()).await;
+        }
         if world.sometimes(Feature::Rushes, 3) {
             return Box::pin(self.rush()).await;
         }

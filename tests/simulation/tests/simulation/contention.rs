@@ -191,3 +191,28 @@ fn tenfold_load_on_a_busy_runtime_keeps_the_rate() {
         assert!(overloaded.turns * 10 >= peak.turns * 8, "{overloaded:?} against {peak:?} in {flood:?}");
     }
 }
+
+#[test]
+fn slow_waiter_without_notifications_is_served_after_about_fifty_intervals() {
+    let interval = 200 * MS;
+    let worker = Group { awaits_release: false, ..Group::new(Kind::Lock, 1, 1, LONG_HOLD) };
+    let waiter = workloads::visitor(Kind::Lock, Wait::Unlimited);
+    let waiter = Group { acquire_interval: Some(interval), calls: 1, ..waiter };
+
+    let workload = Workload { store: Store::NoNotifications, ..on_redis(NEAR, [worker, waiter]) };
+    let figures = workload.measure(60 * interval, 1)[1];
+    assert!(figures.turns == 1 && figures.longest_wait < 55 * interval, "{figures:?}");
+}
+
+#[test]
+fn flood_of_tasks_that_wake_late_keeps_the_lock_in_use() {
+    let flood = Group::new(Kind::Lock, 1, 500, 10 * MS).rate(500).wait_at_most(800 * MS).lag(20 * MS);
+    let figures = on_redis(NEAR, [flood]).measure(2 * SECOND, 1)[0];
+    assert!(figures.turns >= 27, "{figures:?}");
+}
+
+#[test]
+fn brief_holders_wait_for_a_handoff_instead_of_a_spare_permit() {
+    let figures = measure(&on_redis(FAR, [Group::new(Kind::Permits(4), 4, 4, MS)]), 75)[0];
+    assert!(figures.turns >= 160, "{figures:?}");
+}

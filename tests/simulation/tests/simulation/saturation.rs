@@ -189,6 +189,31 @@ fn death_under_load_costs_no_lock(layout: Layout, clients: usize) {
     assert!(guards.into_iter().all(|guard| guard.unwrap().is_valid()));
 }
 
+#[test]
+fn locks_that_a_weak_node_has_skipped_survive_the_death_of_a_fast_one() {
+    let fleet = Fleet::start([(2, 3_000), (2, 3_000), (2, 100)], 1);
+    let guards = fleet.burst(0..300, |locks, index| named(&locks, index).ttl(4 * SECOND).acquire());
+    fleet.world.sim.advance(100 * MS);
+    fleet.kill_first_node();
+
+    // The next request shows the failure. The weak node needs nearly the whole TTL to store all keys.
+    fleet.burst(10_000..10_001, cycle);
+    fleet.world.sim.advance(4 * SECOND);
+    let valid = guards.iter().flatten().filter(|guard| guard.is_valid()).count();
+    assert_eq!(valid, 300);
+}
+
+#[test]
+fn node_in_quarantine_causes_no_rounds_that_a_weak_one_would_skip() {
+    let fleet = Fleet::start(ONE_WEAK, 1);
+    fleet.world.nodes[0].crash_losing_memory();
+
+    let calls = fleet.offer(0..300, 2 * MS, |locks, index| error_within(WAIT, locks, index));
+    let served = fleet.world.within(HOUR, calls).iter().filter(|error| error.is_none()).count();
+    let requests = fleet.clients[0].links[1].log().len();
+    assert!(requests < 5 * served, "{requests} requests for {served} calls");
+}
+
 cases!(
     queries_cost_no_lock: far(FAR, 1), one_weak(ONE_WEAK, 1), four_clients(NEAR, 4)
 );

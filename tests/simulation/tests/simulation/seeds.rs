@@ -90,6 +90,16 @@ fn floods_keep_all_invariants() {
 }
 
 #[test]
+fn loops_with_short_waits_keep_all_invariants() {
+    // In the first seed, a gap of the full length would make calls fail.
+    let seeds = [802].into_iter().chain(simulation::seeds_with("mixed", &["Loops"]));
+    let seeds = seeds.take(number("REDLOCK_SEEDS").unwrap_or(1) as usize);
+    let bad: Vec<_> =
+        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
+    assert!(bad.is_empty(), "{bad:#?}");
+}
+
+#[test]
 fn work_tokens_keep_all_invariants() {
     let mut missing = BTreeSet::from(["a holder takes a work token", "a leader takes a work token"]);
 

@@ -10,6 +10,10 @@ use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
+use crate::protocol::{Budget, yielding::Gap};
+
+/// Only so many waiters can shorten a gap, because they are checked under the mutex.
+const MAX_CHECKED_WAITERS: usize = 256;
 
 /// The state that passes from one holder or head of a queue to the next.
 #[derive(Debug, Default)]
@@ -17,9 +21,9 @@ pub(super) struct Handoff {
     /// Leases that were handed over and not taken yet. Only a semaphore has more than one.
     #[allow(clippy::vec_box, reason = "they come and go in boxes")]
     offered: Vec<Box<LeaseGuard>>,
-    /// Until then other processes may start a round first.
-    yield_until: Option<Instant>,
-    /// Since then, the lock has passed between tasks of this process without a gap.
+    /// The latest period in which other processes could start a round first.
+    gap: Option<Gap>,
+    /// Since this time, the lock has passed between tasks of this process without a gap.
     busy_since: Option<Instant>,
     /// The latest release by a holder from this queue.
     released_at: Instant,
@@ -54,10 +58,14 @@ pub(crate) enum HeadView {
 }
 
 impl Handoff {
-    /// Records a release by a holder from this queue. Without a new pause, an earlier one continues.
-    fn on_release(&mut self, yield_until: Option<Instant>, now: Instant) {
-        if yield_until.is_some() {
-            self.yield_until = yield_until;
+    fn begin_gap(&mut self, gap: Gap) {
+        self.gap = Some(Gap { earlier_per_caller: self.gap.unwrap_or_default().per_caller, ..gap });
+    }
+
+    /// Records a release by a holder from this queue. Without a new gap, an earlier one continues.
+    fn on_release(&mut self, gap: Option<Gap>, now: Instant) {
+        if let Some(gap) = gap {
+            self.begin_gap(gap);
         }
         self.released_at = now;
 
@@ -98,6 +106,11 @@ impl State {
         let mut queues = self.by_name.get(&key.name)?.iter();
         queues.find(|(kind, _)| *kind == QueueKind::Waiters(key.kind)).map(|&(_, queue)| queue)
     }
+
+    fn handoff_of(&mut self, key: &LockKey) -> Option<&mut Handoff> {
+        let queue = self.queue_of(key)?;
+        self.queues[queue].handoff()
+    }
 }
 
 impl LocalQueues {
@@ -109,17 +122,12 @@ impl LocalQueues {
 
     /// The end of the latest pause in which this queue has let other processes go first.
     pub(crate) fn last_pause(&self, key: &LockKey) -> Option<Instant> {
-        let mut state = self.state();
-        let queue = state.queue_of(key)?;
-        state.queues[queue].handoff()?.yield_until
+        Some(self.state().handoff_of(key)?.gap?.end)
     }
 
     /// Leaves this time to the next head. Its guard then carries it, because the queue ends with its last waiter.
     pub(crate) fn set_busy_since(&self, key: &LockKey, since: Instant) {
-        let mut state = self.state();
-        if let Some(queue) = state.queue_of(key)
-            && let Some(handoff) = state.queues[queue].handoff()
-        {
+        if let Some(handoff) = self.state().handoff_of(key) {
             handoff.busy_since = Some(since);
         }
     }
@@ -173,15 +181,9 @@ impl LocalQueues {
         drop(offers);
     }
 
-    /// Notes that a lease was released in this process, and wakes the heads that compete for it. With `yield_until`,
+    /// Notes that a lease was released in this process, and wakes the heads that compete for it. With a `gap`,
     /// the queue of `key` lets all others start a round first.
-    pub(crate) fn released(
-        &self,
-        key: &LockKey,
-        lease: &Arc<Lease>,
-        yield_until: Option<Instant>,
-        env: &dyn Env,
-    ) {
+    pub(crate) fn released(&self, key: &LockKey, lease: &Arc<Lease>, gap: Option<Gap>, env: &dyn Env) {
         let mut state = self.state();
         let former_holder = state.take_holder(lease);
 
@@ -193,7 +195,7 @@ impl LocalQueues {
             let Some(handoff) = queue.handoff() else { continue };
 
             if kind == key.kind {
-                handoff.on_release(yield_until, env.now());
+                handoff.on_release(gap, env.now());
             }
 
             // Semaphores with different numbers of permits share slots.
@@ -211,8 +213,14 @@ impl LocalQueues {
 }
 
 impl Place<'_> {
-    /// The state of the lock, whose slots have these `names`. This call takes an offered lease out.
-    pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> HeadView {
+    /// Accesses the handoff, and wakes nobody. Returns the default in a queue of another kind.
+    fn with_handoff<T: Default>(&self, access: impl FnOnce(&mut Handoff) -> T) -> T {
+        self.with_queue(|queue| queue.handoff().map(access)).unwrap_or_default()
+    }
+
+    /// The state of the lock, whose slots have these `names`. This call takes an offered lease out, and fits a gap to the
+    /// wait limits of the head, which has this `budget`, and of the callers behind it.
+    pub(crate) fn inspect(&self, names: &[LockName], budget: Option<Budget>, env: &dyn Env) -> HeadView {
         let State { queues, holders, .. } = &mut *self.local_queues.state();
         let queue = &mut queues[self.queue];
         if names.len() > 1 {
@@ -220,7 +228,7 @@ impl Place<'_> {
             queue.has_changed = false;
         }
 
-        let Some(handoff) = queue.handoff() else { return HeadView::Free };
+        let Rule::Handoff(handoff) = &mut queue.rule else { return HeadView::Free };
         if let Some(guard) = handoff.offered.pop() {
             return HeadView::Offered(guard);
         }
@@ -231,12 +239,18 @@ impl Place<'_> {
             return HeadView::Held(leases);
         }
 
-        if let Some(until) = handoff.yield_until
-            && env.now() < until
-        {
-            return HeadView::Yield(until);
+        let Some(gap) = handoff.gap.as_mut().filter(|gap| env.now() < gap.end) else { return HeadView::Free };
+        let budgets = [budget].into_iter().chain(queue.order.budgets());
+        for (ahead, budget) in budgets.enumerate().take(MAX_CHECKED_WAITERS) {
+            gap.shorten_for(budget, ahead, queue.order.len());
         }
-        HeadView::Free
+
+        if env.now() < gap.end { HeadView::Yield(gap.end) } else { HeadView::Free }
+    }
+
+    /// Makes the head leave this gap.
+    pub(crate) fn set_gap(&self, gap: Gap) {
+        self.with_handoff(|handoff| handoff.begin_gap(gap));
     }
 
     /// The number of waiters behind the head for which no lease is on offer.
@@ -249,32 +263,24 @@ impl Place<'_> {
 
     /// The time that the previous holder has [left](LocalQueues::set_busy_since).
     pub(crate) fn busy_since(&self) -> Option<Instant> {
-        self.with_queue(|queue| queue.handoff()?.busy_since)
+        self.with_handoff(|handoff| handoff.busy_since)
     }
 
     pub(crate) fn contention(&self) -> Contention {
-        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.contention)).unwrap_or_default()
+        self.with_handoff(|handoff| handoff.contention)
     }
 
     pub(crate) fn set_contention(&self, contention: Contention) {
-        self.with_queue(|queue| {
-            if let Some(handoff) = queue.handoff() {
-                handoff.contention = contention;
-            }
-        });
+        self.with_handoff(|handoff| handoff.contention = contention);
     }
 
     /// Records the head's entries on the nodes, for a shutdown.
     pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
-        self.with_queue(|queue| {
-            if let Some(handoff) = queue.handoff() {
-                handoff.entries = Arc::downgrade(entries);
-            }
-        });
+        self.with_handoff(|handoff| handoff.entries = Arc::downgrade(entries));
     }
 
     /// The latest release by a holder from this queue. The head's ticket ranks no earlier, so others get their turn.
     pub(crate) fn released_at(&self) -> Instant {
-        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.released_at)).unwrap_or_default()
+        self.with_handoff(|handoff| handoff.released_at)
     }
 }

@@ -38,6 +38,11 @@ impl Order {
         self.active.first() == Some(&id)
     }
 
+    /// The wait limits of the callers behind the active ones, in order.
+    pub(super) fn budgets(&self) -> impl Iterator<Item = Option<Budget>> {
+        self.waiting.values().map(|caller| caller.budget)
+    }
+
     /// Adds a caller at the end. Returns whether it is active.
     pub(super) fn join(&mut self, id: u64, width: usize) -> bool {
         let is_active = self.waiting.is_empty() && self.active.len() < width;

@@ -83,6 +83,19 @@ fn distance_does_not_shrink_the_window() {
 }
 
 #[test]
+fn lone_requests_show_a_route_that_has_slowly_become_longer() {
+    let mut fixture = Fixture::new(1);
+    for step in 1..=10 {
+        fixture.ask_once(step * 10 * MS);
+    }
+
+    let burst = fixture.fill(0, RequestKind::Query);
+    fixture.pass(100 * MS);
+    fixture.end(0, burst, RequestEnd::Replied);
+    assert!(fixture.flow.capacity_for_calls(fixture.now) > 64);
+}
+
+#[test]
 fn fast_reply_leaves_the_peak() {
     let size_after = |pause: Duration| {
         let mut fixture = Fixture::new(1);

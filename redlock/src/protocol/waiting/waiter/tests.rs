@@ -113,6 +113,16 @@ fn waiter_refreshes_its_entry_after_a_third_of_its_lifetime() {
 }
 
 #[test]
+fn frequent_notifications_slow_down_to_the_rate_of_polls() {
+    let mut waiter = begin(3, 1, None);
+    let asks_at_once = [100, 101, 102, 103, 104, 200].map(|millis| {
+        fail(&mut waiter, "aa.", millis - 1);
+        waiter.on_turn(Turn::Ready, 0, at(millis), RANDOM) == Step::Attempt
+    });
+    assert_eq!(asks_at_once, [true, true, true, false, false, true]);
+}
+
+#[test]
 fn the_round_after_an_outage_carries_no_ticket() {
     let mut waiter = begin(3, 1, None);
     fail(&mut waiter, "a!!", 0);

@@ -206,6 +206,9 @@ fn idle_limit(scene: &Scene, call: &Call) -> Duration {
     let client = &scene.setting.clients[call.client];
     let is_queued = scene.setting.tells && client.wait_queue;
     let limit = if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
+
+    // A gap for other libraries lasts the interval and two round trips, and is followed by a round.
+    let limit = limit.max(client.acquire_interval + 3 * MAX_ROUND_TRIP);
     if client.max_rounds.is_none() {
         return limit;
     }

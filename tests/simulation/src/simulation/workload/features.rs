@@ -100,6 +100,8 @@ pub(crate) enum Feature {
     Rushes,
     /// Processes get more calls for a name than they can serve within a wait limit, or within a few retries.
     Floods,
+    /// The first client keeps a lock busy with short wait limits, and all clients vary their `acquireInterval`.
+    Loops,
     /// Holders lose all connections across a renewal, and the nodes report their reconnects.
     Reconnects,
     /// Holders and leaders pass work tokens to work that nobody can cancel.

@@ -11,7 +11,7 @@ use redlock::testing::faulty::{Fault, FaultyNode, Op};
 use redlock::testing::virtual_env::VirtualEnv;
 use redlock::{LockGuard, LockState, Locks};
 
-use crate::world::{MS, SECOND};
+use crate::world::{MS, SECOND, World};
 
 /// A node that counts as disconnected whenever a request has failed.
 #[derive(Debug)]
@@ -49,6 +49,22 @@ fn lock_survives_a_reconnect_within_its_last_pause() {
         sim.advance(SECOND);
         assert!(guard.is_valid(), "seed {seed}");
     }
+}
+
+#[test]
+fn waiter_without_a_connected_quorum_seldom_asks_the_last_node() {
+    let world = World::new(3);
+    let links = world.equal_links(1);
+    let mut builder = world.builder(&links[..1]);
+    for link in &links[1..] {
+        builder = builder.node(Arc::new(Reconnecting(link.clone())));
+    }
+    let locks = world.sim.block_on(builder.build()).unwrap();
+
+    links[1..].iter().for_each(|link| link.set(Fault::refuse()));
+    let error = world.sim.block_on(locks.lock("a").wait_at_most(10 * SECOND).acquire()).unwrap_err();
+    let rounds = links[0].log().iter().filter(|event| event.op == Op::Acquire).count();
+    assert!(error.is_unavailable() && rounds <= 7, "{rounds} rounds: {error}");
 }
 
 /// A client that holds locks with a TTL of 24 s, so retries are about 2 s apart. Its nodes report no reconnect.

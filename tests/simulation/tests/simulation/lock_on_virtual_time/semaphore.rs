@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::{Either, join_all, select};
+use futures::stream::{FuturesUnordered, StreamExt};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
 
@@ -322,4 +323,22 @@ async fn hold_in_a_loop(world: &World, semaphore: &Semaphore) {
         let _permit = semaphore.acquire().await.unwrap();
         world.sim.sleep(30 * MS).await;
     }
+}
+
+#[test]
+fn split_vote_beside_a_hung_node_holds_up_no_other_permit() {
+    let world = World::new(3);
+    let former = world.client();
+    former.links[1].set_for(Op::Release, Fault::drop_request());
+    drop(world.within(SECOND, former.locks.semaphore("a", 8).acquire()));
+    world.sim.advance(MS);
+
+    // The tasks ask for all slots together, and only the hung node could decide the one with the stale key.
+    let client = world.start(world.equal_links(1), |builder| builder.build());
+    client.links[2].hang();
+    let semaphore = client.locks.semaphore("a", 8);
+    let mut calls: FuturesUnordered<_> = (0..8).map(|_| semaphore.acquire()).collect();
+
+    let permits: Vec<_> = world.within(50 * MS, calls.by_ref().take(7).collect());
+    assert!(permits.iter().all(Result::is_ok), "{permits:?}");
 }

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::time::Duration;
 
 use futures::future::{join, join_all, select};
+use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
 
 use crate::world::{Client, HOUR, MS, SECOND, World};
@@ -175,6 +176,19 @@ fn a_cancelled_waiter_holds_up_nobody() {
     let world = World::new(3);
     drop(stalled_waiters(&world, 3));
     assert!(world.within(10 * MS, world.client().locks.lock("a").acquire()).is_ok());
+}
+
+#[test]
+fn waiter_repeats_a_leave_that_has_failed() {
+    let world = World::new(1);
+    world.occupy(0, 100 * MS);
+    let client = world.client();
+    let mut waiting = Box::pin(client.locks.lock("a").acquire());
+    world.within(HOUR, select(&mut waiting, world.sim.sleep(50 * MS)));
+
+    client.links[0].next(Op::Release, Fault::fail(NodeErrorKind::Disconnected, Effect::Unknown));
+    drop(waiting);
+    assert!(world.within(200 * MS, world.client().locks.lock("a").acquire()).is_ok());
 }
 
 #[test]

@@ -225,13 +225,47 @@ fn polling_standbys_leave_the_spare_node_to_the_holder() {
     let holder = world.client();
     let held = world.acquire(&holder, "a", 3 * SECOND);
 
-    let standbys = [(); 5].map(|()| world.start(world.equal_links(10), |it| it.wait_queue(false).build()));
+    // With such short pauses, the rounds of the standbys would occupy the third node nearly all the time.
+    let standbys = [7, 9, 10, 11, 13].map(|delay| {
+        world.start(world.equal_links(delay), |it| it.wait_queue(false).acquire_interval(MS).build())
+    });
     standbys.iter().for_each(|standby| standby.meets_for(Op::Watch, &Fault::refuse()));
     let mut waiting = join_all(standbys.iter().map(|standby| standby.locks.lock("a").acquire()));
 
     // The first renewal restores the key, so the holder can lose another node.
     world.within(HOUR, select(&mut waiting, world.sim.sleep(1_200 * MS)));
+    let renewed_at = holder.arrivals(Op::Extend)[0];
+    for standby in &standbys {
+        assert!(
+            standby.arrivals(Op::Acquire).iter().all(|&at| at + 100 * MS < renewed_at || at > renewed_at)
+        );
+    }
     holder.links[0].hang();
     world.within(HOUR, select(&mut waiting, world.sim.sleep(1_500 * MS)));
     assert!(held.remaining() > 2 * SECOND, "{:?}", held.remaining());
+}
+
+#[test]
+fn slow_poller_asks_once_more_before_its_limit() {
+    for retries in [None, Some(5)] {
+        let world = World::new(3);
+        let held = world.acquire(&world.client(), "a", 30 * SECOND);
+        let client = world.start(world.equal_links(1), |it| it.acquire_interval(HOUR).build());
+        client.meets_for(Op::Watch, &Fault::refuse());
+
+        let lock = retries.into_iter().fold(client.locks.lock("a"), Lock::retries).wait_at_most(150 * MS);
+        let release = world.sim.sleep(100 * MS).map(|()| drop(held));
+        let (result, ()) = world.within(SECOND, join(lock.acquire(), release));
+        assert!(result.is_ok(), "{result:?}");
+        assert_eq!(client.arrivals(Op::Acquire).len(), 2 * 3);
+    }
+}
+
+#[test]
+fn slow_poller_asks_when_the_keys_expire() {
+    let world = World::new(3);
+    let client = world.client_with(|it| it.acquire_interval(HOUR).wait_queue(false));
+    (0..3).for_each(|node| world.occupy(node, SECOND));
+
+    assert!(world.within(SECOND + 5 * MS, client.locks.lock("a").retries(100).acquire()).is_ok());
 }
