@@ -167,11 +167,11 @@ fn poller_among_brief_holds_takes_a_ticket_after_a_second_except_for_its_last_at
 }
 
 #[test]
-fn only_a_waiter_without_any_entry_overflows() {
-    use NodeTurn::{Clear, Full, MovedUp, Silent};
+fn waiter_overflows_once_full_queues_prevent_a_quorum() {
+    use NodeTurn::{Clear, Full, Silent};
     let decide = |results: &[NodeTurn]| Turn::decide(results, Quorum::majority(3).unwrap());
     assert_eq!(decide(&[Full, Full]), None);
-    assert_eq!(decide(&[Full, Full, MovedUp]), Some(Turn::Ready));
+    assert_eq!(decide(&[Full, Clear, Clear]), Some(Turn::Ready));
     assert_eq!(decide(&[Full, Silent, Clear]), Some(Turn::Overflow));
     assert_eq!(decide(&[Silent, Silent]), Some(Turn::Unwatchable));
 }
@@ -179,12 +179,18 @@ fn only_a_waiter_without_any_entry_overflows() {
 #[test]
 fn a_waiter_behind_a_full_queue_backs_off_with_its_ticket() {
     let mut waiter = begin(3, 1, None);
-    for max in [2_000, 4_000, 4_000] {
-        fail(&mut waiter, "<<.", 0);
-        let Step::AwaitCapacity { poll_at } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else {
-            panic!()
-        };
-        assert!((at(max / 2)..=at(max)).contains(&poll_at) && waiter.carries_ticket());
+    fail(&mut waiter, "<<.", 0);
+    let Step::AwaitCapacity { poll_at } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else { panic!() };
+    assert!((at(2_000)..=at(4_000)).contains(&poll_at) && waiter.carries_ticket());
+}
+
+#[test]
+fn waiter_for_a_permit_inspects_the_slots_after_it_has_moved_up() {
+    for (replies, step) in [("<<.", Step::InspectSlots), ("+a!", Step::Round)] {
+        let mut waiter = begin(3, 4, None);
+        fail(&mut waiter, replies, 100);
+        assert_eq!(waiter.on_turn(Turn::Ready, 0, at(102), RANDOM), Step::Attempt);
+        assert_eq!(waiter.begin_attempt(|_| false, RANDOM), step);
     }
 }
 
