@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 
 use super::eligibility::Candidacy;
+use super::grace::Grace;
 use super::term::Term;
 use crate::env::lock;
 use crate::telemetry::TermEnd;
@@ -18,8 +19,8 @@ pub(crate) struct Ending {
     cause: OnceLock<TermEnd>,
     /// Whether the work has awaited the request to stop. Other work expects to be dropped.
     has_clean_up: AtomicBool,
-    /// Set by the first request to step down, if the user has set a grace.
-    pub(super) grace_ends: OnceLock<Instant>,
+    /// The grace and its end, from the first request to step down.
+    pub(super) grace_ends: OnceLock<(Grace, Instant)>,
 }
 
 impl Ending {

@@ -93,7 +93,8 @@ impl Election {
     /// It fails after [`keep_running`](Election::keep_running) or [`run`](Election::run) has panicked, failed or been
     /// dropped, until the election runs again. It fails permanently after a background task of the library has
     /// panicked. A candidate that leaves on purpose stays healthy: by `retire()`, `set_eligible(false)` or
-    /// `ControlFlow::Break`. [`why_cannot_win`](Election::why_cannot_win) says why a candidate cannot lead.
+    /// `ControlFlow::Break`, unless a [work token](crate::Term::working) outlives its work by a TTL.
+    /// [`why_cannot_win`](Election::why_cannot_win) says why a candidate cannot lead.
     pub fn health(&self) -> Health {
         if self.is_forked() {
             return Health::CannotWin;

@@ -4,18 +4,15 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::{Either, select};
 
 use super::activity::Interruption;
+use super::grace::Grace;
 use super::runner::{Runner, WorkEnd};
 use super::term::Term;
 use super::{CampaignError, Election};
-
-/// The grace of `keep_running`. It allows a last write, and is well within the usual timeout of a shutdown.
-const DEFAULT_GRACE: Duration = Duration::from_secs(1);
 
 impl Election {
     /// Calls `work` for every leadership, and stays in the election when the work fails.
@@ -53,8 +50,9 @@ impl Election {
         F: FnMut(Term) -> W,
         W: Future<Output = Result<(), E>>,
     {
-        let grace = self.grace.unwrap_or(DEFAULT_GRACE);
-        self.clone().lead_each_term(work, Some(grace), always_continue::<E>).map(|result| result.map(drop))
+        let mut election = self.clone();
+        election.grace.get_or_insert(Grace::Default);
+        election.lead_each_term(work, always_continue::<E>).map(|result| result.map(drop))
     }
 
     /// Campaigns repeatedly, and calls `work` for every leadership, until the work ends the loop. For work
@@ -125,14 +123,13 @@ impl Election {
         F: FnMut(Term) -> W,
         W: Future<Output = ControlFlow<T>>,
     {
-        self.clone().lead_each_term(work, self.grace, |flow| flow.map_continue(|()| WorkEnd::Done))
+        self.clone().lead_each_term(work, |flow| flow.map_continue(|()| WorkEnd::Done))
     }
 
     /// Polls the work. The other steps are in [`Runner`], so that they are not compiled again for each caller.
     async fn lead_each_term<T, F, W>(
         self,
         mut work: F,
-        grace: Option<Duration>,
         classify: fn(W::Output) -> ControlFlow<T, WorkEnd>,
     ) -> Result<Option<T>, CampaignError>
     where
@@ -143,7 +140,7 @@ impl Election {
         let campaigning = self.shared.activity.begin(Some(Interruption::Cancelled));
 
         let terms = async {
-            let mut runner = Runner::new(&self, grace);
+            let mut runner = Runner::new(&self);
             loop {
                 let Some(mut leadership) = runner.next_leadership().await? else { return Ok(None) };
                 let work = Box::pin(work(leadership.term()));

@@ -11,6 +11,7 @@ use super::candidate::Candidate;
 use super::eligibility::{Candidacy, Eligibility};
 use super::ending::Ending;
 use super::error::{MAX_VALUE_BYTES, ProclaimError};
+use super::grace::Grace;
 use super::heartbeat::{Heartbeat, InUse};
 use super::record::{CandidateText, Record};
 use crate::env::Env;
@@ -113,8 +114,7 @@ pub struct Term {
     pub(super) eligibility: Eligibility,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) stop_margin: Duration,
-    /// The grace that the user has set, and never the default of `keep_running`.
-    pub(super) grace: Option<Duration>,
+    pub(super) grace: Option<Grace>,
     pub(super) shared: Arc<super::ElectionState>,
     pub(crate) ending: Arc<Ending>,
     /// How many values were proclaimed. Locked during each announcement, so that they are stored in order.

@@ -12,7 +12,7 @@ mod tokens;
 mod vote_log;
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -106,6 +106,12 @@ impl Lease {
 
     pub(crate) fn is_forked(&self) -> bool {
         self.driver.is_forked()
+    }
+
+    /// Whether a shutdown has returned, and so has ended all renewals.
+    pub(crate) fn is_renewal_frozen(&self) -> bool {
+        let renewal = self.driver.renewal.get().and_then(Weak::upgrade);
+        renewal.is_some_and(|renewal| renewal.is_frozen())
     }
 
     /// The ticket that the acquire carried.

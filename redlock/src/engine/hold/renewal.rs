@@ -198,6 +198,10 @@ impl Renewal {
         self.schedule().frozen = true;
     }
 
+    pub(crate) fn is_frozen(&self) -> bool {
+        self.schedule().frozen
+    }
+
     /// Ends every lease as lost.
     pub(crate) fn lose_all(&self, reason: LostReason) {
         for lease in self.leases() {

@@ -169,10 +169,29 @@ fn default_grace_cancels_the_future_but_does_not_limit_its_token() {
         step_down(&leader.process.election);
         world.sim.advance(5 * TTL);
         world.within(SECOND, term.verify()).unwrap();
-        assert!(term.working().is_some());
 
         drop(token);
         assert_eq!(term.state(), LeadershipState::Resigned);
+    }
+}
+
+/// A worker pool takes its next token before the last one is dropped.
+#[test]
+fn default_grace_ends_a_chain_of_tokens() {
+    let works: [fn(Term) -> _; 2] = [|_| pending().boxed(), |_| async { Ok(()) }.boxed()];
+
+    for work in works {
+        let world = World::new(3);
+        let (leader, term, _token) = lead(&world, |election| election, work);
+        world.sim.advance(TTL);
+
+        leader.process.election.retire();
+        world.sim.advance(SECOND - 10 * MS);
+        assert!(term.working().is_some());
+
+        world.sim.advance(20 * MS);
+        assert!(term.working().is_none());
+        assert!(term.is_valid());
     }
 }
 
@@ -198,6 +217,7 @@ fn timeout_of_a_shutdown_ends_the_renewal_and_is_reported() {
     let report = world.sim.block_on(leader.process.locks.shutdown(3 * TTL));
     assert_eq!((report.open_guards, report.unprotected_work), (1, 1));
     assert!(matches!(leader.process.election.health(), Health::Stalled { .. }));
+    assert!(matches!(world.within(MS, term.verify()), Err(ExtendError::Lost(LostReason::Stalled))));
     assert!(world.within(TTL, term.lost()).is_some());
 }
 
