@@ -7,7 +7,7 @@ mod stream;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -45,6 +45,8 @@ pub(crate) struct Dialer {
     /// Counts steps that timed out. The next attempt begins with another address, because a frozen server
     /// still accepts connections.
     timeouts: AtomicUsize,
+    /// Whether any attempt to connect has failed.
+    has_failed: AtomicBool,
     names: Names,
     rotation: Mutex<Rotation>,
     threads: SecretThreads,
@@ -66,6 +68,7 @@ impl Dialer {
             #[cfg(feature = "_tls")]
             tls: access.tls.as_ref().map(|files| Tls::load(files, profile).map(Arc::new)).transpose()?,
             timeouts: AtomicUsize::new(0),
+            has_failed: AtomicBool::new(false),
             names: Names::default(),
             rotation: Mutex::default(),
             threads: SecretThreads::default(),

@@ -220,7 +220,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     }
 
     if !shard.config.is_guarded() {
-        shard.dialer.verify_process(&shard.server, attempt.peer, incarnation_of(process))?;
+        shard.dialer.verify_process(&shard.server, attempt.peer, incarnation_of(process)).await?;
     }
     require_one_server(shard, process)?;
     update_clock(shard, attempt, process, shown, &exchange)?;

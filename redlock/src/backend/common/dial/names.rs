@@ -6,7 +6,9 @@
 //! Remembered addresses are only used while one of them accepts connections. The server may be running elsewhere by now,
 //! so a refusal at its old address must not suggest to a safety rule that it has stopped.
 //!
-//! Another server may have taken over the address, too. At any sign of that, the name is forgotten until DNS answers.
+//! Another server may have taken over the address, too: see [`takeover`].
+
+mod takeover;
 
 use std::collections::VecDeque;
 use std::io;
@@ -52,6 +54,8 @@ struct Name {
     latest: Option<(WeakShared<BoxFuture<'static, Resolved>>, Instant)>,
     /// The addresses of the latest fallback that no answer has confirmed since.
     unconfirmed: Vec<SocketAddr>,
+    /// Turns the fallback off until a server has accepted the client.
+    suspects_takeover: bool,
     /// The server process of the latest connection without the restart guard.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     process: Option<Incarnation>,
@@ -76,6 +80,10 @@ impl Names {
         name
     }
 
+    fn all(&self) -> VecDeque<(Endpoint, Arc<Mutex<Name>>)> {
+        lock(&self.0).clone()
+    }
+
     pub(super) fn is_unconfirmed(&self, server: &Endpoint, address: SocketAddr) -> bool {
         lock(&self.entry(server)).unconfirmed.contains(&address)
     }
@@ -95,11 +103,6 @@ impl Name {
         }
         self.asked_at = asked_at;
         self.unconfirmed.retain(|address| !self.addresses.contains(address));
-    }
-
-    /// Makes the next connection wait for a new lookup.
-    fn forget(&mut self, now: Instant) {
-        *self = Self { asked_at: now, ..Self::default() };
     }
 
     fn lookup_to_share(&self, now: Instant) -> Option<Lookup> {
@@ -136,9 +139,11 @@ impl Dialer {
                 return self.resolve_fresh(server).await;
             }
 
-            let now = self.env.now();
-            let running = lock(&name).lookup_to_share(now);
-            let lookup = running.unwrap_or_else(|| self.start_lookup(server));
+            let lookup = self.join_lookup(server);
+            if lock(&name).suspects_takeover {
+                return self.await_lookup(server, &lookup).await;
+            }
+
             let result = tokio::select! {
                 biased;
                 result = self.await_lookup(server, &lookup) => result,
@@ -158,50 +163,6 @@ impl Dialer {
         })
     }
 
-    /// Fails if a remembered address leads to another process than before. Call it for each connection without the
-    /// restart guard, because an empty server would grant the locks that are held at the name's new address.
-    #[cfg(any(feature = "redis", feature = "memcached"))]
-    pub(crate) fn verify_process(
-        &self,
-        server: &Endpoint,
-        peer: SocketAddr,
-        process: Incarnation,
-    ) -> Result<(), Failure> {
-        let name = self.names.entry(server);
-        let mut name = lock(&name);
-
-        let has_changed = name.process.is_some_and(|known| known != process);
-        if has_changed && name.unconfirmed.contains(&peer) {
-            name.forget(self.env.now());
-            return Err(may_have_moved(server, "another server process replies"));
-        }
-
-        name.process = Some(process);
-        Ok(())
-    }
-
-    /// Makes a permanent failure transient if it may come from another server at a remembered address.
-    pub(super) fn doubt_remembered(&self, failure: Failure) -> Failure {
-        if failure.kind.is_transient() {
-            return failure;
-        }
-
-        let names = lock(&self.names.0).clone();
-        let mut doubted = None;
-        for (server, name) in names {
-            let mut name = lock(&name);
-            if !name.unconfirmed.is_empty() {
-                name.forget(self.env.now());
-                doubted = Some(server);
-            }
-        }
-
-        match doubted {
-            Some(server) => may_have_moved(&server, &failure.detail).with_effect(failure.effect),
-            None => failure,
-        }
-    }
-
     /// Explains why a node has no connection yet.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     pub(crate) fn describe_first_attempt(&self) -> String {
@@ -216,8 +177,7 @@ impl Dialer {
     /// Describes a slow lookup of a name that has no addresses to fall back on.
     pub(crate) fn describe_pending_lookup(&self) -> Option<String> {
         let now = self.env.now();
-        let names = lock(&self.names.0).clone();
-        for (server, name) in names {
+        for (server, name) in self.names.all() {
             if !lock(&name).addresses.is_empty() {
                 continue;
             }
@@ -228,6 +188,12 @@ impl Dialer {
             }
         }
         None
+    }
+
+    /// Returns a recent lookup that is still running, or else starts one.
+    fn join_lookup(&self, server: &Endpoint) -> Lookup {
+        let running = lock(&self.names.entry(server)).lookup_to_share(self.env.now());
+        running.unwrap_or_else(|| self.start_lookup(server))
     }
 
     fn start_lookup(&self, server: &Endpoint) -> Lookup {
@@ -289,12 +255,6 @@ impl Dialer {
         name.unconfirmed = name.addresses.clone();
         Some(Ok(name.addresses.clone()))
     }
-}
-
-fn may_have_moved(server: &Endpoint, sign: &str) -> Failure {
-    let detail =
-        format!("DNS has not confirmed the last known address of {}; at that address: {sign}", server.host);
-    no_contact(Failure::new(NodeErrorKind::Unreachable, detail))
 }
 
 fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {

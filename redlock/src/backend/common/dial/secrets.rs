@@ -3,8 +3,9 @@
 //! A file may be missing or half written while it is replaced, or its mount may hang. Its last valid content is used
 //! then, and a later attempt reads it again.
 
-#[cfg(feature = "_tls")]
 use std::sync::Arc;
+#[cfg(feature = "_tls")]
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{Dialer, LOOKUP_FACTOR};
@@ -157,6 +158,7 @@ impl Dialer {
     /// Records that a server has accepted the secrets.
     pub(crate) fn on_accepted(&self) {
         lock(&self.rotation).acceptance = Acceptance::Accepted;
+        self.resume_fallback();
     }
 
     /// Whether a server has ever accepted the secrets.
@@ -167,9 +169,15 @@ impl Dialer {
     /// Records a failed attempt. A refusal of secrets that can change names any unusable file, and is
     /// transient for a while if they worked before.
     pub(crate) fn on_failure(&self, mut failure: Failure) -> Failure {
-        // These settings have worked, so the server is far more likely to be restarting, or to have moved.
+        // These settings have worked, so the server is far more likely to be restarting.
         if self.was_accepted() {
-            failure = self.doubt_remembered(failure.without_tls_question());
+            failure = failure.without_tls_question();
+        }
+
+        // The first attempt has only just resolved its names, and its result decides whether the client starts.
+        let has_failed_before = self.has_failed.swap(true, Ordering::Relaxed);
+        if has_failed_before || self.was_accepted() {
+            failure = self.allow_for_takeover(failure);
         }
 
         let now = self.env.now();

@@ -106,7 +106,7 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
     let session =
         handshake.await.map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
     if !config.restart_guard {
-        verify_process(state, &session)?;
+        verify_process(state, &session).await?;
     }
 
     if credentials.is_some() {
@@ -115,13 +115,13 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
     Ok(Connected { guard, session, valid_for: credentials.and_then(|credentials| credentials.valid_for) })
 }
 
-fn verify_process(state: &NodeState, session: &Session) -> Result<(), Failure> {
+async fn verify_process(state: &NodeState, session: &Session) -> Result<(), Failure> {
     #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
     let Peer::Tcp(peer) = session.connection.peer else { return Ok(()) };
 
     // A server without an id cannot be recognised, so it counts as a new one each time.
     let process = session.process.unwrap_or_else(|| Incarnation::new(state.env.jitter()));
-    state.dialer.verify_process(&session.config.endpoint(), peer, process)
+    state.dialer.verify_process(&session.config.endpoint(), peer, process).await
 }
 
 /// Suggests a scheme only if that would change the port, as the scheme of another store does.

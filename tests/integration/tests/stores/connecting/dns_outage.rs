@@ -74,6 +74,14 @@ fn sentinel_is_still_asked_for_its_master() {
     }
 }
 
+fn await_end_of_fallback(node: &Arc<dyn Node>) {
+    eventually("the fallback is off", || {
+        let error = probe(node).unwrap_err();
+        assert!(error.kind.is_transient(), "{error}");
+        error.detail.contains("no answer from DNS") && !error.detail.contains("last known address")
+    });
+}
+
 /// `replace` puts another server at the address. The client must neither use it nor give up until DNS answers.
 fn assert_waits_for_dns(builder: LocksBuilder, address: &str, replace: impl FnOnce()) -> Arc<dyn Node> {
     let resolver = Resolver::new(&[address]);
@@ -82,11 +90,7 @@ fn assert_waits_for_dns(builder: LocksBuilder, address: &str, replace: impl FnOn
 
     resolver.begin_outage(Outage::Fails);
     replace();
-    eventually("the address is forgotten", || {
-        let error = probe(&node).unwrap_err();
-        assert!(error.kind.is_transient(), "{error}");
-        error.detail.contains("DNS") && !error.detail.contains("last known address")
-    });
+    await_end_of_fallback(&node);
 
     resolver.end_outage();
     node
@@ -108,6 +112,20 @@ fn unguarded_client_uses_a_new_memcached_only_after_dns_has_answered() {
 
     let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
     eventually("the node reconnects", || probe(&node).is_ok());
+}
+
+#[test]
+fn unguarded_client_does_not_meet_its_first_server_at_a_remembered_address() {
+    let server = RedisServer::start().unwrap();
+    server.kill();
+    let resolver = Resolver::new(&[&server.address()]);
+    let node = node(&client("redis://node.test").env(resolver.clone()));
+    probe(&node).unwrap_err();
+
+    resolver.begin_outage(Outage::Fails);
+    eventually("the outage has begun", || probe(&node).unwrap_err().detail.contains("DNS"));
+    server.restart().unwrap();
+    await_end_of_fallback(&node);
 }
 
 #[test]

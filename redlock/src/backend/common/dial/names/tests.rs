@@ -86,6 +86,38 @@ async fn name_is_checked_for_a_move_right_after_a_fallback() {
     assert!(dialer.until_moved(&server(), vec![old], |_| async { Ok(false) }).now_or_never().is_some());
 }
 
+#[cfg(feature = "redis")]
+#[tokio::test]
+async fn running_lookup_decides_on_an_unknown_process() {
+    let old = accepting().await;
+    let server = server();
+
+    for current in [old, accepting().await] {
+        let (dialer, env) = dialer_that_knows(old).await;
+        let answer = fall_back(&dialer, &env, old).await;
+        let mut verified = dialer.verify_process(&server, old, Incarnation::new(1)).boxed();
+        assert!((&mut verified).now_or_never().is_none());
+
+        answer.send(Ok(vec![current])).unwrap();
+        assert_eq!(in_time(verified).await.is_ok(), current == old);
+    }
+}
+
+#[tokio::test]
+async fn every_refusal_is_transient_until_dns_answers() {
+    let old = accepting().await;
+    let (dialer, env) = dialer_that_knows(old).await;
+    dialer.on_accepted();
+    let answer = fall_back(&dialer, &env, old).await;
+
+    let refusal = || dialer.on_failure(Failure::new(NodeErrorKind::Denied, "wrong password")).kind;
+    assert_eq!([refusal(), refusal()], [NodeErrorKind::Unreachable; 2]);
+
+    answer.send(Ok(vec![accepting().await])).unwrap();
+    tokio::task::yield_now().await;
+    assert_eq!(refusal(), NodeErrorKind::Denied);
+}
+
 #[test]
 fn slow_lookup_does_not_undo_a_later_answer() {
     let [old, new] = [1, 2].map(|port| socket_address(&local(port)));

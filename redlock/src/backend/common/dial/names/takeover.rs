@@ -1,0 +1,75 @@
+//! Handles the signs that another server has taken over a remembered address, as happens with the addresses of pods.
+//!
+//! After such a sign, the client waits for DNS. Otherwise an empty server could grant the locks that are held at the
+//! name's new address, and one with another password would end all waiters with a permanent error.
+
+use super::Name;
+use crate::backend::common::dial::{Dialer, no_contact};
+use crate::backend::common::failure::Failure;
+use crate::env::lock;
+use crate::node::NodeErrorKind;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+use crate::{backend::common::endpoint::Endpoint, id::Incarnation};
+
+impl Name {
+    /// Whether DNS has not answered since the latest fallback.
+    fn awaits_answer(&self) -> bool {
+        self.unconfirmed.iter().any(|address| self.addresses.contains(address))
+    }
+}
+
+impl Dialer {
+    /// Accepts an unknown server process only at an address that DNS confirms. Call it for each connection without the
+    /// restart guard.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) async fn verify_process(
+        &self,
+        server: &Endpoint,
+        peer: std::net::SocketAddr,
+        process: Incarnation,
+    ) -> Result<(), Failure> {
+        let name = self.names.entry(server);
+        let is_known = lock(&name).process == Some(process);
+
+        if !is_known && self.names.is_unconfirmed(server, peer) {
+            lock(&name).suspects_takeover = true;
+            let addresses = self.await_lookup(server, &self.join_lookup(server)).await?;
+            if !addresses.contains(&peer) {
+                let detail = format!("the host {} is no longer at {}", server.host, peer.ip());
+                return Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)));
+            }
+        }
+
+        lock(&name).process = Some(process);
+        Ok(())
+    }
+
+    /// Makes a permanent failure transient if it may come from another server. The next attempt will tell.
+    pub(in super::super) fn allow_for_takeover(&self, failure: Failure) -> Failure {
+        if failure.kind.is_transient() {
+            return failure;
+        }
+
+        // One attempt can involve several names, such as those of the sentinels and their master.
+        let mut is_suspected = false;
+        for (_, name) in self.names.all() {
+            let mut name = lock(&name);
+            if name.awaits_answer() {
+                name.suspects_takeover = true;
+                is_suspected = true;
+            }
+        }
+        if !is_suspected {
+            return failure;
+        }
+
+        let detail = format!("DNS has not answered, so this may come from another server: {failure}");
+        no_contact(Failure { kind: NodeErrorKind::Unreachable, detail, ..failure })
+    }
+
+    pub(in super::super) fn resume_fallback(&self) {
+        for (_, name) in self.names.all() {
+            lock(&name).suspects_takeover = false;
+        }
+    }
+}
