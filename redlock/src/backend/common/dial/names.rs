@@ -56,6 +56,8 @@ struct Name {
     unconfirmed: Vec<SocketAddr>,
     /// Turns the fallback off until a server has accepted the client.
     suspects_takeover: bool,
+    /// When an answer has ruled out the address of an attempt. The next attempt uses that answer.
+    corrected_at: Option<Instant>,
     /// The server process of the latest connection without the restart guard.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     process: Option<Incarnation>,
@@ -137,6 +139,10 @@ impl Dialer {
             let name = self.names.entry(server);
             if lock(&name).addresses.is_empty() {
                 return self.resolve_fresh(server).await;
+            }
+
+            if let Some(addresses) = lock(&name).take_correction(self.env.now()) {
+                return Ok(addresses);
             }
 
             let lookup = self.join_lookup(server);

@@ -3,15 +3,27 @@
 //! After such a sign, the client waits for DNS. Otherwise an empty server could grant the locks that are held at the
 //! name's new address, and one with another password would end all waiters with a permanent error.
 
-use super::Name;
+use std::net::SocketAddr;
+
+use super::{MAX_SHARED_AGE, Name};
 use crate::backend::common::dial::{Dialer, no_contact};
 use crate::backend::common::failure::Failure;
 use crate::env::lock;
+use crate::id::Instant;
 use crate::node::NodeErrorKind;
 #[cfg(any(feature = "redis", feature = "memcached"))]
 use crate::{backend::common::endpoint::Endpoint, id::Incarnation};
 
 impl Name {
+    /// Returns the answer that has just ruled out an address, once. A second slow lookup could cost holders their locks.
+    pub(super) fn take_correction(&mut self, now: Instant) -> Option<Vec<SocketAddr>> {
+        let corrected_at = self.corrected_at.take()?;
+        if self.addresses.is_empty() || now.saturating_since(corrected_at) > MAX_SHARED_AGE {
+            return None;
+        }
+        Some(self.addresses.clone())
+    }
+
     /// Whether DNS has not answered since the latest fallback.
     fn awaits_answer(&self) -> bool {
         self.unconfirmed.iter().any(|address| self.addresses.contains(address))
@@ -25,7 +37,7 @@ impl Dialer {
     pub(crate) async fn verify_process(
         &self,
         server: &Endpoint,
-        peer: std::net::SocketAddr,
+        peer: SocketAddr,
         process: Incarnation,
     ) -> Result<(), Failure> {
         let name = self.names.entry(server);
@@ -35,6 +47,7 @@ impl Dialer {
             lock(&name).suspects_takeover = true;
             let addresses = self.await_lookup(server, &self.join_lookup(server)).await?;
             if !addresses.contains(&peer) {
+                lock(&name).corrected_at = Some(self.env.now());
                 let detail = format!("the host {} is no longer at {}", server.host, peer.ip());
                 return Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)));
             }
@@ -52,12 +65,15 @@ impl Dialer {
 
         // One attempt can involve several names, such as those of the sentinels and their master.
         let mut is_suspected = false;
-        for (_, name) in self.names.all() {
-            let mut name = lock(&name);
-            if name.awaits_answer() {
-                name.suspects_takeover = true;
-                is_suspected = true;
+        for (server, name) in self.names.all() {
+            if !lock(&name).awaits_answer() {
+                continue;
             }
+            lock(&name).suspects_takeover = true;
+            is_suspected = true;
+
+            // Nothing else would resolve the name of a former master again, so the suspicion would never end.
+            self.finish_in_background(&self.join_lookup(&server));
         }
         if !is_suspected {
             return failure;

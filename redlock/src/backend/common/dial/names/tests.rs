@@ -100,6 +100,10 @@ async fn running_lookup_decides_on_an_unknown_process() {
 
         answer.send(Ok(vec![current])).unwrap();
         assert_eq!(in_time(verified).await.is_ok(), current == old);
+        if current != old {
+            let _unanswered = env.hold_lookup();
+            assert_eq!(dialer.resolve(&server).now_or_never(), Some(Ok(vec![current])));
+        }
     }
 }
 
@@ -114,6 +118,22 @@ async fn every_refusal_is_transient_until_dns_answers() {
     assert_eq!([refusal(), refusal()], [NodeErrorKind::Unreachable; 2]);
 
     answer.send(Ok(vec![accepting().await])).unwrap();
+    tokio::task::yield_now().await;
+    assert_eq!(refusal(), NodeErrorKind::Denied);
+}
+
+#[tokio::test]
+async fn suspicion_ends_for_a_name_that_is_no_longer_used() {
+    let old = accepting().await;
+    let (dialer, env) = dialer_that_knows(old).await;
+    dialer.on_accepted();
+    env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+    dialer.resolve(&server()).await.unwrap();
+
+    let refusal = || dialer.on_failure(Failure::new(NodeErrorKind::Denied, "wrong password")).kind;
+    env.hold_lookup().send(Ok(vec![old])).unwrap();
+    assert_eq!(refusal(), NodeErrorKind::Unreachable);
+
     tokio::task::yield_now().await;
     assert_eq!(refusal(), NodeErrorKind::Denied);
 }
