@@ -75,11 +75,11 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Brings one poll forward, so that a call does not sleep through the end of its wait limit.
+    /// Brings a poll forward if it would come too late for the wait limit.
     pub(super) fn within_limit(&self, poll_at: Instant) -> Instant {
-        let Some(budget) = self.request.budget() else { return poll_at };
+        let Some(deadline) = self.request.deadline else { return poll_at };
 
-        let last_chance = yielding::latest_end(budget.started, budget, self.waiter.last_round());
+        let last_chance = yielding::last_poll(deadline, self.waiter.last_round());
         if self.env().now() < last_chance { poll_at.min(last_chance) } else { poll_at }
     }
 

@@ -12,7 +12,7 @@
 //! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes |
 //! | renewals first | Under any load, no lock is lost while a quorum needs at most a quarter of its capacity for all renewals, and can answer the first windows in time |
 //! | true busy | A lock that is reported as busy has a holder or another waiter |
-//! | taken in time | On healthy nodes, no call fails as busy if its lock was free, and nobody was ahead of it, for the last five round trips of its wait. A caller that polls gets 45 ms more. An overloaded process is exempt |
+//! | taken in time | On healthy nodes, no call fails as busy if its lock was free, and nobody was ahead of it, for the last five round trips of its wait. An overloaded process is exempt |
 //! | wait limit | No call outlasts its wait limit by more than one node timeout |
 //! | backlog drains | The requests of a burst stop soon after its end |
 //! | true results | "Not held" and "ended" are never said of a lock that was valid during the whole call. "Held" needs an owner that a quorum stored during the call |

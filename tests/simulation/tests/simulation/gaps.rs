@@ -55,9 +55,19 @@ fn shortened_gaps_still_let_others_in() {
 #[test]
 fn overloaded_process_keeps_its_gaps() {
     let flood = with_long_interval(loops(8, 40 * MS, 200 * MS));
-    let poller = Group { calls: 3, ..visitor(Kind::Lock, Wait::Polls(LONG_INTERVAL)) };
-    let workload = on_redis(NEAR, [flood, poller]);
-    assert_visitor_is_always_served(&workload, &workload.measure(4 * SECOND, 1), 3);
+    let single_attempts = visitor(Kind::Lock, Wait::Retries(0)).rate(50);
+
+    // About ten of them fall into a whole gap.
+    let figures = on_redis(NEAR, [flood, single_attempts]).measure(4 * SECOND, 1)[1];
+    assert!(figures.turns >= 8, "{figures:?}");
+}
+
+#[test]
+fn gap_stays_whole_if_the_calls_can_afford_it() {
+    let limited = loops(4, 20 * MS, 100 * MS);
+    let [with_limit, without] = [limited, Group { wait: Wait::Unlimited, ..limited }]
+        .map(|group| on_redis(NEAR, [group]).measure(2 * SECOND, 1)[0].longest_wait);
+    assert_eq!(with_limit, without);
 }
 
 #[test]

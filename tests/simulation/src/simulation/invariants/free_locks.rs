@@ -17,8 +17,6 @@ use crate::simulation::scene::Scene;
 const MAX_SHORT_QUEUE: usize = 8;
 /// The longest round trip of a client without distances of its own.
 const NEAR_ROUND_TRIP: Duration = Duration::from_millis(6);
-/// The last poll of a call can come this long before its limit, apart from round trips.
-const LAST_POLL: Duration = Duration::from_millis(45);
 
 /// The periods in which no node had a key.
 #[derive(Default)]
@@ -103,12 +101,10 @@ fn may_be_overloaded(scene: &Scene, call: &Call, key: &LockName, time: Instant) 
 fn last_chance(scene: &Scene, call: &Call, request: &Request) -> Range<Instant> {
     let client = &scene.setting.clients[call.client];
     let round_trip = if client.distances.is_empty() { NEAR_ROUND_TRIP } else { MAX_ROUND_TRIP };
-    let is_notified = scene.setting.tells && client.wait_queue;
-    let needed = 5 * round_trip + if is_notified { Duration::ZERO } else { LAST_POLL };
 
     // The client's clock may be fast. A round that reaches the nodes at the last moment is too late.
     let end = scene.now.min(call.began + request.wait).saturating_sub(round_trip / 2);
-    end.saturating_sub(needed + request.wait / 200)..end
+    end.saturating_sub(5 * round_trip + request.wait / 200)..end
 }
 
 /// Whether another caller may have been ahead of this call at some time in the period.

@@ -254,7 +254,7 @@ fn slow_poller_asks_once_more_before_its_limit() {
         client.meets_for(Op::Watch, &Fault::refuse());
 
         let lock = retries.into_iter().fold(client.locks.lock("a"), Lock::retries).wait_at_most(150 * MS);
-        let release = world.sim.sleep(100 * MS).map(|()| drop(held));
+        let release = world.sim.sleep(135 * MS).map(|()| drop(held));
         let (result, ()) = world.within(SECOND, join(lock.acquire(), release));
         assert!(result.is_ok(), "{result:?}");
         assert_eq!(client.arrivals(Op::Acquire).len(), 2 * 3);
