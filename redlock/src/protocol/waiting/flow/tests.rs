@@ -144,6 +144,15 @@ fn shortest_timeout_bounds_the_queue() {
 }
 
 #[test]
+fn short_wait_limit_bounds_the_queue() {
+    let mut fixture = Fixture::new(1);
+    let budget = Budget { started: fixture.now, deadline: fixture.now.saturating_add(50 * MS), locks: 1 };
+    let envelope = Envelope::new(RequestKind::Query, TIMEOUT, fixture.now).within(Some(budget));
+    let _hasty = fixture.flow.try_send(0, &envelope, fixture.now);
+    assert!(fixture.saturate(MS, MS / 5) * (MS / 5) < 25 * MS);
+}
+
+#[test]
 fn short_timeout_leaves_a_distant_node_room_for_jitter() {
     let mut fixture = Fixture::new(1);
     fixture.saturate(90 * MS, Duration::ZERO);

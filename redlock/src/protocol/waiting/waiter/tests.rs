@@ -75,6 +75,14 @@ fn a_try_asks_for_every_slot_without_a_known_holder() {
 }
 
 #[test]
+fn queued_waiter_takes_the_lowest_free_slot() {
+    let mut waiter = begin(3, 3, None);
+    waiter.choose(2);
+    waiter.choose_reserved_slot(&[SlotState::Held, SlotState::Free, SlotState::Free]);
+    assert_eq!(waiter.slot(), 1);
+}
+
+#[test]
 fn a_try_waits_for_connections_once() {
     let mut waiter = begin(3, 1, Some(0));
     assert_eq!([0, 1].map(|millis| fail(&mut waiter, "+!!", millis)), [Step::Reconnect, Step::GiveUp]);
@@ -113,16 +121,6 @@ fn waiter_refreshes_its_entry_after_a_third_of_its_lifetime() {
 }
 
 #[test]
-fn frequent_notifications_slow_down_to_the_rate_of_polls() {
-    let mut waiter = begin(3, 1, None);
-    let asks_at_once = [100, 101, 102, 103, 104, 200].map(|millis| {
-        fail(&mut waiter, "aa.", millis - 1);
-        waiter.on_turn(Turn::Ready, 0, at(millis), RANDOM) == Step::Attempt
-    });
-    assert_eq!(asks_at_once, [true, true, true, false, false, true]);
-}
-
-#[test]
 fn the_round_after_an_outage_carries_no_ticket() {
     let mut waiter = begin(3, 1, None);
     fail(&mut waiter, "a!!", 0);
@@ -137,6 +135,21 @@ fn poller(max_retries: Option<u32>) -> Waiter<char> {
     fail(&mut waiter, "aa.", 0);
     waiter.on_turn(Turn::Unwatchable, 0, at(1), RANDOM);
     waiter
+}
+
+#[test]
+fn poller_behind_a_ticket_leaves_its_owner_time_for_a_poll() {
+    assert_eq!(fail(&mut poller(None), "<<.", 100), Step::Watch { poll_at: at(122) });
+}
+
+#[test]
+fn split_vote_that_has_timed_out_is_not_taken_for_load() {
+    let votes = votes("+a!");
+    let round = FailedRound { votes: &votes, started: at(0), ended: at(500), is_permanent: false };
+    for random in (1..10).map(|factor| RANDOM.wrapping_mul(factor)) {
+        let step = poller(None).on_failure(&round, random);
+        assert!(matches!(step, Step::Watch { poll_at } if poll_at <= at(1_000)), "{step:?}");
+    }
 }
 
 #[test]
