@@ -192,6 +192,19 @@ fn waiter_repeats_a_leave_that_has_failed() {
 }
 
 #[test]
+fn free_lock_sends_no_leave_to_a_hung_node() {
+    let world = World::new(3);
+    let client = world.client();
+    client.links[2].hang();
+
+    let guard = world.acquire(&client, "a", 10 * SECOND);
+    world.within(MS, guard.release()).unwrap();
+
+    // A leave would follow the timeout of the acquire, and take another 500 ms.
+    world.within(700 * MS, client.locks.shutdown(10 * SECOND));
+}
+
+#[test]
 fn a_try_gets_a_free_lock_whatever_the_queue() {
     let world = World::new(3);
     let _dead = stalled_waiters(&world, 1);
