@@ -57,6 +57,92 @@
 //! A loop leaves the lock free briefly every 1 to 6 s, because it cannot see whether others wait. Single attempts and
 //! calls with a wait limit of a few round trips leave no such gap. Neither does a process that holds further permits
 //! of the semaphore. A loop that holds more than 5,000 names at once may leave none either.
+//!
+//! # Map
+//! Each row is one mechanism: the problem that it solves, its code here or in `engine/`, and a test that fails without
+//! it. `./run-tests --all TEST` runs a test.
+//!
+//! | problem | function | test |
+//! |---|---|---|
+//! | **gaps and wait limits** | | |
+//! | Without a queue, a process hears of its own release first and would always win | `yielding::pause` | `process_without_time_for_any_gap_starves_nobody` |
+//! | With a queue, waiting for the confirmation of a release wastes a round trip | `LeaseGuard::release` | `tasks_that_meet_once_leave_no_gap` |
+//! | Permits need pauses more often than a lock does | `yielding::is_due` | `brief_holders_of_permits_keep_their_handovers` |
+//! | Busy tasks starve libraries that do not queue | `BusyLock::gap_end` | `foreign_poller_is_served_beside_a_busy_client` |
+//! | Without a queue, a loop starves other processes | `Streak::next_hold` | `worker_loop_lets_a_rival_in` |
+//! | A gap would outlast a wait limit | `Gap::shorten_for` | `gaps_end_in_time_for_the_wait_limit` |
+//! | A caller has less time than the head of its queue | `Place::inspect` | `gap_ends_in_time_for_a_caller_behind_the_head` |
+//! | Calls that fail anyway would close every gap | `Gap::shorten_for` | `overloaded_process_keeps_its_gaps`, `caller_that_would_fail_anyway_leaves_the_gap_alone` |
+//! | One long hold looks like an overload | `Handoff::begin_gap` | `one_long_hold_is_not_taken_for_an_overload` |
+//! | Tight limits would leave no gap at all | `Gap::earliest_end` | `process_without_time_for_any_gap_starves_nobody` |
+//! | A poller would sleep through its limit | `yielding::last_poll` | `slow_poller_asks_once_more_before_its_limit` |
+//! | **the wait queue** | | |
+//! | A process loses its rank when its first caller gives up | `Acquisition::arrival` | `task_keeps_its_rank_when_an_earlier_one_cancels` |
+//! | Leaving the queue costs a holder another request | `Acquisition::take_place_for_holder`, `QueueEntries::take_for_release` | `a_release_also_leaves_the_queue` |
+//! | A failed leave blocks others until the entry expires | `QueueEntries::on_leave_reply` | `waiter_repeats_a_leave_that_has_failed` |
+//! | A needless leave on a hung node delays a shutdown | `QueueEntries::on_reply` | `free_lock_sends_no_leave_to_a_hung_node` |
+//! | A waiter that reaches only a minority blocks it | `Waiter::record_failure` | `the_round_after_an_outage_carries_no_ticket` |
+//! | A waiter behind a full queue has no entry to watch | `Acquisition::await_queue_capacity` | `a_waiter_behind_a_full_queue_rarely_asks` |
+//! | Frequent notifications cost more than polls | `Backoff::throttle` | `notifications_are_throttled_to_the_rate_of_polling` |
+//! | **polling** | | |
+//! | Contenders keep splitting the votes | `Backoff::pause` | `split_votes_double_the_pause_and_holders_shrink_it` |
+//! | Polls add load during an outage | `Backoff::pause` | `outage_pauses_double_up_to_a_limit` |
+//! | Rounds are useless while no quorum is connected | `Waiter::sleep_without_quorum` | `waiter_without_a_connected_quorum_seldom_asks_the_last_node` |
+//! | A long interval oversleeps an expiry | `Backoff::max_pause_behind_holder` | `slow_poller_asks_when_the_keys_expire` |
+//! | Polls occupy a node that the holder needs | `Waiter::on_poll` | `polling_standbys_leave_the_spare_node_to_the_holder` |
+//! | Each release wakes all rivals at once | `Waiter::wait_without_turn`, `Waiter::on_notified` | `a_loser_polls_until_it_meets_one_holder_twice` |
+//! | Each call would have to discover those rivals again | `Waiter::expect_rivals` | `a_waiter_that_expects_rivals_polls_first` |
+//! | A crowd of pollers prevents a quorum | `Polling::is_crowded`, `Waiter::expect_crowd`, `Waiter::lengthen` | `stores_without_a_queue_get_no_worse` |
+//! | Waiters that have left the queue flood slow nodes, but the first must stay quick | `Waiter::next_poll_pause` | `waiters_without_notifications_get_no_worse` |
+//! | A hung node makes a round look slow | `Waiter::next_poll_pause` | `split_vote_that_has_timed_out_is_not_taken_for_load` |
+//! | A waiter without notifications starves | `Polling::is_starving` | `poller_behind_a_long_hold_takes_a_ticket_once_it_is_passed`, `poller_among_brief_holds_takes_a_ticket_after_a_second_except_for_its_last_attempt` |
+//! | Other pollers would pass that waiter's ticket | `Waiter::next_poll_pause` | `poller_behind_a_ticket_leaves_its_owner_time_for_a_poll` |
+//! | **limited attempts** | | |
+//! | Concurrent attempts repeat the same refused round | `Acquisition::join_tries`, `Try::refused` | `tries_share_refusals` |
+//! | A caller sleeps through its turn, or watches in vain | `Waiter::is_worth_watching` | `caller_with_slow_retries_takes_its_turn_at_once`, `retries_get_no_worse` |
+//! | Hundreds of retrying tasks take the holder's CPU time | `Waiter::slow_down_among` | `a_crowd_with_retries_skips_attempts_but_not_the_last` |
+//! | A dead waiter outlasts all retries | `Waiter::prolong_last_attempt` | `last_attempt_passes_the_queue_once_after_a_check` |
+//! | The caller's turn comes while it checks for that | `Waiter::on_last_turn` | `waiters_beside_retries_get_no_worse` |
+//! | A holder beside a dead node looks like a split vote | `Waiter::resolve_split`, `Waiter::on_late_replies` | `an_owner_that_outlasts_the_node_timeout_is_a_holder`, `a_late_reply_that_shows_a_holder_saves_the_next_round` |
+//! | A call's own stale keys look like a holder | `Acquisition::claim` | `own_stale_key_is_no_holder` |
+//! | **semaphores** | | |
+//! | The queue serves one waiter at a time while permits are idle | `Acquisition::take_spare` | `many_clients_use_most_permits` |
+//! | Callers that pass the queue take the slots of its waiters | `spare::reserved`, `Waiter::choose_reserved_slot` | `short_tenure_leaves_at_least_one_slot`, `queued_waiter_takes_the_lowest_free_slot` |
+//! | Moving up in the queue does not tell which slot is free | `Waiter::take_turn` | `waiter_for_a_permit_inspects_the_slots_after_it_has_moved_up` |
+//! | Inspecting a full semaphore finds nothing | `Acquisition::may_find_spare` | `permits_get_no_worse` |
+//! | Far from the nodes, an inspection is outdated when it arrives | `PermitUse::outdates_inspections` | `retries_get_no_worse` |
+//! | A slot that looks free but cannot be granted causes endless rounds | `Waiter::may_take_spare` | `waiters_are_quiet_beside_stale_keys_and_a_full_node` |
+//! | Loops collide on random slots | `Acquisition::return_to_own_slot` | `loops_on_enough_permits_seldom_inspect_them` |
+//! | Each local waiter would need a round trip of its own | `Acquisition::slots_for_followers` | `burst_of_tasks_gets_its_permits_in_two_round_trips` |
+//! | One undecided round holds up a batch | `Acquisition::run_batch` | `split_vote_beside_a_hung_node_holds_up_no_other_permit` |
+//! | A search for another permit delays a quicker handoff | `PermitUse::is_brief`, `Acquisition::may_find_spare` | `brief_holders_wait_for_a_handoff_instead_of_a_spare_permit`, `short_hold_counts_as_brief_if_inspections_are_costly` |
+//! | A pause is wasted if other permits are free | `Acquisition::may_skip_pause` | `permits_get_no_worse` |
+//! | **readers, and several names** | | |
+//! | All readers would wait on the nodes for one writer | `ReaderWindow::on_failure` | `one_reader_waits_for_a_writer` |
+//! | Readers flood a name that is full | `ReaderWindow::on_grant` | `refilled_entry_does_not_end_the_pause`, `each_grant_beyond_the_share_lets_one_more_reader_send` |
+//! | Each name would cost a round trip | `Pipeline::may_start` | `free_names_take_at_most_twice_as_long_as_concurrent_calls` |
+//! | Each busy name wastes the rounds for all later ones | `Pipeline::width` | `busy_names_cause_linear_work` |
+//! | **overload** | | |
+//! | The head of a long queue never has time for its round | `Acquisition::shed`, `Budget::is_too_late` | `flood_of_tasks_that_wake_late_keeps_the_lock_in_use` |
+//! | Calls without time for a round use up the capacity | `State::must_shed` | `excess_acquisitions_fail_as_overloaded` |
+//! | A refusal wastes the locks that a call already has | `Acquisition::rank_at_gate` | `tenfold_load_keeps_the_throughput` |
+//! | Waiters, queries and new calls starve each other | `Gate::take_next` | `waiters_and_free_locks_take_turns`, `queries_and_acquires_take_turns` |
+//! | **flow control** | | |
+//! | A backlog of releases blocks all calls | `Outbox::has_capacity` | `call_passes_all_releases_but_that_of_its_name` |
+//! | An unsent acquire is already released | `Outbox::remove_acquire` | `release_cancels_only_its_own_acquire` |
+//! | Releases would wait for a silent node | `Outbox::drop_releases` | `silent_node_fails_its_releases` |
+//! | A fast node dies, and a weak one has skipped its locks | `Flow::must_restore` | `locks_that_a_weak_node_has_skipped_survive_the_death_of_a_fast_one` |
+//! | A node without a vote seems to have capacity | `Flow::on_abstention` | `node_in_quarantine_causes_no_rounds_that_a_weak_one_would_skip` |
+//! | A shutdown would wait for a dead node | `Flow::dead_at` | `long_dead_node_delays_no_shutdown` |
+//! | A stall looks like an overload | `Window::is_gap` | `stall_is_no_overload` |
+//! | A distant node starts with too small a window | `window::first_size` | `only_a_distant_node_starts_with_a_large_window` |
+//! | An idle window is outdated | `Window::on_send` | `idle_window_starts_over` |
+//! | A node's backlog outlasts short wait limits | `Window::on_send` | `short_wait_limit_bounds_the_queue` |
+//! | One short timeout closes the window of a distant node | `Window::timeout` | `short_timeout_leaves_a_distant_node_room_for_jitter` |
+//! | Cheap releases widen the window too much | `Window::on_reply` | `releases_widen_the_window_half_as_much` |
+//! | A longer route looks like a backlog | `Window::advance_drain`, `Window::follow_distance` | `distance_does_not_shrink_the_window`, `lone_requests_show_a_route_that_has_slowly_become_longer` |
+//! | Jitter looks like a backlog | `Window::follow_peak` | `fast_reply_leaves_the_peak` |
+//! | A silent node may have a backlog of any length | `Window::on_silence` | `silence_halves_the_window` |
 
 mod absences;
 pub(super) mod backoff;

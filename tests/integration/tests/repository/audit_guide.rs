@@ -1,4 +1,5 @@
 //! The audit guide names only code that exists, and every switch. The README states its size.
+//! The map of waiting has the same form.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -38,9 +39,13 @@ fn size(paths: &[String]) -> [usize; 2] {
     [all.iter().map(lines).sum(), all.len()]
 }
 
-/// The names in backticks in the columns with this heading.
+/// The names in backticks in the audit guide's columns with this heading.
 fn column(heading: &str) -> Vec<String> {
-    let guide = source(&path("redlock/src/protocol/safety.rs"));
+    column_in("redlock/src/protocol/safety.rs", heading)
+}
+
+fn column_in(file: &str, heading: &str) -> Vec<String> {
+    let guide = source(&path(file));
     let (mut index, mut names) = (None, Vec::new());
     for line in guide.lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
@@ -78,13 +83,31 @@ fn steps_of_the_algorithm_link_to_functions() {
         lines.flat_map(markdown::code).filter_map(|name| name.split_once("::")).collect();
     assert!(links.len() >= 9, "{links:?}");
 
-    let sources: Vec<_> = files(&path("redlock/src")).iter().map(|file| source(file)).collect();
-    for (scope, function) in links {
-        let defines_it = |text: &String| {
-            let has_scope = text.contains(&format!("impl {scope} ")) || text.contains(&format!("> {scope}<"));
+    assert_library_defines(links);
+}
+
+/// Each function belongs to a type or a module.
+fn assert_library_defines<'a>(functions: impl IntoIterator<Item = (&'a str, &'a str)>) {
+    let sources: Vec<_> = files(&path("redlock/src")).into_iter().map(|file| (source(&file), file)).collect();
+    for (scope, function) in functions {
+        let headers = [format!("impl {scope} "), format!("impl {scope}<"), format!("> {scope}<")];
+        let defines_it = |(text, file): &(String, PathBuf)| {
+            let has_scope =
+                headers.iter().any(|header| text.contains(header)) || file.ends_with(format!("{scope}.rs"));
             has_scope && text.contains(&format!("fn {function}("))
         };
         assert!(sources.iter().any(defines_it), "{scope}::{function}");
+    }
+}
+
+#[test]
+fn map_of_waiting_names_only_code_that_exists() {
+    const MAP: &str = "redlock/src/protocol/waiting.rs";
+    assert_library_defines(column_in(MAP, "function").iter().map(|name| name.split_once("::").unwrap()));
+
+    let tests = source(&path("redlock/src/protocol")) + &source(&path("tests/simulation/tests"));
+    for name in column_in(MAP, "test") {
+        assert!(tests.contains(&format!("fn {name}(")), "{name}");
     }
 }
 
