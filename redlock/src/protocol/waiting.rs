@@ -109,6 +109,7 @@
 //! | The queue serves one waiter at a time while permits are idle | `Acquisition::take_spare` | `many_clients_use_most_permits` |
 //! | Callers that pass the queue take the slots of its waiters | `spare::reserved`, `Waiter::choose_reserved_slot` | `short_tenure_leaves_at_least_one_slot`, `queued_waiter_takes_the_lowest_free_slot` |
 //! | Moving up in the queue does not tell which slot is free | `Waiter::take_turn` | `waiter_for_a_permit_inspects_the_slots_after_it_has_moved_up` |
+//! | A turn that comes during an inspection would need a second one | `Waiter::on_turn_for_free_slot` | `permits_get_no_worse` |
 //! | Inspecting a full semaphore finds nothing | `Acquisition::may_find_spare` | `permits_get_no_worse` |
 //! | Far from the nodes, an inspection is outdated when it arrives | `PermitUse::outdates_inspections` | `retries_get_no_worse` |
 //! | A slot that looks free but cannot be granted causes endless rounds | `Waiter::may_take_spare` | `waiters_are_quiet_beside_stale_keys_and_a_full_node` |
