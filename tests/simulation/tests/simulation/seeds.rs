@@ -48,7 +48,7 @@ fn reconnects_keep_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["Reconnects"]);
     let mut seen = BTreeSet::new();
     let mut bad = Vec::new();
-    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(3) as usize) {
+    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(5) as usize) {
         let run = simulation::run(seed, Protections::default());
         seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
         bad.extend(run.outcome.complaint());
