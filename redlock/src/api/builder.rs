@@ -341,8 +341,9 @@ impl LocksBuilder {
     /// keep waiting for a lock with a wait queue, the process leaves that lock free about every 1.75 s (less
     /// often on distant nodes), for this interval plus two round trips and at most 250 ms. A longer interval
     /// therefore lowers throughput: at 200 ms the gaps take about a tenth of the time, or a sixth with holds
-    /// of 1 s. A gap ends early if a waiting call would otherwise miss its limit, unless the process gets more
-    /// calls than the lock can serve. It always lasts about two round trips, so that others are not starved.
+    /// of 1 s. A gap ends early if recent holds suggest that a waiting call would miss its limit, unless the
+    /// process gets more calls than the lock can serve. It always lasts at least about two round trips, so that
+    /// others are not starved.
     ///
     /// **Keep the interval short if Redis cannot notify this client**, for example without the permission
     /// `+client|tracking`. Beside a process that keeps the lock busy, such a waiter may need about 50
