@@ -18,9 +18,11 @@ use super::connect::{Target, grants_session, targets};
 use super::four_letter_words::{Backlog, Load, load};
 use super::session::Session;
 use super::state::ZooKeeperState;
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::silence::{self, Ttls};
 use crate::backend::common::task::{sleep, within};
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::id::Ttl;
 use crate::node::{Cause, NodeErrorKind};
@@ -31,7 +33,7 @@ const HEAD_START: Duration = Duration::from_millis(400);
 const MAX_FLUSHES: u32 = 2;
 /// How long our own reply may trail a session at another member. One flush can complete both.
 const REPLY_GRACE: Duration = Duration::from_millis(250);
-/// The pause after a trial session that has shown the whole ensemble to be slow.
+/// The pause after a search or a trial session that has shown the whole ensemble to be slow.
 const TRIAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// A report of a backlog that has not advanced.
@@ -42,15 +44,12 @@ struct Stall {
     replies: u64,
 }
 
-impl Stall {
-    /// Whether a member with this load seems unaffected. An unused member of a slow ensemble does too.
-    fn spares(self, other: Load) -> bool {
-        match other {
-            Load::Idle => true,
-            Load::Busy(backlog) => backlog.zxid > self.zxid,
-            _ => false,
-        }
-    }
+/// The result of asking other members about a stall.
+enum Search {
+    /// This member seems unaffected. An unused member of a slow ensemble does too.
+    Spared(Target),
+    MajorityStalls,
+    Inconclusive,
 }
 
 /// Completes when the node should leave the session. `resolved` has the addresses of its member's name.
@@ -107,9 +106,13 @@ async fn until_cut_off(
             continue;
         }
 
-        let search = find_other(shared, session, |load| stall.spares(load));
-        let Some(Some(other)) = within(env, shared.config.access.connect_timeout, search).await else {
-            continue;
+        let other = match find_spared(shared, session, stall).await {
+            Search::Spared(other) => other,
+            Search::Inconclusive => continue,
+            Search::MajorityStalls => {
+                sleep(env, TRIAL_PAUSE).await;
+                continue;
+            }
         };
         if has_ended() {
             continue;
@@ -130,6 +133,39 @@ async fn until_cut_off(
     pending().await
 }
 
+/// Asks the other members one at a time, and no more of them than needed, because the whole ensemble may be struggling.
+async fn find_spared(shared: &ZooKeeperState, session: &Session, stall: Stall) -> Search {
+    let env = &*shared.env;
+    let timeout = shared.config.access.connect_timeout / 3;
+
+    let lookups =
+        shared.config.members.iter().map(|member| within(env, timeout, others(shared, session, member)));
+    let others: Vec<Target> = join_all(lookups).await.into_iter().flatten().flatten().collect();
+    let members = others.len() + 1;
+
+    let mut stalled = 1;
+    for other in others {
+        match within(env, timeout, load(&shared.dialer, &other)).await {
+            Some(Load::Busy(backlog)) if backlog.zxid <= stall.zxid => stalled += 1,
+            Some(Load::Busy(_) | Load::Idle) => return Search::Spared(other),
+            _ => continue,
+        }
+
+        if stalled > members / 2 {
+            return Search::MajorityStalls;
+        }
+    }
+    Search::Inconclusive
+}
+
+/// The addresses of a member, without that of the session.
+async fn others(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -> Vec<Target> {
+    let resolved = shared.dialer.resolve(member).await.unwrap_or_default();
+    let mut others = targets(shared, member, &resolved);
+    others.retain(|target| *target != session.target);
+    others
+}
+
 /// Whether a new session would be served sooner. The caller repeats a test that hangs less often than one that fails.
 async fn is_overtaken(
     shared: &ZooKeeperState,
@@ -146,7 +182,7 @@ async fn is_overtaken(
         None => tokio::select! {
             biased;
             own = own => own,
-            Some(_) = find_other(shared, session, Load::is_serving) => {
+            true = is_any_other(shared, session, Load::is_serving) => {
                 shared.attempts.note_silent(&session.target);
                 return true;
             }
@@ -169,7 +205,7 @@ async fn is_overtaken(
         }
         // A slow server at its connection limit looks like this too. So only an idle member is a reason to leave.
         Load::Unknown | Load::Silent => {
-            if find_other(shared, session, |load| load == Load::Idle).await.is_some() {
+            if is_any_other(shared, session, |load| load == Load::Idle).await {
                 return true;
             }
             pause.await;
@@ -178,31 +214,22 @@ async fn is_overtaken(
     }
 }
 
-/// The first address other than the session's that reports such a load.
-async fn find_other(
-    shared: &ZooKeeperState,
-    session: &Session,
-    is_wanted: impl Fn(Load) -> bool,
-) -> Option<Target> {
-    let mut lookups = FuturesUnordered::new();
-    for member in &shared.config.members {
-        lookups.push(async move {
-            let resolved = shared.dialer.resolve(member).await.unwrap_or_default();
-            targets(shared, member, &resolved)
-        });
-    }
+/// Whether any address but that of the session reports such a load.
+async fn is_any_other(shared: &ZooKeeperState, session: &Session, is_wanted: fn(Load) -> bool) -> bool {
+    let mut lookups: FuturesUnordered<_> =
+        shared.config.members.iter().map(|member| others(shared, session, member)).collect();
 
     let mut loads = FuturesUnordered::new();
     loop {
         tokio::select! {
             biased;
-            Some((load, target)) = loads.next() => if is_wanted(load) { return Some(target) },
+            Some(load) = loads.next() => if is_wanted(load) { return true },
             Some(targets) = lookups.next() => {
-                for target in targets.into_iter().filter(|target| *target != session.target) {
-                    loads.push(async move { (load(&shared.dialer, &target).await, target) });
+                for target in targets {
+                    loads.push(async move { load(&shared.dialer, &target).await });
                 }
             }
-            else => return None,
+            else => return false,
         }
     }
 }

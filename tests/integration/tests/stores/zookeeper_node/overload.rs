@@ -113,6 +113,7 @@ fn struggling_server_gets_no_further_sessions() {
     thread::scope(|scope| {
         scope.spawn(|| slow_disk_keeps_its_session(&server));
         scope.spawn(|| slow_ensemble_gets_one_trial_session(&server));
+        scope.spawn(|| busy_slow_ensemble_gets_one_extra_probe(&server));
         scope.spawn(|| slow_start_takes_one_session(&server));
         scope.spawn(|| frozen_server_collects_one_request(&server));
         scope.spawn(|| start_outlasts_a_full_server(&server));
@@ -205,6 +206,21 @@ fn slow_ensemble_gets_one_trial_session(server: &ZooKeeperEnsemble) {
         members[0].network.proxy(0, 0).mend();
     });
     assert!(requests() <= before + 1);
+}
+
+fn busy_slow_ensemble_gets_one_extra_probe(server: &ZooKeeperEnsemble) {
+    let (members, node) = connect_to_first(server);
+    let probes = || members[1..].iter().map(|member| member.state().probes).sum::<usize>();
+    counter(acquire(&node, "busy", 1, 50_000));
+
+    members.iter().rev().for_each(|member| member.set(Condition::SlowDisk));
+    let before = probes();
+    thread::scope(|scope| {
+        scope.spawn(|| assert!(is_granted(&extend(&node, "busy", 1, 50_000))));
+        members[0].await_probes(2);
+        members[0].network.proxy(0, 0).mend();
+    });
+    assert!(probes() <= before + 1);
 }
 
 #[test]
