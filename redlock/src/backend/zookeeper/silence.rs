@@ -141,7 +141,9 @@ async fn find_spared(shared: &ZooKeeperState, session: &Session, stall: Stall) -
     let lookups =
         shared.config.members.iter().map(|member| within(env, timeout, others(shared, session, member)));
     let others: Vec<Target> = join_all(lookups).await.into_iter().flatten().flatten().collect();
-    let members = others.len() + 1;
+
+    // A name can have several addresses, or none while DNS is down.
+    let members = (others.len() + 1).max(shared.config.members.len());
 
     let mut stalled = 1;
     for other in others {
