@@ -3,8 +3,8 @@
 //! A file may be missing or half written while it is replaced, or its mount may hang. Its last valid content is used
 //! then, and a later attempt reads it again.
 
-use std::sync::Arc;
 #[cfg(feature = "_tls")]
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
