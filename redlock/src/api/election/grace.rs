@@ -15,6 +15,7 @@ impl Grace {
     pub(super) fn length(self) -> Duration {
         match self {
             Self::Chosen(length) => length,
+            // This allows a last write, and is well within the usual timeout of a shutdown.
             Self::Default => Duration::from_secs(1),
         }
     }
