@@ -7,12 +7,14 @@ use std::net::SocketAddr;
 
 use super::{MAX_SHARED_AGE, Name};
 use crate::backend::common::dial::{Dialer, no_contact};
+#[cfg(any(feature = "redis", feature = "memcached"))]
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::env::lock;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+use crate::id::Incarnation;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
-#[cfg(any(feature = "redis", feature = "memcached"))]
-use crate::{backend::common::endpoint::Endpoint, id::Incarnation};
 
 impl Name {
     /// Returns the answer that has just ruled out an address, once. A second slow lookup could cost holders their locks.
