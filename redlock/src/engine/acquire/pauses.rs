@@ -79,8 +79,7 @@ impl Acquisition<'_> {
     pub(super) fn within_limit(&self, poll_at: Instant) -> Instant {
         let Some(deadline) = self.request.deadline else { return poll_at };
 
-        let last_chance = yielding::last_poll(deadline, self.waiter.last_round());
-        if self.env().now() < last_chance { poll_at.min(last_chance) } else { poll_at }
+        yielding::last_poll(poll_at, deadline, self.waiter.last_round(), self.env().now())
     }
 
     /// Waits until the nodes report a free slot, this process releases one, or it is time to poll.

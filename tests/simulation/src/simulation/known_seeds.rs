@@ -57,7 +57,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("never_shorten", 39),
     ("fence_clamp", 624),
     ("clock_guard", 549),
-    ("own_clock", 1149),
+    ("own_clock", 2724),
     ("fence_extend", 1144),
     ("restore", 34),
     ("fence_floor", 644),
