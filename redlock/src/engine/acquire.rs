@@ -44,7 +44,7 @@ mod place;
 mod request;
 mod retries;
 mod round;
-pub(crate) mod sequence;
+pub(crate) mod start_over;
 mod turn;
 mod watching;
 

@@ -104,7 +104,7 @@
 //! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/fleet/roster.rs`, `engine/fleet/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | | |
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
-//! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
+//! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | | |
 //! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |

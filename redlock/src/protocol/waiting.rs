@@ -80,7 +80,7 @@
 //! | A process loses its rank when its first caller gives up | `Acquisition::arrival` | `task_keeps_its_rank_when_an_earlier_one_cancels` |
 //! | Leaving the queue costs a holder another request | `Acquisition::take_place_for_holder`, `QueueEntries::take_for_release` | `a_release_also_leaves_the_queue` |
 //! | A failed leave blocks others until the entry expires | `QueueEntries::on_leave_reply` | `waiter_repeats_a_leave_that_has_failed` |
-//! | A needless leave on a hung node delays a shutdown | `QueueEntries::on_reply` | `free_lock_sends_no_leave_to_a_hung_node` |
+//! | A needless leave on a hung node delays a shutdown | `State::may_have_entered` | `free_lock_sends_no_leave_to_a_hung_node` |
 //! | A waiter that reaches only a minority blocks it | `Waiter::record_failure` | `the_round_after_an_outage_carries_no_ticket` |
 //! | A waiter behind a full queue has no entry to watch | `Acquisition::await_queue_capacity` | `a_waiter_behind_a_full_queue_rarely_asks` |
 //! | Frequent notifications cost more than polls | `Backoff::throttle` | `notifications_are_throttled_to_the_rate_of_polling` |
@@ -108,7 +108,7 @@
 //! | **semaphores** | | |
 //! | The queue serves one waiter at a time while permits are idle | `Acquisition::take_spare` | `many_clients_use_most_permits` |
 //! | Callers that pass the queue take the slots of its waiters | `spare::reserved`, `Waiter::choose_reserved_slot` | `short_tenure_leaves_at_least_one_slot`, `queued_waiter_takes_the_lowest_free_slot` |
-//! | Moving up in the queue does not tell which slot is free | `Waiter::take_turn` | `waiter_for_a_permit_inspects_the_slots_after_it_has_moved_up` |
+//! | Moving up in the queue does not tell which slot is free | `Waiter::on_turn` | `waiter_for_a_permit_inspects_the_slots_after_it_has_moved_up` |
 //! | A turn that comes during an inspection would need a second one | `Waiter::on_turn_for_free_slot` | `permits_get_no_worse` |
 //! | Inspecting a full semaphore finds nothing | `Acquisition::may_find_spare` | `permits_get_no_worse` |
 //! | Far from the nodes, an inspection is outdated when it arrives | `PermitUse::outdates_inspections` | `retries_get_no_worse` |

@@ -9,6 +9,7 @@ use super::ordered::Ordered;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::acquire::pipeline::acquire_pipelined;
+use crate::engine::acquire::start_over::until_all_held;
 use crate::engine::hold::error::ExtendError;
 use crate::id::{Instant, LockName};
 
@@ -194,12 +195,15 @@ pub(super) fn acquire_in_order<'a>(
     Box::pin(async move {
         let Some(first) = locks.first() else { return Ok(Vec::new()) };
         let began = first.now()?;
-        let ordered = Ordered::new(locks, wait);
+        let ordered = &Ordered::new(locks, wait);
 
         // A loss does not abort a wait, so that its limit is reached.
-        let guards =
-            acquire_pipelined(&ordered, |guards, attempts| restart_or_repeat(locks, guards, began, attempts))
-                .await?;
+        let attempt = |attempts| async move {
+            let guards = acquire_pipelined(ordered).await?;
+            restart_or_repeat(locks, guards, began, attempts).await
+        };
+
+        let guards = until_all_held(attempt).await?;
         if locks.iter().any(|lock| lock.once_per.is_some()) {
             return Lock::start_periods(locks, guards).await;
         }

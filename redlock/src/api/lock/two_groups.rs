@@ -2,9 +2,7 @@
 //!
 //! Such a lock is never handed over, because its token was raised above its span.
 
-use std::sync::Arc;
-
-use futures::future::{BoxFuture, FutureExt as _, pending};
+use futures::future::{BoxFuture, pending};
 
 use super::Lock;
 use super::failure::Rivals;
@@ -12,7 +10,7 @@ use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::acquire::Position;
-use crate::engine::acquire::sequence::acquire_sequence;
+use crate::engine::acquire::start_over::until_all_held;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::lease::LockState;
 use crate::env::Env;
@@ -42,42 +40,39 @@ impl Lock {
             second.validate()?;
             let is_limited = deadline.is_some() || self.max_retries.is_some();
             let name = &name;
+            let env = &*core.driver.env;
 
             // Both groups share one wait limit, even if the locks of the call do not.
             let own_rivals = Rivals::default();
             let rivals = siblings.rivals.unwrap_or(&own_rivals);
+            let in_group = move |group| {
+                let position = position_of_group(siblings.position, group);
+                Siblings { position, rivals: Some(rivals), ..siblings }
+            };
 
-            let result = acquire_sequence(
-                2,
-                |held: &[LockGuard]| {
-                    let lock = if held.is_empty() { self } else { second };
-                    let position = position_of_group(siblings.position, held.len());
-                    lock.acquire_here(
-                        started,
-                        deadline,
-                        Siblings { position, rivals: Some(rivals), ..siblings },
-                    )
-                },
-                |held| loss_of_first(held, deadline, Arc::clone(&core.driver.env)),
-                |guards, attempts| self.join_or_repeat(guards, name, started, attempts, is_limited),
-            )
-            .await;
+            let attempt = |attempts| async move {
+                let here = self.acquire_here(started, deadline, in_group(0)).await?;
+                let there = tokio::select! {
+                    biased;
+                    there = second.acquire_here(started, deadline, in_group(1)) => there?,
+                    () = loss_before(deadline, &here, env) => return Ok(None),
+                };
+                self.join_or_repeat([here, there], name, started, attempts, is_limited).await
+            };
 
-            result.map_err(|error| rivals.explain(error))
+            until_all_held(attempt).await.map_err(|error| rivals.explain(error))
         })
     }
 
     /// Combines the guards of both groups. `None` if both must be acquired again.
     async fn join_or_repeat(
         &self,
-        guards: Vec<LockGuard>,
+        [here, there]: [LockGuard; 2],
         name: &LockName,
         started: Instant,
         attempts: u32,
         is_limited: bool,
     ) -> Result<Option<LockGuard>, AcquireError> {
-        let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
-
         match join(here, there).await {
             Ok(guard) => Ok(Some(guard)),
             Err(ExtendError::Failed { nodes, .. }) if is_limited => {
@@ -124,15 +119,12 @@ fn position_of_group(lock: Position, group: usize) -> Position {
     Position { earlier: lock.earlier + group, later: lock.later + 1 - group }
 }
 
-/// Completes if the first guard is lost before the deadline. A later start would only delay the error.
-fn loss_of_first(guards: &[LockGuard], deadline: Option<Instant>, env: Arc<dyn Env>) -> BoxFuture<'_, ()> {
-    let Some(first) = guards.first() else { return pending().boxed() };
-    Box::pin(async move {
-        first.lost().await;
-        if deadline.is_some_and(|deadline| env.now() >= deadline) {
-            pending::<()>().await;
-        }
-    })
+/// Completes if the guard is lost before the deadline. Starting over later would only delay the error.
+async fn loss_before(deadline: Option<Instant>, guard: &LockGuard, env: &dyn Env) {
+    guard.lost().await;
+    if deadline.is_some_and(|deadline| env.now() >= deadline) {
+        pending::<()>().await;
+    }
 }
 
 /// Combines two guards into one, with one fencing token that a quorum of each group stores. Both must still

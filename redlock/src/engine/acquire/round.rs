@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::permits::Batch;
 use super::{Acquired, Acquisition, NotAcquired, StepResult};
+use crate::compact::boxed;
 use crate::engine::dispatch::Reservation;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
@@ -65,7 +66,7 @@ impl<'a> Acquisition<'a> {
         if claim.queue.is_some() && self.request.permits.len() > 1 {
             let slots = self.slots_for_followers();
             if !slots.is_empty() {
-                return match self.request_slots(claim, slots).await? {
+                return match boxed(self.run_batch(claim, slots)).await? {
                     Batch::Offered => Ok(StepResult::Next(Step::Attempt)),
                     Batch::Failed(failure) => self.on_own_failure(failure, shared).map(StepResult::Next),
                 };

@@ -78,13 +78,18 @@ impl Watching {
         let mut poll_timer = env.sleep_until(poll_at);
 
         std::future::poll_fn(|context| {
-            let counts = self.poll_nodes(context);
+            for node in &mut self.nodes {
+                node.poll(context);
+            }
+
+            let free = self.nodes.iter().filter(|node| matches!(node, WatchState::Free)).count();
             let quorum = self.driver.quorum.size();
-            if counts.free >= quorum {
+            if free >= quorum {
                 return Poll::Ready(true);
             }
 
-            let quorum_can_notify = counts.free + counts.watched >= quorum;
+            let watched = self.nodes.iter().filter(|node| matches!(node, WatchState::Watched(_))).count();
+            let quorum_can_notify = free + watched >= quorum;
             let timer = if quorum_can_notify { &mut fallback_timer } else { &mut poll_timer };
             timer.poll_unpin(context).map(|()| false)
         })
@@ -103,25 +108,6 @@ impl Watching {
             }
         }
     }
-
-    fn poll_nodes(&mut self, context: &mut Context<'_>) -> WatchCounts {
-        let mut counts = WatchCounts { free: 0, watched: 0 };
-        for node in &mut self.nodes {
-            node.poll(context);
-            match node {
-                WatchState::Free => counts.free += 1,
-                WatchState::Watched(_) => counts.watched += 1,
-                WatchState::Arming(_) | WatchState::Silent => {}
-            }
-        }
-        counts
-    }
-}
-
-/// The number of nodes in each state.
-struct WatchCounts {
-    free: usize,
-    watched: usize,
 }
 
 impl WatchState {

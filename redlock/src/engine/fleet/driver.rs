@@ -219,7 +219,7 @@ impl Driver {
         self.health.as_ref().map_or(0, NodeHealth::total_losses)
     }
 
-    pub(super) fn renewal(&self) -> Option<Arc<Renewal>> {
+    pub(crate) fn renewal(&self) -> Option<Arc<Renewal>> {
         self.renewal.get()?.upgrade()
     }
 

@@ -12,7 +12,7 @@ mod tokens;
 mod vote_log;
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -110,8 +110,7 @@ impl Lease {
 
     /// Whether a shutdown has returned, and so has ended all renewals.
     pub(crate) fn is_renewal_frozen(&self) -> bool {
-        let renewal = self.driver.renewal.get().and_then(Weak::upgrade);
-        renewal.is_some_and(|renewal| renewal.is_frozen())
+        self.driver.renewal().is_some_and(|renewal| renewal.is_frozen())
     }
 
     /// The ticket that the acquire carried.

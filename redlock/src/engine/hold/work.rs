@@ -4,7 +4,7 @@
 //! renewed, and the last token ends the hold in the guard's place.
 
 use std::panic::Location;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 
 use slab::Slab;
 
@@ -56,7 +56,7 @@ impl Drop for Work {
 
         // This precedes the release, which lets a shutdown return its report.
         if matches!(self.hold.state(), LockState::Lost(_))
-            && let Some(renewal) = self.hold.lease.driver.renewal.get().and_then(Weak::upgrade)
+            && let Some(renewal) = self.hold.lease.driver.renewal()
         {
             renewal.count_ended_overrun();
         }

@@ -150,10 +150,7 @@ impl<T> Flow<T> {
         envelope: Envelope,
         request: T,
     ) -> Departures<T> {
-        match self.nodes[node].outbox.push(name, envelope, request) {
-            Some([acquire, release]) => vec![(acquire, None), (release, None)],
-            None => Vec::new(),
-        }
+        self.nodes[node].outbox.push(name, envelope, request)
     }
 
     /// Takes the requests that have expired, and those that have capacity now.

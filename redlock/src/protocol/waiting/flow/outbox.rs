@@ -193,13 +193,13 @@ impl<T> Outbox<T> {
     }
 
     /// Stores a request. A release and its unsent acquire cancel each other, and are returned.
-    pub(super) fn push(&mut self, name: &LockName, envelope: Envelope, request: T) -> Option<[T; 2]> {
+    pub(super) fn push(&mut self, name: &LockName, envelope: Envelope, request: T) -> Departures<T> {
         self.serial += 1;
 
         if let RequestKind::Release(owner) = envelope.kind {
             let cancelled = self.remove_acquire(name, owner);
             if let Some(acquire) = cancelled {
-                return Some([acquire.request, request]);
+                return vec![(acquire.request, None), (request, None)];
             }
         }
 
@@ -211,7 +211,7 @@ impl<T> Outbox<T> {
         let key = (envelope.expires_at, self.serial);
         let unsent = Unsent { name: name.clone(), envelope, request };
         self.unsent[envelope.kind.class() as usize].insert(key, unsent);
-        None
+        Vec::new()
     }
 
     /// Takes out this owner's acquire, if that is still unsent.
