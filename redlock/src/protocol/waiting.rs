@@ -75,7 +75,7 @@
 //! | Calls that fail anyway would close every gap | `Gap::shorten_for` | `overloaded_process_keeps_its_gaps`, `caller_that_would_fail_anyway_leaves_the_gap_alone` |
 //! | One long hold looks like an overload | `Handoff::begin_gap` | `one_long_hold_is_not_taken_for_an_overload` |
 //! | Tight limits would leave no gap at all | `Gap::earliest_end` | `process_without_time_for_any_gap_starves_nobody` |
-//! | A poller would sleep through its limit | `yielding::last_poll` | `slow_poller_asks_once_more_before_its_limit` |
+//! | A poller would sleep through its limit | `yielding::last_poll` | `slow_poller_asks_once_more_before_its_limit`, `reader_of_a_full_name_asks_once_more_before_its_limit` |
 //! | **the wait queue** | | |
 //! | A process loses its rank when its first caller gives up | `Acquisition::arrival` | `task_keeps_its_rank_when_an_earlier_one_cancels` |
 //! | Leaving the queue costs a holder another request | `Acquisition::take_place_for_holder`, `QueueEntries::take_for_release` | `a_release_also_leaves_the_queue` |

@@ -79,7 +79,9 @@ impl Acquisition<'_> {
     pub(super) fn within_limit(&self, poll_at: Instant) -> Instant {
         let Some(deadline) = self.request.deadline else { return poll_at };
 
-        yielding::last_poll(poll_at, deadline, self.waiter.last_round(), self.env().now())
+        // A reader can inherit a pause before it has made a round of its own.
+        let round_trip = self.waiter.last_round().max(self.client.driver.dispatcher.typical_round());
+        yielding::last_poll(poll_at, deadline, round_trip, self.env().now())
     }
 
     /// Waits until the nodes report a free slot, this process releases one, or it is time to poll.

@@ -85,6 +85,27 @@ fn a_reader_beyond_the_limit_waits_for_room() {
 }
 
 #[test]
+fn reader_of_a_full_name_asks_once_more_before_its_limit() {
+    let world = World::new(1);
+    let holder = world.client();
+    let guards: Vec<_> = (0..ReaderEntry::MAX_PER_NAME).map(|_| read(&world, &holder, 20 * SECOND)).collect();
+    let client = world.start(world.equal_links(10), |it| it.acquire_interval(HOUR).build());
+
+    // The second reader inherits the pause of the first.
+    let call = async |arrival: u32| {
+        world.sim.sleep(arrival * MS).await;
+        reader(&client).wait_at_most(200 * MS).acquire().await.is_ok()
+    };
+    let make_room = async {
+        world.sim.sleep(220 * MS).await;
+        drop(guards);
+    };
+
+    let (results, ()) = world.within(SECOND, join(join(call(0), call(100)), make_room));
+    assert_eq!(results, (false, true));
+}
+
+#[test]
 fn name_in_both_modes_is_acquired_exclusively() {
     let world = World::new(3);
     let client = world.client();
