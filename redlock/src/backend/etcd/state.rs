@@ -222,6 +222,7 @@ impl EtcdState {
         // The quarantine comes first, because the new position hides the loss from other requests.
         if self.timeline().record(at_request, position, has_written) {
             self.quarantine.begin();
+            self.ensemble.transport.dialer.on_lost_data();
             self.forget_counter_lease();
         }
         lock(&self.timeline).record(at_request, position, has_written);

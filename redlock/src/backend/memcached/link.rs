@@ -219,9 +219,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
         return Err(Failure::new(NodeErrorKind::Unsupported, detail).into());
     }
 
-    if !shard.config.is_guarded() {
-        shard.dialer.verify_process(&shard.server, attempt.peer, incarnation_of(process)).await?;
-    }
+    shard.dialer.verify_process(&shard.server, attempt.peer, incarnation_of(process)).await?;
     require_one_server(shard, process)?;
     update_clock(shard, attempt, process, shown, &exchange)?;
     let (marker, id) =

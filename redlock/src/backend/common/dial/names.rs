@@ -56,9 +56,11 @@ struct Name {
     unconfirmed: Vec<SocketAddr>,
     /// Turns the fallback off until a server has accepted the client.
     suspects_takeover: bool,
+    /// Whether the store has shown a loss of data since the latest answer with addresses.
+    has_lost_data: bool,
     /// When an answer has ruled out the address of an attempt. The next attempt uses that answer.
     corrected_at: Option<Instant>,
-    /// The server process of the latest connection without the restart guard.
+    /// The server process of the latest connection.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     process: Option<Incarnation>,
 }
@@ -99,7 +101,10 @@ impl Name {
         }
 
         match result {
-            Ok(addresses) => self.addresses.clone_from(addresses),
+            Ok(addresses) => {
+                self.addresses.clone_from(addresses);
+                self.has_lost_data = false;
+            }
             Err(error) if is_temporary(error) => return,
             Err(_) => self.addresses.clear(),
         }

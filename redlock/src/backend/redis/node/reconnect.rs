@@ -105,9 +105,7 @@ async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connect
     };
     let session =
         handshake.await.map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
-    if !config.restart_guard {
-        verify_process(state, &session).await?;
-    }
+    verify_process(state, &session).await?;
 
     if credentials.is_some() {
         guard.connection.on_login();

@@ -74,11 +74,15 @@ fn sentinel_is_still_asked_for_its_master() {
     }
 }
 
+fn is_without_fallback(error: &NodeError) -> bool {
+    error.detail.contains("no answer from DNS") && !error.detail.contains("last known address")
+}
+
 fn await_end_of_fallback(node: &Arc<dyn Node>) {
     eventually("the fallback is off", || {
         let error = probe(node).unwrap_err();
         assert!(error.kind.is_transient(), "{error}");
-        error.detail.contains("no answer from DNS") && !error.detail.contains("last known address")
+        is_without_fallback(&error)
     });
 }
 
@@ -97,21 +101,54 @@ fn assert_waits_for_dns(builder: LocksBuilder, address: &str, replace: impl FnOn
 }
 
 #[test]
-fn unguarded_client_uses_a_new_redis_only_after_dns_has_answered() {
-    let server = RedisServer::start().unwrap();
-    let builder = client("redis://node.test");
+fn new_redis_is_used_only_after_dns_has_answered() {
+    for is_guarded in [false, true] {
+        let server = RedisServer::start().unwrap();
+        let builder = client("redis://node.test").restart_guard(is_guarded);
 
-    let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
-    eventually("the node reconnects", || probe(&node).is_ok());
+        let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
+        eventually("the node reconnects", || probe(&node).is_ok());
+    }
 }
 
 #[test]
-fn unguarded_client_uses_a_new_memcached_only_after_dns_has_answered() {
-    let server = MemcachedServer::start().unwrap();
-    let builder = client("memcached://node.test");
+fn new_memcached_is_used_only_after_dns_has_answered() {
+    for is_guarded in [false, true] {
+        let server = MemcachedServer::start().unwrap();
+        let builder = client("memcached://node.test").restart_guard(is_guarded);
 
-    let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
-    eventually("the node reconnects", || probe(&node).is_ok());
+        let node = assert_waits_for_dns(builder, &server.address(), || server.restart().unwrap());
+        eventually("the node reconnects", || probe(&node).is_ok());
+    }
+}
+
+fn assert_leaves_stranger(url: &str, own: &[String], stranger: &str) {
+    let network = Network::start_for(Protocol::Bytes, own, 1).unwrap();
+    let proxy = network.proxy(0, 0);
+    let resolver = Resolver::new(&[&proxy.reached_at()]);
+    let locks = block_on(client(url).env(resolver.clone()).build()).unwrap();
+    let node = &locks.nodes()[0];
+
+    resolver.begin_outage(Outage::Fails);
+    proxy.lead_to(stranger);
+    proxy.reset();
+    eventually("the node waits for DNS", || probe(node).is_err_and(|error| is_without_fallback(&error)));
+
+    resolver.end_outage();
+    eventually("the node reconnects", || probe(node).is_ok());
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn another_etcd_is_left_unless_dns_confirms_it() {
+    let [own, stranger] = [(); 2].map(|()| redlock::testing::servers::EtcdEnsemble::start(1).unwrap());
+    assert_leaves_stranger("etcd://node.test", &own.addresses(), &stranger.addresses()[0]);
+}
+
+#[test]
+fn another_zookeeper_is_left_unless_dns_confirms_it() {
+    let [own, stranger] = [(); 2].map(|()| ZooKeeperEnsemble::start(1).unwrap());
+    assert_leaves_stranger("zookeeper://node.test", &own.addresses(), &stranger.addresses()[0]);
 }
 
 #[test]
@@ -126,18 +163,6 @@ fn unguarded_client_does_not_meet_its_first_server_at_a_remembered_address() {
     eventually("the outage has begun", || probe(&node).unwrap_err().detail.contains("DNS"));
     server.restart().unwrap();
     await_end_of_fallback(&node);
-}
-
-#[test]
-fn guarded_client_reconnects_to_a_restarted_server() {
-    let server = RedisServer::start().unwrap();
-    let resolver = Resolver::new(&[&server.address()]);
-    let node = node(&client("redis://node.test").restart_guard(true).env(resolver.clone()));
-    eventually("the node connects", || probe(&node).is_ok());
-
-    resolver.begin_outage(Outage::Fails);
-    server.restart().unwrap();
-    eventually("the node reconnects", || probe(&node).is_ok());
 }
 
 #[test]

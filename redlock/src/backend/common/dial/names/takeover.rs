@@ -2,12 +2,12 @@
 //!
 //! After such a sign, the client waits for DNS. Otherwise an empty server could grant the locks that are held at the
 //! name's new address, and one with another password would end all waiters with a permanent error.
+//! A quarantine would not be enough, because DNS can be down for longer.
 
 use std::net::SocketAddr;
 
 use super::{MAX_SHARED_AGE, Name};
 use crate::backend::common::dial::{Dialer, no_contact};
-#[cfg(any(feature = "redis", feature = "memcached"))]
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::env::lock;
@@ -33,8 +33,7 @@ impl Name {
 }
 
 impl Dialer {
-    /// Accepts an unknown server process only at an address that DNS confirms. Call it for each connection without the
-    /// restart guard.
+    /// Accepts an unknown server process only at an address that DNS confirms. Call it for each connection.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     pub(crate) async fn verify_process(
         &self,
@@ -57,6 +56,23 @@ impl Dialer {
 
         lock(&name).process = Some(process);
         Ok(())
+    }
+
+    /// Forgets all remembered addresses, because an ensemble without its data may be somebody else's.
+    #[cfg(any(feature = "etcd", feature = "zookeeper"))]
+    pub(crate) fn on_lost_data(&self) {
+        for (_, name) in self.names.all() {
+            let mut name = lock(&name);
+            name.addresses.clear();
+            name.has_lost_data = true;
+        }
+    }
+
+    /// Whether a connection to one of these addresses may only stay open if DNS confirms it.
+    pub(in super::super) fn needs_confirmation(&self, server: &Endpoint, peers: &[SocketAddr]) -> bool {
+        let name = self.names.entry(server);
+        let name = lock(&name);
+        name.has_lost_data && peers.iter().any(|peer| name.unconfirmed.contains(peer))
     }
 
     /// Makes a permanent failure transient if it may come from another server. The next attempt will tell.
