@@ -1,10 +1,12 @@
 //! A healthy log gets the library's lines, with their fields and the caller's context.
 
+use std::pin::pin;
 use std::time::Duration;
 use std::{env, io, thread};
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
+use futures::future::select;
 use redlock::Locks;
 use redlock::testing::servers::RedisServer;
 use redlock::testing::tokio_env;
@@ -14,6 +16,7 @@ use redlock_testkit::support::{LIMIT, eventually, patient};
 use redlock_testkit::{isolated, this_test};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use serde_json::Value;
+use tokio::sync::Notify;
 use tracing::subscriber::{set_global_default, with_default};
 use tracing::{Level, info_span};
 use tracing_subscriber::filter::{Targets, dynamic_filter_fn};
@@ -112,6 +115,26 @@ fn background_line_does_not_hide_its_event_from_a_scoped_subscriber() {
         });
 
         await_line(WARNING);
+    });
+}
+
+#[test]
+fn failed_work_is_logged_before_its_task_yields() {
+    isolated(|| {
+        set_global_default(fmt().with_writer(writer).finish()).unwrap();
+        let server = RedisServer::start().unwrap();
+        let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
+        let election = locks.election("a");
+
+        let has_failed = Notify::new();
+        let leading = pin!(election.keep_running(|_| async {
+            server.pause().unwrap();
+            has_failed.notify_one();
+            Err("the database is down")
+        }));
+        block_on(select(leading, pin!(has_failed.notified())));
+
+        assert_eq!(lines_with("the database is down").len(), 1);
     });
 }
 
