@@ -3,20 +3,28 @@
 //!
 //! All findings are warnings, because locks work until that failover.
 
+use std::time::Duration;
+
 use futures::future::join;
 
 use super::claims::query_info;
 use super::diagnosis::warning;
-use super::listing::{MasterInfo, read_info};
+use super::listing::{MasterInfo, MonitoredReplica, read_info};
 use super::{Wait, query_all};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
+use crate::backend::common::task::within;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::compact::join_all;
-use crate::node::{FindingKind, Severity};
+use crate::node::{FindingKind, NodeErrorKind, Severity};
 use crate::protocol::safety::failover::MAX_REPLICAS;
+
+/// A replica that has left the pings of all sentinels unanswered for this long is unlikely to answer this client.
+const MIN_SILENCE: Duration = Duration::from_secs(1);
+/// Such a replica only gets this time, so that its outage does not delay `redlock wait` by a whole connect timeout.
+const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 pub(super) async fn check_failover(state: &NodeState) -> Vec<FindingKind> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
@@ -29,8 +37,8 @@ pub(super) async fn check_failover(state: &NodeState) -> Vec<FindingKind> {
     }
 
     // Sentinels find a new replica only after some seconds, and the master forgets one that has lost its link.
-    let monitored = replies.namings.into_iter().flat_map(|naming| naming.replicas);
-    let mut replicas: Vec<_> = monitored.map(|replica| replica.address).collect();
+    let monitored: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
+    let mut replicas: Vec<_> = monitored.iter().map(|replica| replica.address.clone()).collect();
     if let Some(info) = info
         && let Ok(master) = MasterInfo::parse(&info)
     {
@@ -38,7 +46,7 @@ pub(super) async fn check_failover(state: &NodeState) -> Vec<FindingKind> {
         replicas.extend(master.replicas.into_iter().map(|replica| replica.address));
     }
 
-    findings.extend(check_replicas(state, replicas).await);
+    findings.extend(check_replicas(state, replicas, &monitored).await);
     findings
 }
 
@@ -48,7 +56,11 @@ async fn read_replication(state: &NodeState) -> Option<String> {
     state.dialer.step("INFO", read_info(&session.connection, vec!["replication".into()])).await.ok()
 }
 
-async fn check_replicas(state: &NodeState, listed: Vec<Endpoint>) -> Vec<FindingKind> {
+async fn check_replicas(
+    state: &NodeState,
+    listed: Vec<Endpoint>,
+    monitored: &[MonitoredReplica],
+) -> Vec<FindingKind> {
     let mut replicas = Vec::new();
     for replica in listed {
         if replicas.len() < MAX_REPLICAS && !replicas.contains(&replica) {
@@ -57,10 +69,29 @@ async fn check_replicas(state: &NodeState, listed: Vec<Endpoint>) -> Vec<Finding
     }
 
     let checks = replicas.iter().map(|replica| async move {
-        let failure = query_info(state, replica).await.err()?;
+        let failure = query_replica(state, replica, monitored).await.err()?;
         Some(out_of_reach("replica", replica, &failure))
     });
     join_all(checks).await.into_iter().flatten().collect()
+}
+
+async fn query_replica(
+    state: &NodeState,
+    replica: &Endpoint,
+    monitored: &[MonitoredReplica],
+) -> Result<String, Failure> {
+    let entries = monitored.iter().filter(|entry| entry.address == *replica);
+    let silence = entries.map(|entry| entry.silence).min().unwrap_or_default();
+
+    let query = query_info(state, replica);
+    if silence < MIN_SILENCE {
+        return query.await;
+    }
+
+    match within(&*state.env, SILENT_TIMEOUT, query).await {
+        Some(result) => result,
+        None => Err(Failure::new(NodeErrorKind::Timeout, "it does not answer the sentinels either")),
+    }
 }
 
 fn out_of_reach(role: &str, server: &Endpoint, failure: &Failure) -> FindingKind {

@@ -71,3 +71,16 @@ fn doctor_warns_of_what_a_failover_would_lack() {
         assert_eq!(report.matches(&warning).count(), 1, "{report}");
     }
 }
+
+#[test]
+fn doctor_does_not_wait_for_a_replica_that_ignores_the_sentinels() {
+    let group = slow_sentinels();
+    let builder = Locks::builder().restart_guard(false).redis(by_sentinels(&group));
+    let nodes = block_on(builder.look()).unwrap();
+
+    group.server(2).pause().unwrap();
+    eventually("the check ends early", || {
+        let report = block_on(builder.preflight(&nodes)).unwrap();
+        report.to_string().contains("does not answer the sentinels either")
+    });
+}
