@@ -14,6 +14,7 @@
 //!
 //! Threads do not survive a `fork()`: build `Locks` after it, in each process. They also inherit the signal mask
 //! of the thread that builds `Locks`, so if you use `sigwait` or `signalfd`, block those signals first.
+//! ZooKeeper's client has a process-wide thread, so a child cannot use that store if its parent did before the fork.
 //!
 //! The [`blocking`](crate::blocking) API works inside any executor, in destructors and in exit handlers. On Windows,
 //! do not call it from the destructor of a thread-local. Your subscriber may have lost its own thread-locals in those
