@@ -117,7 +117,8 @@ impl LocksBuilder {
     /// - It has never resolved the name, as with a new master that Sentinel or a Cluster announces by name.
     /// - It needs a new session on ZooKeeper with TLS.
     /// - The address may belong to another server by now. The client assumes so if the server refuses its login or its
-    ///   certificate, if Redis or memcached has restarted or reports no id, and if etcd or ZooKeeper has lost its data.
+    ///   certificate, if Redis or memcached has restarted or reports no id, if a sentinel names an unknown master,
+    ///   and if a Cluster, etcd or ZooKeeper is not the one that the client knows.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = Some(timeout);
         self

@@ -105,12 +105,15 @@ impl Admission {
 
     /// Connects to an address. Fails unless it leads to the agreed cluster.
     pub(super) async fn admit(self: &Arc<Self>, index: usize) -> Result<Admitted> {
-        if let [only] = &self.members[..] {
-            return only.session().await.map(Admitted::OnlyAddress);
-        }
+        let admitted = if let [only] = &self.members[..] {
+            Admitted::OnlyAddress(only.session().await?)
+        } else {
+            self.refresh_if_due();
+            Admitted::Member(self.agreed_route(index).await?)
+        };
 
-        self.refresh_if_due();
-        self.agreed_route(index).await.map(Admitted::Member)
+        self.members[index].confirm_address(admitted.session()).await?;
+        Ok(admitted)
     }
 
     /// Fails unless a reply with this header has come from the cluster for which its request was admitted.

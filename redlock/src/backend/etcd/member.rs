@@ -119,6 +119,18 @@ impl Member {
         }
     }
 
+    /// Waits for DNS if the session may lead to another ensemble, which has taken over a remembered address.
+    pub(super) async fn confirm_address(&self, session: &Session) -> Result<()> {
+        let dialer = &self.transport.dialer;
+        let Some(socket) = session.socket() else { return Ok(()) };
+        if !dialer.is_distrusted(&self.server, socket.peer) {
+            return Ok(());
+        }
+
+        let confirmed = Box::pin(dialer.confirm(&self.server, &[socket.peer])).await;
+        confirmed.map_err(|failure| Failure::unreachable(failure.kind, failure.detail).harmless())
+    }
+
     /// Logs in again, unless that was done after `since`.
     pub(super) fn log_in_again(self: &Arc<Self>, since: Instant) {
         self.connect_if(|connection| matches!(connection, Connection::Ready(_, at) if *at <= since));

@@ -219,10 +219,14 @@ impl EtcdState {
         let store = Cluster { id: header.cluster_id(), twin: self.ensemble.admission.agreed_twin() };
         let position = Position { store, revision: header.revision() };
 
+        let has_lost_data = self.timeline().record(at_request, position, has_written);
+        if has_lost_data || self.incarnation().is_none() {
+            self.ensemble.transport.dialer.distrust_fallback();
+        }
+
         // The quarantine comes first, because the new position hides the loss from other requests.
-        if self.timeline().record(at_request, position, has_written) {
+        if has_lost_data {
             self.quarantine.begin();
-            self.ensemble.transport.dialer.on_lost_data();
             self.forget_counter_lease();
         }
         lock(&self.timeline).record(at_request, position, has_written);

@@ -60,6 +60,11 @@ impl Opener {
         );
 
         let (marker, identity) = set_up_step(shared, credentials, self.identify(shared, &session)).await?;
+
+        let is_known = shared.dialer.was_accepted() && identity.id == shared.identity().instance;
+        if !is_known {
+            shared.dialer.confirm(server, &resolved).await?;
+        }
         Ok(Candidate { session, resolved, marker, identity })
     }
 

@@ -216,7 +216,6 @@ impl ZooKeeperState {
     pub(super) fn saw_id(&self, id: Option<String>) {
         if has_lost_id(self.identity().instance.as_deref(), id.as_deref()) {
             self.quarantine.begin();
-            self.dialer.on_lost_data();
         }
 
         // The version is read only when somebody wants to know it.

@@ -17,7 +17,7 @@ const MAX_KNOWN_ADDRESSES: usize = 32;
 
 impl Dialer {
     /// Completes when the name of `server` no longer means the server at the `known` addresses. Failed
-    /// lookups are ignored, unless another server may have taken over a remembered address.
+    /// lookups are ignored.
     ///
     /// If the name has only new addresses, `is_same` checks whether they lead to the same server. A check
     /// that fails counts as a move, because other clients may reach a server there.
@@ -39,11 +39,7 @@ impl Dialer {
             }
             is_due = false;
 
-            let addresses = match self.resolve_fresh(server).await {
-                Ok(addresses) => addresses,
-                Err(failure) if self.needs_confirmation(server, &known) => return failure,
-                Err(_) => continue,
-            };
+            let Ok(addresses) = self.resolve_fresh(server).await else { continue };
             if addresses.iter().any(|address| known.contains(address)) {
                 continue;
             }

@@ -54,10 +54,10 @@ struct Name {
     latest: Option<(WeakShared<BoxFuture<'static, Resolved>>, Instant)>,
     /// The addresses of the latest fallback that no answer has confirmed since.
     unconfirmed: Vec<SocketAddr>,
+    /// Those among them at which an unknown etcd may have replied.
+    distrusted: Vec<SocketAddr>,
     /// Turns the fallback off until a server has accepted the client.
     suspects_takeover: bool,
-    /// Whether the store has shown a loss of data since the latest answer with addresses.
-    has_lost_data: bool,
     /// When an answer has ruled out the address of an attempt. The next attempt uses that answer.
     corrected_at: Option<Instant>,
     /// The server process of the latest connection.
@@ -101,15 +101,13 @@ impl Name {
         }
 
         match result {
-            Ok(addresses) => {
-                self.addresses.clone_from(addresses);
-                self.has_lost_data = false;
-            }
+            Ok(addresses) => self.addresses.clone_from(addresses),
             Err(error) if is_temporary(error) => return,
             Err(_) => self.addresses.clear(),
         }
         self.asked_at = asked_at;
         self.unconfirmed.retain(|address| !self.addresses.contains(address));
+        self.distrusted.retain(|address| !self.addresses.contains(address));
     }
 
     fn lookup_to_share(&self, now: Instant) -> Option<Lookup> {

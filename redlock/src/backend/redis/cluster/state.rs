@@ -85,10 +85,21 @@ impl ClusterState {
         addresses: Vec<SocketAddr>,
     ) -> Result<Slots, Failure> {
         let config = self.config.at(member);
-        let query =
-            self.queries.send_to(&config, &self.dialer, addresses, "CLUSTER", None, vec!["SLOTS".into()]);
+        let query = self.queries.send_to(
+            &config,
+            &self.dialer,
+            addresses.clone(),
+            "CLUSTER",
+            None,
+            vec!["SLOTS".into()],
+        );
         let (_, frame) = query.await?;
-        Slots::read(&frame, member)
+        let slots = Slots::read(&frame, member)?;
+
+        if !self.is_current_cluster(&slots.members) {
+            self.dialer.confirm(member, &addresses).await?;
+        }
+        Ok(slots)
     }
 }
 

@@ -43,6 +43,8 @@ pub(super) struct UnknownMaster {
 #[derive(Default)]
 pub(super) struct Master {
     address: Option<Endpoint>,
+    /// The replicas that they named then.
+    monitored: Vec<Endpoint>,
     pub(super) replication_id: String,
     /// The replication id of the master that it has succeeded.
     pub(super) predecessor_id: String,
@@ -54,6 +56,14 @@ pub(super) struct Master {
 impl FailoverState {
     pub(super) fn master(&self) -> MutexGuard<'_, Master> {
         lock(&self.master)
+    }
+
+    /// Whether this server is the master, or one of its replicas.
+    pub(super) fn knows(&self, server: &Endpoint) -> bool {
+        let master = self.master();
+        master.address.as_ref() == Some(server)
+            || master.monitored.contains(server)
+            || master.replicas.suspects().contains(server)
     }
 
     /// Records the replies of the sentinels before a connection attempt.
@@ -68,6 +78,7 @@ impl FailoverState {
             *master = Master { address: Some(address.clone()), ..Master::default() };
         }
         master.refuses_wait = false;
+        master.monitored = replicas.iter().map(|replica| replica.address.clone()).collect();
 
         for replica in replicas {
             // A sentinel that has missed a failover still lists the new master as a replica.

@@ -1,7 +1,7 @@
 //! A running client reconnects to its servers while lookups hang or fail.
 
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisSentinels, ZooKeeperEnsemble};
+use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisSentinels, ZooKeeperEnsemble};
 use redlock_testkit::asking::acquire;
 use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::resolver::{Outage, Resolver};
@@ -122,16 +122,18 @@ fn new_memcached_is_used_only_after_dns_has_answered() {
     }
 }
 
-fn assert_leaves_stranger(url: &str, own: &[String], stranger: &str) {
+/// `stop_own` ends the connections that do not pass the named address.
+fn assert_leaves_stranger(builder: LocksBuilder, own: &[String], stranger: &str, stop_own: impl FnOnce()) {
     let network = Network::start_for(Protocol::Bytes, own, 1).unwrap();
     let proxy = network.proxy(0, 0);
     let resolver = Resolver::new(&[&proxy.reached_at()]);
-    let locks = block_on(client(url).env(resolver.clone()).build()).unwrap();
+    let locks = block_on(builder.env(resolver.clone()).build()).unwrap();
     let node = &locks.nodes()[0];
 
     resolver.begin_outage(Outage::Fails);
     proxy.lead_to(stranger);
     proxy.reset();
+    stop_own();
     eventually("the node waits for DNS", || probe(node).is_err_and(|error| is_without_fallback(&error)));
 
     resolver.end_outage();
@@ -142,13 +144,54 @@ fn assert_leaves_stranger(url: &str, own: &[String], stranger: &str) {
 #[test]
 fn another_etcd_is_left_unless_dns_confirms_it() {
     let [own, stranger] = [(); 2].map(|()| redlock::testing::servers::EtcdEnsemble::start(1).unwrap());
-    assert_leaves_stranger("etcd://node.test", &own.addresses(), &stranger.addresses()[0]);
+    assert_leaves_stranger(client("etcd://node.test"), &own.addresses(), &stranger.addresses()[0], || ());
 }
 
 #[test]
 fn another_zookeeper_is_left_unless_dns_confirms_it() {
     let [own, stranger] = [(); 2].map(|()| ZooKeeperEnsemble::start(1).unwrap());
-    assert_leaves_stranger("zookeeper://node.test", &own.addresses(), &stranger.addresses()[0]);
+    assert_leaves_stranger(
+        client("zookeeper://node.test"),
+        &own.addresses(),
+        &stranger.addresses()[0],
+        || (),
+    );
+}
+
+#[test]
+fn another_sentinel_is_ignored_unless_dns_confirms_it() {
+    let [own, stranger] = [(); 2].map(|()| steady_sentinels(RedisSentinels::start().unwrap()));
+    let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, ["sentinel.test"]).unwrap();
+
+    let builder = without_nodes().redis(config);
+    let stop_own = || own.server(0).kill();
+    assert_leaves_stranger(builder, &own.sentinel_addresses(), &stranger.sentinel_addresses()[0], stop_own);
+}
+
+#[test]
+fn another_cluster_is_ignored_unless_dns_confirms_it() {
+    // A lone master would not know its own IP address.
+    let [own, stranger] = [(); 2].map(|()| RedisCluster::start(2).unwrap());
+    let network = Network::start_for(Protocol::Bytes, &own.addresses(), 1).unwrap();
+    let proxy = network.proxy(0, 0);
+    let resolver = Resolver::new(&[&proxy.reached_at()]);
+    let node =
+        node(&without_nodes().redis(RedisConfig::cluster(["seed.test"]).unwrap()).env(resolver.clone()));
+    eventually("the node connects", || probe(&node).is_ok());
+
+    resolver.begin_outage(Outage::Fails);
+    proxy.lead_to(&stranger.addresses()[0]);
+    stranger.master(0).command(&["CONFIG", "RESETSTAT"]).unwrap();
+    own.masters().for_each(RedisServer::kill);
+    eventually("the client asks the stranger again", || {
+        let reply = stranger.master(0).command(&["INFO", "commandstats"]).unwrap();
+        let mut lines = reply.text().unwrap().lines();
+        lines.any(|line| line.starts_with("cmdstat_cluster") && !line.contains(":calls=1,"))
+    });
+    assert!(probe(&node).is_err());
+
+    resolver.end_outage();
+    eventually("the node reconnects", || probe(&node).is_ok());
 }
 
 #[test]

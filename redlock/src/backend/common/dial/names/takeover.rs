@@ -33,6 +33,25 @@ impl Name {
 }
 
 impl Dialer {
+    /// Waits for DNS if any of these addresses is only remembered, and fails unless the name still has it. Call this
+    /// before believing a reply that shows an unknown store.
+    pub(crate) async fn confirm(&self, server: &Endpoint, addresses: &[SocketAddr]) -> Result<(), Failure> {
+        let mut remembered = addresses.to_vec();
+        remembered.retain(|&address| self.names.is_unconfirmed(server, address));
+        if remembered.is_empty() {
+            return Ok(());
+        }
+
+        let current = self.await_lookup(server, &self.join_lookup(server)).await?;
+        let Some(former) = remembered.iter().find(|address| !current.contains(address)) else {
+            return Ok(());
+        };
+
+        lock(&self.names.entry(server)).corrected_at = Some(self.env.now());
+        let detail = format!("the host {} is no longer at {}", server.host, former.ip());
+        Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
+    }
+
     /// Accepts an unknown server process only at an address that DNS confirms. Call it for each connection.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     pub(crate) async fn verify_process(
@@ -46,33 +65,35 @@ impl Dialer {
 
         if !is_known && self.names.is_unconfirmed(server, peer) {
             lock(&name).suspects_takeover = true;
-            let addresses = self.await_lookup(server, &self.join_lookup(server)).await?;
-            if !addresses.contains(&peer) {
-                lock(&name).corrected_at = Some(self.env.now());
-                let detail = format!("the host {} is no longer at {}", server.host, peer.ip());
-                return Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)));
-            }
+            self.confirm(server, &[peer]).await?;
         }
 
         lock(&name).process = Some(process);
         Ok(())
     }
 
-    /// Forgets all remembered addresses, because an ensemble without its data may be somebody else's.
-    #[cfg(any(feature = "etcd", feature = "zookeeper"))]
-    pub(crate) fn on_lost_data(&self) {
-        for (_, name) in self.names.all() {
+    /// Ends a fallback, if there is one, because a reply has shown an unknown ensemble.
+    ///
+    /// etcd reconnects by itself, and any request can reveal the change. So its connections are open by then.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn distrust_fallback(&self) {
+        let names = self.names.all();
+        if !names.iter().any(|(_, name)| lock(name).awaits_answer()) {
+            return;
+        }
+
+        // The addresses of the other members may lead to that ensemble too.
+        for (_, name) in names {
             let mut name = lock(&name);
             name.addresses.clear();
-            name.has_lost_data = true;
+            name.distrusted = name.unconfirmed.clone();
         }
     }
 
-    /// Whether a connection to one of these addresses may only stay open if DNS confirms it.
-    pub(in super::super) fn needs_confirmation(&self, server: &Endpoint, peers: &[SocketAddr]) -> bool {
-        let name = self.names.entry(server);
-        let name = lock(&name);
-        name.has_lost_data && peers.iter().any(|peer| name.unconfirmed.contains(peer))
+    /// Whether a connection must be [confirmed](Self::confirm) before its next request.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn is_distrusted(&self, server: &Endpoint, peer: SocketAddr) -> bool {
+        lock(&self.names.entry(server)).distrusted.contains(&peer)
     }
 
     /// Makes a permanent failure transient if it may come from another server. The next attempt will tell.
