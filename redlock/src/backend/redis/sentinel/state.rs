@@ -96,7 +96,7 @@ mod tests {
 
     use super::*;
     use crate::backend::common::fixture::{MAX_TTL, START, local};
-    use crate::protocol::safety::failover::{Decision, Listing, PendingGrant};
+    use crate::protocol::safety::failover::{Decision, ListedReplica, Listing, PendingGrant};
 
     #[test]
     fn replica_that_sentinels_may_choose_or_have_chosen_holds_back_grants() {
@@ -121,6 +121,22 @@ mod tests {
             let grant = PendingGrant { ttl: MAX_TTL, node_timeout: MAX_TTL, position: None };
             assert_eq!(replicas.decide(&grant, &Default::default(), START), Decision::Wait);
         }
+    }
+
+    #[test]
+    fn master_and_its_replicas_are_known() {
+        let state = FailoverState::default();
+        let named =
+            MonitoredReplica { address: local(2), is_promoted: false, is_eligible: false, silence: MAX_TTL };
+        state.follow(&local(1), vec![named]);
+
+        // Another replica joins later, and then leaves its master.
+        let joined = ListedReplica { address: local(3), acknowledged: Some(0), lag: Duration::ZERO };
+        for replicas in [vec![joined], Vec::new()] {
+            state.master().replicas.update(Listing { requested_at: START, replicas }, START);
+        }
+
+        assert_eq!([1, 2, 3, 4].map(|port| state.knows(&local(port))), [true, true, true, false]);
     }
 
     #[test]

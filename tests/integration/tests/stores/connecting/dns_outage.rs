@@ -208,6 +208,41 @@ fn unguarded_client_does_not_meet_its_first_server_at_a_remembered_address() {
     await_end_of_fallback(&node);
 }
 
+/// `start` starts a server that the client has never reached.
+fn assert_first_ensemble_needs_dns(url: &str, address: &str, start: impl FnOnce()) {
+    let resolver = Resolver::new(&[address]);
+    let node = node(&client(url).env(resolver.clone()));
+    probe(&node).unwrap_err();
+
+    resolver.begin_outage(Outage::Fails);
+    eventually("the outage has begun", || probe(&node).unwrap_err().detail.contains("DNS"));
+    start();
+    eventually("the node waits for DNS", || probe(&node).is_err_and(|error| is_without_fallback(&error)));
+
+    resolver.end_outage();
+    eventually("the node connects", || probe(&node).is_ok());
+}
+
+#[cfg(feature = "etcd")]
+#[test]
+fn first_etcd_is_used_only_after_dns_has_answered() {
+    let ensemble = redlock::testing::servers::EtcdEnsemble::start(1).unwrap();
+    ensemble.member(0).kill();
+
+    let start = || ensemble.member(0).restart().unwrap();
+    assert_first_ensemble_needs_dns("etcd://node.test", &ensemble.addresses()[0], start);
+}
+
+#[test]
+#[ignore = "second tier: needs much CPU time"]
+fn first_zookeeper_is_used_only_after_dns_has_answered() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    ensemble.member(0).kill();
+
+    let start = || ensemble.member(0).restart().unwrap();
+    assert_first_ensemble_needs_dns("zookeeper://node.test", &ensemble.addresses()[0], start);
+}
+
 #[test]
 fn refused_login_is_permanent_only_after_dns_has_answered() {
     let server = RedisServer::start().unwrap();

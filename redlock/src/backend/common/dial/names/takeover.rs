@@ -77,8 +77,9 @@ impl Dialer {
     /// etcd reconnects by itself, and any request can reveal the change. So its connections are open by then.
     #[cfg(feature = "etcd")]
     pub(crate) fn distrust_fallback(&self) {
+        // An answer that lacks the address, such as "no such name", does not make its connection trustworthy.
         let names = self.names.all();
-        if !names.iter().any(|(_, name)| lock(name).awaits_answer()) {
+        if names.iter().all(|(_, name)| lock(name).unconfirmed.is_empty()) {
             return;
         }
 

@@ -107,6 +107,27 @@ async fn running_lookup_decides_on_an_unknown_process() {
     }
 }
 
+#[cfg(feature = "etcd")]
+#[tokio::test]
+async fn unknown_ensemble_is_distrusted_unless_an_earlier_answer_has_confirmed_its_address() {
+    let old = accepting().await;
+
+    for (answer, is_distrusted) in [
+        (Err(lookup_error("Try again")), true),
+        (Err(lookup_error("Name or service not known")), true),
+        (Ok(vec![accepting().await]), true),
+        (Ok(vec![old]), false),
+    ] {
+        let case = format!("{answer:?}");
+        let (dialer, env) = dialer_that_knows(old).await;
+        fall_back(&dialer, &env, old).await.send(answer).unwrap();
+        tokio::task::yield_now().await;
+
+        dialer.distrust_fallback();
+        assert_eq!(dialer.is_distrusted(&server(), old), is_distrusted, "{case}");
+    }
+}
+
 #[tokio::test]
 async fn every_refusal_is_transient_until_dns_answers() {
     let old = accepting().await;
