@@ -81,6 +81,7 @@ pub(crate) struct Position {
 /// A grant that the master has made before its latest listing.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingGrant {
+    /// Zero for a release or a period record.
     pub(crate) ttl: Duration,
     /// The time that a server may take to reply.
     pub(crate) node_timeout: Duration,

@@ -314,7 +314,7 @@ fn conclude(
     let awaits_acks = checked.grant.write == Write::Renewal && !master.refuses_wait;
     let grant = PendingGrant {
         ttl: checked.grant.ttl,
-        node_timeout: state.config.access.reply_timeout(Duration::ZERO),
+        node_timeout: replica_timeout(state, checked.grant.write),
         position: awaits_acks.then_some(checked.position),
     };
     let decision = master.replicas.decide(&grant, &state.protections, state.env.now());
@@ -339,6 +339,17 @@ fn conclude(
             Some(Ok(()))
         }
     }
+}
+
+/// The time that a replica which has left its master may take to reply.
+fn replica_timeout(state: &NodeState, write: Write) -> Duration {
+    let node_timeout = state.config.access.reply_timeout(Duration::ZERO);
+    if write != Write::Release {
+        return node_timeout;
+    }
+
+    // If the sentinels exclude a failover, a release must count before it is considered stuck.
+    node_timeout.min(evidence_timeout(state) / 2)
 }
 
 /// Whether the servers have had their time to show a failover, and have neither shown nor excluded one.

@@ -99,6 +99,16 @@ impl SentinelEvidence {
     }
 }
 
+/// The time for which a grant waits for a suspect's own reply.
+fn reply_time(grant: &PendingGrant) -> Duration {
+    // A release has no validity that the wait could use up.
+    if grant.ttl.is_zero() {
+        return grant.node_timeout;
+    }
+
+    grant.node_timeout.min(grant.ttl / REPLY_PART_OF_TTL)
+}
+
 /// A replica that has left its master.
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
@@ -159,7 +169,7 @@ impl<A: Clone> Suspect<A> {
         let is_unreachable = self.inquiry == Inquiry::Unreachable || self.seems_stopped();
 
         // The sentinels know nothing of a promotion by hand, so the replica first gets its time to reply.
-        let reply_time = grant.node_timeout.min(grant.ttl / REPLY_PART_OF_TTL).min(MAX_SILENCE);
+        let reply_time = reply_time(grant).min(MAX_SILENCE);
         if sentinels == SentinelEvidence::NoFailover && (is_unreachable || silence >= reply_time) {
             return Decision::Count(Vec::new());
         }

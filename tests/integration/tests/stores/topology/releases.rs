@@ -15,6 +15,11 @@ fn client_of(server: &RedisServer) -> Locks {
     block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap()
 }
 
+/// Lets the sentinels reply first. They know nothing of a promotion by hand.
+fn delay_replies(promoted: &RedisServer) {
+    promoted.command(&["CLIENT", "PAUSE", "200"]).unwrap();
+}
+
 #[test]
 fn shutdown_takes_releases_to_the_promoted_replica() {
     let group = slow_sentinels();
@@ -35,6 +40,7 @@ fn shutdown_takes_releases_to_the_promoted_replica() {
     new.promote().unwrap();
     await_replicas(group.server(0), 0);
     new.command(&["SET", "redlock:replaced", "another owner"]).unwrap();
+    delay_replies(new);
 
     block_on(writer.release()).unwrap();
     drop((reader, replaced));
@@ -91,6 +97,7 @@ fn period_given_back_in_a_failover_is_unconfirmed_and_repeated() {
 
     group.server(1).promote().unwrap();
     await_replicas(group.server(0), 1);
+    delay_replies(group.server(1));
 
     let error = block_on(guard.give_back_period()).unwrap_err();
     assert!(format!("{error:#}").contains("failover"), "{error:#}");
@@ -98,6 +105,18 @@ fn period_given_back_in_a_failover_is_unconfirmed_and_repeated() {
     drop(guard);
     shut_down(&locks);
     assert!(block_on(client_of(group.server(1)).period("during")).unwrap().is_none());
+}
+
+#[test]
+fn period_is_given_back_beside_a_frozen_replica() {
+    let group = slow_sentinels();
+    let locks = locks(by_sentinels(&group));
+    let guard = block_on(locks.lock("job").once_per(LONG).acquire()).unwrap();
+
+    group.server(1).pause().unwrap();
+    group.server(0).command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
+
+    block_on(guard.give_back_period()).unwrap();
 }
 
 /// Promotes a replica just before a period record is written.

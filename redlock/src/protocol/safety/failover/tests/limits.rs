@@ -99,6 +99,15 @@ fn silent_replica_gets_one_node_timeout_up_to_the_longest_silence() {
 }
 
 #[test]
+fn silent_replica_gets_one_node_timeout_after_a_release_too() {
+    let set = after(Inquiry::Silent, Some(NoFailover));
+    let release = acquire(0);
+
+    assert_eq!(decide(&set, &release, 499), Decision::Wait);
+    assert_eq!(decide(&set, &release, 500), COUNTS);
+}
+
+#[test]
 fn most_sentinels_must_reply_to_exclude_a_failover() {
     for (replying, stopped, evidence) in [(1, 1, Inconclusive), (2, 2, Inconclusive), (3, 2, NoFailover)] {
         let reports = [vec![SentinelReport::NoFailover; replying], vec![SentinelReport::Stopped; stopped]];
