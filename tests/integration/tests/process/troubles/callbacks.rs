@@ -65,6 +65,7 @@ fn start_log(program: &Program, level: Level, span_events: FmtSpan) {
     tracing_log::LogTracer::init().unwrap();
 
     log_in_background(&program.locks, 1);
+    eventually("that line has met the trouble", || trap::hits() > 0);
 }
 
 /// At this level, fred also logs when it is given a command.

@@ -121,7 +121,8 @@ fn background_line_does_not_hide_its_event_from_a_scoped_subscriber() {
 #[test]
 fn failed_work_is_logged_before_its_task_yields() {
     isolated(|| {
-        set_global_default(fmt().with_writer(writer).finish()).unwrap();
+        // On a busy machine, an earlier line in the queue could make the log look stalled.
+        set_global_default(fmt().with_max_level(Level::ERROR).with_writer(writer).finish()).unwrap();
         let server = RedisServer::start().unwrap();
         let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
         let election = locks.election("a");
