@@ -348,8 +348,9 @@ fn replica_timeout(state: &NodeState, write: Write) -> Duration {
         return node_timeout;
     }
 
-    // If the sentinels exclude a failover, a release must count before it is considered stuck.
-    node_timeout.min(evidence_timeout(state) / 2)
+    // If the sentinels exclude a failover, a release must count before it is considered stuck, and before its caller
+    // gives up. With a short TTL, all attempts of that caller end within this node timeout, which is the longest TTL's.
+    node_timeout.min(evidence_timeout(state)) / 2
 }
 
 /// Whether the servers have had their time to show a failover, and have neither shown nor excluded one.

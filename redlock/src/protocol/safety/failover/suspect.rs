@@ -101,9 +101,9 @@ impl SentinelEvidence {
 
 /// The time for which a grant waits for a suspect's own reply.
 fn reply_time(grant: &PendingGrant) -> Duration {
-    // A release has no validity that the wait could use up.
+    // A release has no validity that the wait could use up. It must not fail merely because the timeout is long.
     if grant.ttl.is_zero() {
-        return grant.node_timeout;
+        return grant.node_timeout.min(MAX_EVIDENCE_WAIT);
     }
 
     grant.node_timeout.min(grant.ttl / REPLY_PART_OF_TTL)

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use redlock::LocksBuilder;
 use redlock::node::{Node, NodeFuture, PeriodRecord, PeriodRequest, wrapper};
 
 use super::switchover::{await_replicas, slow_sentinels};
@@ -107,16 +108,26 @@ fn period_given_back_in_a_failover_is_unconfirmed_and_repeated() {
     assert!(block_on(client_of(group.server(1)).period("during")).unwrap().is_none());
 }
 
-#[test]
-fn period_is_given_back_beside_a_frozen_replica() {
+fn assert_gives_back_beside_a_frozen_replica(builder: LocksBuilder, ttl: Duration) {
     let group = slow_sentinels();
-    let locks = locks(by_sentinels(&group));
-    let guard = block_on(locks.lock("job").once_per(LONG).acquire()).unwrap();
+    let locks = block_on(builder.restart_guard(false).ttl(LONG).redis(by_sentinels(&group)).build()).unwrap();
+    let guard = block_on(locks.lock("job").ttl(ttl).once_per(LONG).acquire()).unwrap();
 
     group.server(1).pause().unwrap();
     group.server(0).command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
 
     block_on(guard.give_back_period()).unwrap();
+}
+
+#[test]
+fn period_is_given_back_beside_a_frozen_replica() {
+    assert_gives_back_beside_a_frozen_replica(patient(), LONG);
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn period_with_a_short_ttl_is_given_back_beside_a_frozen_replica() {
+    assert_gives_back_beside_a_frozen_replica(Locks::builder(), Duration::from_secs(1));
 }
 
 /// Promotes a replica just before a period record is written.

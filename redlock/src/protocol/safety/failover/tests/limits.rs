@@ -99,12 +99,13 @@ fn silent_replica_gets_one_node_timeout_up_to_the_longest_silence() {
 }
 
 #[test]
-fn silent_replica_gets_one_node_timeout_after_a_release_too() {
+fn release_waits_for_a_silent_replica_and_then_counts() {
     let set = after(Inquiry::Silent, Some(NoFailover));
-    let release = acquire(0);
-
-    assert_eq!(decide(&set, &release, 499), Decision::Wait);
-    assert_eq!(decide(&set, &release, 500), COUNTS);
+    for (node_timeout, limit) in [(500, 500), (20_000, 2_000)] {
+        let release = PendingGrant { node_timeout: Duration::from_millis(node_timeout), ..acquire(0) };
+        assert_eq!(decide(&set, &release, limit - 1), Decision::Wait);
+        assert_eq!(decide(&set, &release, limit), COUNTS);
+    }
 }
 
 #[test]
