@@ -287,6 +287,10 @@ impl Cell {
         }
     }
 
+    pub(crate) fn has_wait_queue(self) -> bool {
+        matches!(self.layout, Layout::ThreeRedis | Layout::OneRedis | Layout::Sentinel | Layout::Cluster)
+    }
+
     pub(crate) fn shards(self) -> usize {
         if self.layout == Layout::Cluster { 3 } else { 1 }
     }

@@ -35,6 +35,8 @@ pub(crate) enum Figure {
     SecondStop,
     /// The time that a client which was idle since before the event needs for a lock at the end, in seconds.
     IdleClient,
+    /// The candidates that have waited through the event, and are not in the wait queue 15 s after grants have resumed.
+    WaitersMissing,
     /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile, because on a
     /// busy machine the medians of equal clients differ by a factor of two. NaN with too few locks.
     Latency,
@@ -55,7 +57,7 @@ impl Figure {
     /// A single round decides these figures.
     pub(crate) const SAFETY: [Self; 2] = [Self::TwoHolders, Self::StaleTokens];
 
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 20] = [
         Self::TwoHolders,
         Self::StaleTokens,
         Self::LeadersStopped,
@@ -68,6 +70,7 @@ impl Figure {
         Self::Lag,
         Self::SecondStop,
         Self::IdleClient,
+        Self::WaitersMissing,
         Self::Latency,
         Self::LocksStuck,
         Self::FailedJobs,
@@ -91,6 +94,7 @@ impl Figure {
             Self::Lag => "running lag",
             Self::SecondStop => "second stop",
             Self::IdleClient => "idle client",
+            Self::WaitersMissing => "waiters missing",
             Self::Latency => "free lock",
             Self::LocksStuck => "locks stuck",
             Self::FailedJobs => "failed jobs",
@@ -110,6 +114,7 @@ impl Figure {
             | Self::CautiousStopped
             | Self::LocksLost
             | Self::FailedCalls
+            | Self::WaitersMissing
             | Self::LocksStuck
             | Self::FailedJobs
             | Self::Connections
@@ -157,6 +162,7 @@ impl Figures {
         figures[Figure::Lag] = lag(&entries, &resumed, joined);
         figures[Figure::SecondStop] = second_stop(&entries, &resumed, end);
         figures[Figure::IdleClient] = idle_wait(&entries, end);
+        figures[Figure::WaitersMissing] = missing_waiters(&entries);
         figures[Figure::Latency] = cycle_time(&entries) * 1_000.0;
         figures[Figure::LocksStuck] = stuck_locks(&entries);
         figures[Figure::Connections] = connections(&entries);
@@ -225,6 +231,11 @@ fn times(entries: &[Entry<'_>], kind: &str) -> impl Iterator<Item = f64> {
 fn connections(entries: &[Entry<'_>]) -> f64 {
     let counts = entries.iter().filter(|entry| entry.kind == "connections");
     counts.filter_map(|entry| entry.detail.parse::<f64>().ok()).sum()
+}
+
+fn missing_waiters(entries: &[Entry<'_>]) -> f64 {
+    let report = entries.iter().find(|entry| entry.kind == "unqueued");
+    report.and_then(|entry| entry.detail.parse().ok()).unwrap_or(f64::NAN)
 }
 
 fn stuck_locks(entries: &[Entry<'_>]) -> f64 {
@@ -388,6 +399,11 @@ mod tests {
             let figures = Figures::from_log(&format!("5 joining\n{entries}\n9 end")).unwrap();
             assert_eq!(figures[Figure::IdleClient], wait);
         }
+    }
+
+    #[test]
+    fn missing_waiters_are_counted() {
+        assert_eq!(Figures::from_log("5 joining\n8 unqueued 2\n9 end").unwrap()[Figure::WaitersMissing], 2.0);
     }
 
     #[test]

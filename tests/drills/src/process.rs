@@ -120,6 +120,7 @@ impl Client {
         command.env("HAS_STANDBYS", cell.has_standbys().to_string());
         command.env("ASKS_FOR_HELD_NAMES", cell.new_client_asks_for_held_names().to_string());
         command.env("HAS_OLD_WAITER", (cell.event == Event::Emptied).to_string());
+        command.env("HAS_WAIT_QUEUE", cell.has_wait_queue().to_string());
         command.env("SPREADS_LEADERS", cell.spreads_leaders().to_string());
         command.env("KEEPS_JOURNAL", cell.event.is_on_network().to_string());
         command.env("RELEASES", cell.releases().to_string());

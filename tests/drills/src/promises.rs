@@ -38,6 +38,7 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
             Some(quarantine_end - cell.observation_time().as_secs_f64() + MAX_LAG)
         }
         Figure::Lag | Figure::IdleClient => Some(MAX_LAG),
+        Figure::WaitersMissing => Some(0.0),
         Figure::SecondStop => Some(MAX_WAIT),
         Figure::LocksStuck | Figure::FailedJobs | Figure::SessionsLeft => Some(0.0),
         Figure::SessionRequests => Some((clients(cell) * SESSIONS_OF_A_START) as f64),

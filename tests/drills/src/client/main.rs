@@ -9,6 +9,7 @@ mod job;
 mod journal;
 mod load;
 mod releases;
+mod waiters;
 
 use std::path::Path;
 use std::str::FromStr;
@@ -71,6 +72,10 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
     if variable("HAS_OLD_WAITER")? {
         load.hold_against(&locks, &rival).await?;
     }
+    let has_wait_queue: bool = variable("HAS_WAIT_QUEUE")?;
+    if has_wait_queue {
+        waiters::enqueue(&rival).await?;
+    }
     println!("holding");
 
     await_phase("call").await?;
@@ -93,9 +98,14 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
     for (number, locks) in running.iter().enumerate() {
         tokio::spawn(load.clone().resume(locks.clone(), number));
     }
+    let queue_check =
+        has_wait_queue.then(|| tokio::spawn(waiters::report_missing(rival.clone(), load.clone())));
 
     await_phase("wake").await?;
     load.wake(&idle).await;
+    if let Some(check) = queue_check {
+        check.await?;
+    }
     println!("awake");
 
     await_phase("end").await?;
