@@ -41,6 +41,7 @@ mod pauses;
 mod permits;
 pub(crate) mod pipeline;
 mod place;
+mod rejoin;
 mod request;
 mod retries;
 mod round;
@@ -271,6 +272,7 @@ impl<'a> Acquisition<'a> {
             Step::CheckQueue { grace } => self.check_queue(grace),
             Step::Reconnect => self.reconnect(),
             Step::Sleep { until } => self.sleep(until),
+            Step::SleepOrRejoin { until } => self.sleep_or_rejoin(until),
             Step::AwaitTurn { refresh_at } => self.await_turn(refresh_at),
             Step::AwaitCapacity { poll_at } => self.await_queue_capacity(poll_at),
             Step::Watch { poll_at } => self.watch(self.within_limit(poll_at)),

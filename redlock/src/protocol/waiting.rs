@@ -28,6 +28,8 @@
 //!    leave at the grant.
 //! 5. A node stores 64 entries, because each write copies the queue. Further tickets wait in an *overflow list*, and
 //!    move up in order.
+//! 6. A waiter that no quorum can notify leaves the queue, because it would be late for its turn. It rejoins with its
+//!    original arrival and priority once a quorum accepts both its rounds and its watches.
 //!
 //! On Redis, these writes skip the AOF and the replicas, if the server has `redis.set_repl`. So an idle waiter
 //! appends only its signature, of about 220 bytes. Redis 6 can add an empty transaction. A waiter that leaves also
@@ -82,6 +84,8 @@
 //! | A failed leave blocks others until the entry expires | `QueueEntries::on_leave_reply` | `waiter_repeats_a_leave_that_has_failed` |
 //! | A needless leave on a hung node delays a shutdown | `State::may_have_entered` | `free_lock_sends_no_leave_to_a_hung_node` |
 //! | A waiter that reaches only a minority blocks it | `Waiter::record_failure` | `the_round_after_an_outage_carries_no_ticket` |
+//! | A waiter stays out of the queue after a fault has ended | `Waiter::rejoin` | `waiters_after_faults_keep_all_invariants` |
+//! | A full node accepts watches, so its waiters would keep rejoining | `RejoinCheck::is_met` | `waiter_stays_out_while_a_majority_rejects_its_rounds` |
 //! | A waiter behind a full queue has no entry to watch | `Acquisition::await_queue_capacity` | `a_waiter_behind_a_full_queue_rarely_asks` |
 //! | Frequent notifications cost more than polls | `Backoff::throttle` | `notifications_are_throttled_to_the_rate_of_polling` |
 //! | **polling** | | |

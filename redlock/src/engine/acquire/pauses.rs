@@ -1,8 +1,13 @@
 //! The waits between rounds. Each method carries out the [`Step`] of its name, and returns the next one.
 
-use futures::future::{BoxFuture, OptionFuture, select_all};
+use std::future::poll_fn;
+use std::task::Poll;
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, OptionFuture};
 
 use super::Acquisition;
+use super::rejoin::RejoinCheck;
 use super::watching::Watching;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
@@ -84,28 +89,47 @@ impl Acquisition<'_> {
         yielding::last_poll(poll_at, deadline, round_trip, self.env().now())
     }
 
-    /// Waits until the nodes report a free slot, this process releases one, or it is time to poll.
+    /// Waits until the nodes report a free slot, this process releases one, or it is time to poll or to rejoin the queue.
     pub(super) fn watch(&mut self, poll_at: Instant) -> BoxFuture<'_, Step> {
         Box::pin(async move {
-            if self.watching.is_empty() {
-                let mode = self.request.options.mode();
-                let names = self.request.names();
-                self.watching =
-                    names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
-            }
-
-            let random = self.env().jitter();
-            let free_slot = tokio::select! {
-                biased;
-                () = self.place.released_here() => return Step::Attempt,
-                slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
+            self.prepare_watches();
+            let env = self.env();
+            let has_left_queue = self.waiter.has_left_queue();
+            let rejoin = match &self.failure {
+                Some(round) if has_left_queue => Some(RejoinCheck::new(round, self.client.driver.quorum)),
+                _ => None,
             };
 
-            match free_slot {
-                Some(slot) => self.waiter.on_notified(slot, self.env().now(), self.env().jitter()),
-                None => self.waiter.on_poll(&self.latest_votes(), self.env().now()),
+            let random = env.jitter();
+            let end = tokio::select! {
+                biased;
+                () = self.place.released_here() => return Step::Attempt,
+                end = watch_slots(&mut self.watching, rejoin, random, poll_at) => end,
+            };
+
+            match end {
+                WatchEnd::Free(slot) => self.waiter.on_notified(slot, env.now(), env.jitter()),
+                WatchEnd::MayRejoin => self.waiter.rejoin(env.now(), env.jitter()),
+                // Only the votes of the latest round keep this waiter out of the queue, so an inspection would not help.
+                WatchEnd::PollDue
+                    if has_left_queue && self.watching.iter().all(Watching::can_quorum_notify) =>
+                {
+                    Step::Attempt
+                }
+                WatchEnd::PollDue => self.waiter.on_poll(&self.latest_votes(), env.now()),
             }
         })
+    }
+
+    /// Creates the watches of each slot, unless the previous wait has left them.
+    pub(super) fn prepare_watches(&mut self) {
+        if !self.watching.is_empty() {
+            return;
+        }
+
+        let mode = self.request.options.mode();
+        let names = self.request.names();
+        self.watching = names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
     }
 
     /// Polls with an inspection while the same holder has the lock. A round could occupy a node that the holder lacks.
@@ -139,20 +163,36 @@ impl Acquisition<'_> {
     }
 }
 
-/// Returns a slot that may be free, or `None` when it is time to poll. The order is random, so that waiters choose
-/// different slots.
-async fn until_one_is_free(watching: &mut [Watching], random: u64, poll_at: Instant) -> Option<usize> {
-    let mut waits: Vec<BoxFuture<'_, Option<usize>>> = Vec::with_capacity(watching.len());
-    for (slot, watches) in watching.iter_mut().enumerate() {
-        waits.push(Box::pin(async move {
-            let is_free = watches.until_free(poll_at).await;
-            is_free.then_some(slot)
-        }));
-    }
+/// The reason why [`Step::Watch`] has ended.
+enum WatchEnd {
+    /// This slot may be free.
+    Free(usize),
+    MayRejoin,
+    PollDue,
+}
 
-    let first = random.checked_rem(waits.len() as u64)?;
+/// Waits for the first reason to act. The slots are checked in a random order, so that waiters choose different ones.
+async fn watch_slots(
+    watching: &mut [Watching],
+    mut rejoin: Option<RejoinCheck<'_>>,
+    random: u64,
+    poll_at: Instant,
+) -> WatchEnd {
+    let mut waits: Vec<_> = watching.iter_mut().map(|slot| slot.until_free(poll_at)).enumerate().collect();
+    let Some(first) = random.checked_rem(waits.len() as u64) else { return WatchEnd::PollDue };
     waits.rotate_left(first as usize);
 
-    let (free_slot, _, _) = select_all(waits).await;
-    free_slot
+    poll_fn(|context| {
+        for (slot, wait) in &mut waits {
+            if let Poll::Ready(is_free) = wait.poll_unpin(context) {
+                return Poll::Ready(if is_free { WatchEnd::Free(*slot) } else { WatchEnd::PollDue });
+            }
+        }
+
+        let Some(check) = &mut rejoin else { return Poll::Pending };
+        let may_rejoin =
+            check.is_met(context, &|node| waits.iter().all(|(_, wait)| wait.watching.can_notify(node)));
+        if may_rejoin { Poll::Ready(WatchEnd::MayRejoin) } else { Poll::Pending }
+    })
+    .await
 }

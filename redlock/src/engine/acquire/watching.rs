@@ -1,12 +1,15 @@
 //! Waits until the nodes notify that a lock may be free, or that a wait queue has capacity.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::engine::fleet::Driver;
+use crate::env::Env;
 use crate::id::{Instant, LockName, nanos};
 use crate::node::{Blocker, LockMode, NodeFuture, QueuePlace, Watch};
 
@@ -68,36 +71,34 @@ impl Watching {
     /// would split the votes.
     ///
     /// Cancel safe: what is watched stays watched until this is dropped.
-    pub(crate) async fn until_free(&mut self, poll_at: Instant) -> bool {
-        self.arm();
+    pub(super) fn until_free(&mut self, poll_at: Instant) -> UntilFree<'_> {
+        UntilFree { watching: self, poll_at, timers: None }
+    }
 
-        let env = Arc::clone(&self.driver.env);
-        let jitter = Duration::from_nanos(env.jitter() % nanos(FALLBACK_POLL_INTERVAL));
-        let fallback_at = env.now().saturating_add(FALLBACK_POLL_INTERVAL.saturating_add(jitter));
-        let mut fallback_timer = env.sleep_until(fallback_at);
-        let mut poll_timer = env.sleep_until(poll_at);
+    /// Whether this node has accepted its watch.
+    pub(super) fn can_notify(&self, node: usize) -> bool {
+        matches!(self.nodes.get(node), Some(WatchState::Watched(_) | WatchState::Free))
+    }
 
-        std::future::poll_fn(|context| {
-            for node in &mut self.nodes {
-                node.poll(context);
-            }
+    pub(super) fn can_quorum_notify(&self) -> bool {
+        let notifying = (0..self.nodes.len()).filter(|&node| self.can_notify(node)).count();
+        notifying >= self.driver.quorum.size()
+    }
 
-            let free = self.nodes.iter().filter(|node| matches!(node, WatchState::Free)).count();
-            let quorum = self.driver.quorum.size();
-            if free >= quorum {
-                return Poll::Ready(true);
-            }
+    fn is_free(&self) -> bool {
+        let free = self.nodes.iter().filter(|node| matches!(node, WatchState::Free)).count();
+        free >= self.driver.quorum.size()
+    }
 
-            let watched = self.nodes.iter().filter(|node| matches!(node, WatchState::Watched(_))).count();
-            let quorum_can_notify = free + watched >= quorum;
-            let timer = if quorum_can_notify { &mut fallback_timer } else { &mut poll_timer };
-            timer.poll_unpin(context).map(|()| false)
-        })
-        .await
+    /// Advances the watch on each node.
+    pub(super) fn poll_nodes(&mut self, context: &mut Context<'_>) {
+        for node in &mut self.nodes {
+            node.poll(context);
+        }
     }
 
     /// Sets a watch on each node without one. A node that was free needs a new one, because a watch fires only once.
-    fn arm(&mut self) {
+    pub(super) fn arm(&mut self) {
         self.nodes.resize_with(self.driver.nodes().len(), || WatchState::Silent);
         for (state, node) in self.nodes.iter_mut().zip(self.driver.nodes()) {
             if matches!(state, WatchState::Silent | WatchState::Free) {
@@ -107,6 +108,49 @@ impl Watching {
                 });
             }
         }
+    }
+}
+
+/// The future of [`Watching::until_free`]. Its owner can read the state of the watches between polls.
+pub(super) struct UntilFree<'a> {
+    pub(super) watching: &'a mut Watching,
+    poll_at: Instant,
+    /// `None` until the first poll, which also sets the watches.
+    timers: Option<Timers>,
+}
+
+struct Timers {
+    /// Ends the wait if a quorum can notify.
+    fallback: BoxFuture<'static, ()>,
+    /// Ends the wait otherwise.
+    poll: BoxFuture<'static, ()>,
+}
+
+impl Timers {
+    fn start(env: &dyn Env, poll_at: Instant) -> Self {
+        let jitter = Duration::from_nanos(env.jitter() % nanos(FALLBACK_POLL_INTERVAL));
+        let fallback_at = env.now().saturating_add(FALLBACK_POLL_INTERVAL.saturating_add(jitter));
+        Self { fallback: env.sleep_until(fallback_at), poll: env.sleep_until(poll_at) }
+    }
+}
+
+impl Future for UntilFree<'_> {
+    type Output = bool;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<bool> {
+        let Self { watching, poll_at, timers } = self.get_mut();
+        if timers.is_none() {
+            watching.arm();
+        }
+        let timers = timers.get_or_insert_with(|| Timers::start(&*watching.driver.env, *poll_at));
+
+        watching.poll_nodes(context);
+        if watching.is_free() {
+            return Poll::Ready(true);
+        }
+
+        let timer = if watching.can_quorum_notify() { &mut timers.fallback } else { &mut timers.poll };
+        timer.poll_unpin(context).map(|()| false)
     }
 }
 

@@ -3,5 +3,6 @@
 mod faults;
 mod first_wait;
 mod queue;
+mod rejoining;
 mod release;
 mod watched;

@@ -13,6 +13,9 @@ use super::scene::Scene;
 /// the pause before the next one. A process that starts after the fault gets no such time.
 pub(crate) const RECOVERY: Duration = Duration::from_millis(2_100);
 
+/// Once the nodes have been healthy for this long, a call that has waited through a fault is served like a new one.
+pub(crate) const WAITER_RECOVERY: Duration = Duration::from_secs(15);
+
 /// The longest round trip of a connection without faults.
 pub(crate) const MAX_ROUND_TRIP: Duration = Duration::from_millis(30);
 
@@ -173,11 +176,25 @@ impl Scene {
 
     /// Whether the call was always polled, and met no fault but a node that is down for everybody.
     pub(crate) fn is_undisturbed(&self, call: &Call) -> bool {
+        self.is_undisturbed_since(call, call.began)
+    }
+
+    /// The same, but ignores the faults from which a waiter must have recovered by now.
+    pub(crate) fn has_recovered(&self, call: &Call) -> bool {
+        self.is_undisturbed_since(call, self.faults_count_from(call))
+    }
+
+    /// The time from which a fault excuses a waiting call. Each check of health adds [`RECOVERY`] to that period.
+    pub(crate) fn faults_count_from(&self, call: &Call) -> Instant {
+        call.began.max(self.now.saturating_sub(WAITER_RECOVERY - RECOVERY))
+    }
+
+    fn is_undisturbed_since(&self, call: &Call, since: Instant) -> bool {
         // Just after that node has died, rounds can fail because a slow node has not been validated yet.
-        let settled = call.began.saturating_sub(10 * MAX_ROUND_TRIP);
+        let settled = since.saturating_sub(10 * MAX_ROUND_TRIP);
         let is_steady = |node| match self.setting.dead_node == Some(node) {
             true => self.health.link_was(call.client, node, Link::Cut, settled),
-            false => self.is_healthy(call.process, node, call.began),
+            false => self.is_healthy(call.process, node, since),
         };
         call.stalled_until.is_none()
             && self.members_of(call.process).into_iter().all(is_steady)

@@ -7,7 +7,7 @@
 //! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
 //! | rival noticed, true rival | On one node without a quarantine, a writer is never renewed after a rival has had its lock. No lock is superseded without a rival |
 //! | one wins | Of several callers that ask for a free lock one wins, and k on a semaphore, while a majority is healthy |
-//! | order, local order | Waiting processes are served by priority and then in order, while no fault hits them. A caller passes them for a permit only if it leaves a lower slot free, or has done so for that slot in the last 100 ms. The tasks of one process are always served in order |
+//! | order, local order | Waiting processes are served by priority and then in order, unless a fault has hit them in the last 15 s. A caller passes them for a permit only if it leaves a lower slot free, or has done so for that slot in the last 100 ms. The tasks of one process are always served in order |
 //! | no idle waiter | Nobody waits for a free lock for more than 200 ms, or 700 ms without the queue. A waiter with a fault may add 2 s |
 //! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes |
 //! | renewals first | Under any load, no lock is lost while a quorum needs at most a quarter of its capacity for all renewals, and can answer the first windows in time |
@@ -26,6 +26,7 @@
 //! | periods copied | After `copy_periods`, every node of the new set has the records of all prefixes |
 //! | promised time | A quorum grants within `ready_in` or `retry_after` and 400 ms, unless another fault follows |
 //! | recovery | Once the faults end on a quorum, the service returns by itself: see `recovery.rs` |
+//! | waiters return | 15 s after a fault, the calls that have waited through it are served in order, and observers are notified: see `plans/waiters.rs` |
 //! | adaptation | After a change of distance or capacity, or a stall, calls are served and held locks stay: see `plans/routes.rs` |
 //! | nodes return | After an operator's error, a message names an action, and that action brings the node back |
 //! | no stray write, one fleet | Queries and misconfigured clients write nothing. Clients with the right settings are accepted |

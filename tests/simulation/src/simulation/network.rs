@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use redlock::env::Env as _;
+use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::faulty::{Fault, Op};
 
 use super::event::Event;
@@ -122,6 +123,18 @@ impl World {
         self.ledger.tell(&Event::Fault(format_args!("client {client} can revoke on node {reached} only")));
         for node in (0..self.nodes.len()).filter(|&node| node != reached) {
             self.clients[client].ways[node].set_for(Op::Mark, Fault::refuse());
+            self.record(client, node, Link::Lossy);
+        }
+    }
+
+    /// Lets a node fail all requests of one kind, until [`World::mend`].
+    pub(crate) fn reject(&self, node: usize, op: Op) {
+        self.ledger.tell(&Event::Fault(format_args!("node {node} rejects {op:?}")));
+
+        let latency = || Duration::ZERO..Duration::from_millis(3);
+        let fault = Fault::fail(NodeErrorKind::NotReady, Effect::None).with_delay(latency(), latency());
+        for client in 0..self.clients.len() {
+            self.clients[client].ways[node].set_for(op, fault.clone());
             self.record(client, node, Link::Lossy);
         }
     }

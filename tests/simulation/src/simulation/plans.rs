@@ -15,6 +15,7 @@ mod routes;
 mod setback;
 mod splits;
 mod swaps;
+mod waiters;
 
 use std::ops::Range;
 use std::pin::pin;
@@ -64,11 +65,12 @@ const PERIOD: u64 = 5;
 const CYCLE: u64 = PERIOD * SPECIAL.len() as u64;
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Plan> {
-    [&mixed::PLAN, &routes::PLAN, &splits::PLAN].into_iter().chain(SPECIAL)
+    [&mixed::PLAN, &routes::PLAN, &splits::PLAN, &waiters::PLAN].into_iter().chain(SPECIAL)
 }
 
 pub(crate) fn of(seed: u64) -> &'static Plan {
     match seed % CYCLE {
+        47 => &waiters::PLAN,
         62 => &routes::PLAN,
         38 | 63 => &splits::PLAN,
         place if place % PERIOD == PERIOD - 1 => SPECIAL[(place / PERIOD) as usize],

@@ -12,6 +12,7 @@ mod process;
 mod queries;
 mod tokens;
 mod traffic;
+mod waiters;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

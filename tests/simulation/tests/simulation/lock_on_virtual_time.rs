@@ -14,6 +14,7 @@ mod periods;
 mod priority;
 mod races;
 mod reconnect;
+mod rejoining;
 mod revoking;
 mod semaphore;
 mod several;

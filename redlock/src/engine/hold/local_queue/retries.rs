@@ -69,6 +69,14 @@ impl Place<'_> {
         })
     }
 
+    /// Takes the shared ticket without using it up, so that the process does not lose its rank.
+    pub(crate) fn take_unused_ticket(&self) -> Option<Enqueued> {
+        self.with_queue(|queue| match &mut queue.rule {
+            Rule::Retries(shared) => shared.enqueued.take(),
+            _ => None,
+        })
+    }
+
     /// The time of the latest [`take_ticket`](Self::take_ticket) in this queue.
     /// A writer's next ticket ranks no earlier, so that a process goes to the end of the wait queue after its turn.
     pub(crate) fn ticket_used_at(&self) -> Instant {

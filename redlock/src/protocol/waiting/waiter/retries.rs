@@ -91,6 +91,16 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::AwaitTurn { refresh_at: retry_at }
     }
 
+    /// Begins the pause of a caller with retries that is not in the queue.
+    pub(super) fn sleep_until_retry(&mut self, until: Instant) -> Step {
+        if !self.has_left_queue() {
+            return Step::Sleep { until };
+        }
+
+        self.retries.retry_at = Some(until);
+        Step::SleepOrRejoin { until }
+    }
+
     /// Whether a notification can come before the next round of so many callers with retries, which share a ticket.
     pub(crate) fn is_worth_watching(&self, pause: Duration, callers: usize) -> bool {
         callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)

@@ -138,6 +138,17 @@ fn poller(max_retries: Option<u32>) -> Waiter<char> {
 }
 
 #[test]
+fn caller_with_retries_keeps_its_pause_when_it_rejoins() {
+    let mut waiter = poller(Some(5));
+    waiter.begin_attempt(|_| false, RANDOM);
+    let Step::SleepOrRejoin { until } = fail(&mut waiter, "aa.", 100) else { panic!() };
+
+    assert_eq!(waiter.rejoin(at(102), !RANDOM), Step::AwaitTurn { refresh_at: until });
+    assert!(waiter.carries_ticket());
+    assert_eq!(waiter.attempts(), 2);
+}
+
+#[test]
 fn poller_behind_a_ticket_leaves_its_owner_time_for_a_poll() {
     assert_eq!(fail(&mut poller(None), "<<.", 100), Step::Watch { poll_at: at(122) });
 }

@@ -119,7 +119,7 @@ fn queued_for<'a>(scene: &Scene, call: &'a Call) -> Option<&'a Target> {
     let can_queue = scene.setting.tells
         && scene.setting.clients[call.client].wait_queue
         && scene.processes[call.process].phase == Phase::Running;
-    if !can_queue || !scene.is_undisturbed(call) {
+    if !can_queue || !scene.has_recovered(call) {
         return None;
     }
 

@@ -105,7 +105,7 @@ fn queue_delay(scene: &Scene, key: &LockName, since: Instant) -> Duration {
         scene.setting.clients[call.client].wait_queue
             && call.lasted_until(since)
             && call.wants(key)
-            && !scene.is_undisturbed(call)
+            && !scene.has_recovered(call)
     });
 
     if may_be_blocked { QueuePlace::MAX_LIFETIME } else { Duration::ZERO }
@@ -199,7 +199,7 @@ fn has_idled_too_long(scene: &Scene, call: &Call, target: &Target, key: &LockNam
         return false;
     }
 
-    scene.has_healthy_quorum(call.process, call.began)
+    scene.has_healthy_quorum(call.process, scene.faults_count_from(call))
 }
 
 fn idle_limit(scene: &Scene, call: &Call) -> Duration {
