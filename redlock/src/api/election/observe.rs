@@ -15,7 +15,7 @@ use super::Election;
 use super::feeds::{self, Feed};
 use super::view::{Disconnected, Leader, LeaderStatus};
 use crate::id::debug_as_message;
-use crate::node::OwnerId;
+use crate::node::{NodeFuture, OwnerId};
 use crate::{Instant, InvalidName, LockName, LockView, Locks};
 
 /// The pause before the first query after a change. It doubles with every further query.
@@ -29,8 +29,8 @@ const MAX_LEADER_QUERIES: u32 = 3;
 /// A winner's announcement takes a round trip. After this many queries without it, the leader is unknown.
 const MAX_WINNER_QUERIES: u32 = 8;
 
-/// After this many notifications without a change, the observer only polls. A node that has lost the key
-/// notifies at once every time.
+/// After this many notifications without a change, each further one must wait for a regular poll. A faulty node
+/// could otherwise cause a loop of queries.
 const MAX_IDLE_NOTIFICATIONS: u32 = 8;
 
 /// The current state of an election.
@@ -219,8 +219,10 @@ struct ObserverState {
     pause: Duration,
     /// The time of the latest query.
     queried_at: Option<Instant>,
-    /// How many notifications came since the last change.
+    /// The number of notifications since the last change, less one for each regular poll.
     idle_notifications: u32,
+    /// The nodes that have notified, and have not shown the leader's key since. They would notify again immediately.
+    unwatched: Vec<usize>,
     /// The shared results of a background task. An observer above the limit uses them after its first query.
     followed: Option<watch::Receiver<feeds::Latest>>,
     /// Counts this observer among those of its name.
@@ -239,6 +241,7 @@ impl ObserverState {
             pause: FIRST_PAUSE,
             queried_at: None,
             idle_notifications: 0,
+            unwatched: Vec::new(),
             followed: None,
             _feed: None,
         }
@@ -274,16 +277,29 @@ impl ObserverState {
         }
 
         // The first query starts at once.
-        if self.queried_at.is_some() {
-            self.wait().await;
-        }
+        let notifier = if self.queried_at.is_some() { self.wait().await } else { None };
 
         let started = self.locks.env().now();
         let view = self.locks.inspect(self.name.clone()).await;
+        self.update_watches(notifier, &view);
 
         // A query that overlaps this one may show an earlier state, so a follower skips it.
         self.queried_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
         Arc::new(view)
+    }
+
+    /// Chooses the nodes to watch after a query. `notifier` is the node that has prompted it, if any.
+    fn update_watches(&mut self, notifier: Option<usize>, view: &LockView) {
+        let Some(latest) = &self.latest else { return };
+        self.unwatched.retain(|&node| !shows_key(view, node, latest.owner));
+
+        // The release may be about to reach the other nodes.
+        if let Some(node) = notifier
+            && !shows_key(view, node, latest.owner)
+        {
+            self.unwatched.push(node);
+            self.pause = FIRST_PAUSE;
+        }
     }
 
     /// Waits for a shared result that is later than this observer's last one. `None` if it must query the nodes.
@@ -307,6 +323,7 @@ impl ObserverState {
 
         // More changes may follow soon.
         self.idle_notifications = 0;
+        self.unwatched.clear();
         self.pause = FIRST_PAUSE;
         self.reported = Some(found.clone());
         Some(found)
@@ -367,8 +384,8 @@ impl ObserverState {
         Observation::Leader(leader)
     }
 
-    /// Waits until another query is worthwhile.
-    async fn wait(&mut self) {
+    /// Waits until another query is worthwhile. Returns the node that has notified, if one has.
+    async fn wait(&mut self) -> Option<usize> {
         let env = self.locks.env();
 
         // Between half and all of the pause.
@@ -376,37 +393,56 @@ impl ObserverState {
         let spread = u64::try_from(half.as_nanos()).unwrap_or(u64::MAX).max(1);
         let pause = half.saturating_add(Duration::from_nanos(env.jitter() % spread));
         let timer = env.sleep_until(env.now().saturating_add(pause));
+        let is_regular_poll = self.pause >= self.poll;
         self.pause = (self.pause * 2).min(self.poll);
+
+        let notification = std::pin::pin!(first_notification(self.start_watches()));
+        if let Either::Left((node, _)) = select(notification, timer).await {
+            self.idle_notifications += 1;
+            return Some(node);
+        }
+
+        if is_regular_poll {
+            self.idle_notifications = self.idle_notifications.saturating_sub(1);
+        }
+        None
+    }
+
+    fn start_watches(&self) -> Watches {
+        let watches = Watches::new();
 
         // A watch on a free name completes at once, so only poll.
         let has_leader = matches!(self.reported, Some(Observation::Leader(_)));
         if !has_leader || self.idle_notifications >= MAX_IDLE_NOTIFICATIONS {
-            return timer.await;
+            return watches;
         }
 
-        let mut watches: FuturesUnordered<_> = self
-            .locks
-            .nodes()
-            .iter()
-            .map(|node| {
-                let armed = Arc::clone(node).watch(self.name.clone());
-                async move { armed.await?.await }
-            })
-            .collect();
+        for (index, node) in self.locks.nodes().iter().enumerate() {
+            if self.unwatched.contains(&index) {
+                continue;
+            }
 
-        let notification = std::pin::pin!(first_notification(&mut watches));
-        if let Either::Left(_) = select(notification, timer).await {
-            self.idle_notifications += 1;
-            self.pause = FIRST_PAUSE;
+            let armed = Arc::clone(node).watch(self.name.clone());
+            watches.push(Box::pin(async move { armed.await?.await.map(|()| index) }));
         }
+        watches
     }
 }
 
-/// Completes when one of the watches succeeds.
-async fn first_notification<T, E>(watches: &mut (impl Stream<Item = Result<T, E>> + Unpin)) {
+/// Running watches, each of which returns the index of its node.
+type Watches = FuturesUnordered<NodeFuture<usize>>;
+
+/// Whether a node has replied with this owner's key. A query does not wait for its slowest nodes.
+fn shows_key(view: &LockView, node: usize, owner: OwnerId) -> bool {
+    let Some(node) = view.nodes.get(node) else { return false };
+    node.answer.as_ref().is_ok_and(|reply| reply.owner == Some(owner))
+}
+
+/// Returns the first node whose watch succeeds.
+async fn first_notification(mut watches: Watches) -> usize {
     while let Some(result) = watches.next().await {
-        if result.is_ok() {
-            return;
+        if let Ok(node) = result {
+            return node;
         }
     }
 

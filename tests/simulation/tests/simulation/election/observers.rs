@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 use redlock::testing::faulty::{Fault, Op};
-use redlock::{LeaderError, Observation, Observer};
+use redlock::{LeaderError, Leadership, Observation, Observer};
 
 use super::fixture::{NAME, TTL};
 use crate::world::{MS, SECOND, World};
@@ -139,4 +139,51 @@ fn a_leader_whose_announcement_was_lost_is_reported_as_unknown() {
     // The next renewal repeats the announcement.
     let Observation::Leader(seen) = next(&world, &mut observer) else { panic!("no leader") };
     assert_eq!(seen.epoch, leadership.epoch());
+}
+
+/// Checks that the observer learns of a resignation without waiting for its next poll.
+fn assert_is_notified(world: &World, observer: &mut Observer, mut leadership: Leadership) {
+    world.sim.block_on(leadership.resign()).unwrap();
+    assert!(matches!(world.within(20 * MS, observer.next()), Observation::NoLeader));
+}
+
+#[test]
+fn observer_is_notified_after_each_node_has_lost_the_key_repeatedly() {
+    let world = World::new(3);
+    let leader = world.process();
+    let leadership = world.campaign(&leader);
+    let other = world.process_with(|builder| builder, |election| election.poll_interval(2 * SECOND));
+    let mut observer = other.election.observe().unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::Leader(_)));
+
+    for node in world.nodes.iter().cycle().take(15) {
+        node.flush();
+        quiet(&world, &mut observer, 10 * SECOND);
+        assert_eq!(world.holders(NAME), 3);
+    }
+    assert_is_notified(&world, &mut observer, leadership);
+}
+
+#[test]
+fn node_that_keeps_lacking_the_key_causes_no_further_queries() {
+    // With the longer delay, no query waits for that node's reply.
+    for delay in [Duration::ZERO, 5 * MS] {
+        let world = World::new(3);
+        let leader = world.process();
+        leader.links[0].set(Fault::drop_request());
+        let leadership = world.campaign(&leader);
+
+        let other = world.process();
+        other.links[0].set(Fault::delay(delay, delay));
+        let mut observer = other.election.observe().unwrap();
+        assert!(matches!(next(&world, &mut observer), Observation::Leader(_)));
+        quiet(&world, &mut observer, 5 * SECOND);
+
+        // Polls are at least 250 ms apart.
+        let queries = || other.links[1].log().iter().filter(|event| event.op == Op::Inspect).count();
+        let before = queries();
+        quiet(&world, &mut observer, 10 * SECOND);
+        assert!(queries() - before <= 40, "{} queries", queries() - before);
+        assert_is_notified(&world, &mut observer, leadership);
+    }
 }
