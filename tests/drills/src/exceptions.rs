@@ -19,19 +19,7 @@ pub(crate) struct Price {
     pub(crate) reason: &'static str,
 }
 
-pub(crate) const PRICES: &[Price] = &[Price {
-    cells: &["zookeeper/member-frozen", "zookeeper/gateway"],
-    releases: &["0.2.5"],
-    // The longer wait costs locks with a TTL of 3 s, and cautious leaders. Other leaders have an absolute limit.
-    costs: &[
-        (Figure::GrantsResume, 0.5),
-        (Figure::LocksLost, 3.0),
-        (Figure::CautiousStopped, 2.0),
-        (Figure::FailedCalls, 2.0),
-    ],
-    quote: "a client can take about 3 s to leave a frozen member, or a dead connection to a busy one",
-    reason: "0.2.5 left sooner because it opened sessions on suspicion, which stopped leaders on a slow disk",
-}];
+pub(crate) const PRICES: &[Price] = &[];
 
 /// The absolute limits that a cell need not keep, each with a quote from `docs/guarantees.md`.
 /// The cause must lie in the store itself, or in safety.
