@@ -3,6 +3,7 @@
 use redlock_testkit::markdown;
 
 mod clean_up;
+mod cut_off;
 #[path = "../../../tests/outside/tests/faults.rs"]
 mod faults;
 mod hang_up;

@@ -32,17 +32,25 @@ use crate::protocol::LostReason;
 /// [`Held::stop_requested`]. **Do not loop on [`Held::is_valid`] or wait for [`Held::lost`]:** the token itself keeps the
 /// lock valid, so that work would never end.
 ///
+/// In an outage, the stop is requested only when the lock is lost, and the next holder can start right then. So also
+/// check that [`Held::remaining`] covers the next step. With a TTL of at least three steps, it does while renewals succeed.
+///
 /// ```no_run
 /// # fn consume_next() {}
 /// # async fn example(held: redlock::Held) -> Result<(), Box<dyn std::error::Error>> {
 /// let working = held.working().ok_or("the lock is lost")?;
+/// let longest_step = std::time::Duration::from_secs(1);
 /// let consumer = tokio::task::spawn_blocking(move || {
 ///     let _working = working;
 ///     while !held.is_stop_requested() {
+///         if held.remaining() <= longest_step {
+///             return Err("the lock may expire during the next step");
+///         }
 ///         consume_next();
 ///     }
+///     Ok(())
 /// });
-/// consumer.await?;
+/// consumer.await??;
 /// # Ok(())
 /// # }
 /// ```
@@ -57,7 +65,8 @@ use crate::protocol::LostReason;
 /// * A leadership has [further rules](crate::Term::working).
 ///
 /// A token cannot prevent a loss, or interrupt a step that is running. Protect your data with the
-/// [fencing token](Held::fencing_token).
+/// [fencing token](Held::fencing_token). For a job without steps, a [takeover delay](crate::Lock::takeover_delay) as long
+/// as the job keeps other clients out in an outage.
 ///
 /// # Tokens that live too long
 /// Only a limit that you have set ends the renewal: [`Lock::renew_at_most`](crate::Lock::renew_at_most), the timeout
@@ -112,7 +121,8 @@ impl Held {
     }
 
     /// Whether the lock was lost or its owner has gone: see [`stop_requested`](Held::stop_requested). It does
-    /// not block or need a runtime, so a thread can call it between its steps.
+    /// not block or need a runtime, so a thread can call it between its steps. It gives no advance notice of a loss,
+    /// so also check that [`remaining`](Held::remaining) covers the next step.
     pub fn is_stop_requested(&self) -> bool {
         // A forked child must not take the mutex. The validity is read last, because a handoff ends it permanently,
         // whereas the next holder replaces the record of the tokens.

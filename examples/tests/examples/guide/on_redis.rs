@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use futures::executor::block_on;
-use redlock::testing::servers::{PostgresServer, RedisFleet, RedisServer};
+use redlock::testing::servers::{ClockStep, PostgresServer, RedisFleet, RedisServer};
 use redlock::{AcquireError, FencingToken, Lock, LockGroups, Locks, RunError};
 use redlock_examples::fencing::{connect_postgres, postgres_row};
 use redlock_testkit::support::eventually;
@@ -219,6 +219,19 @@ async fn a_leader_survives_an_error_and_stops_at_the_shutdown() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn stepping_clock_pauses_no_lock_without_the_restart_guard() -> Result<()> {
+    let server = RedisServer::options().clock_shim(redlock_testkit::clock_shim()).start()?;
+    let locks = client(&[server.url()]).restart_guard(false).build().await?;
+
+    for step in [ClockStep::Forward, ClockStep::Back, ClockStep::Forward] {
+        server.step_clock(step(Duration::from_secs(2)))?;
+        // The guard would pause the node for 30 s.
+        locks.lock("report").wait_at_most(Duration::from_secs(20)).acquire().await?.finish().await;
+    }
+    Ok(())
+}
+
 #[test]
 fn blocking_code_needs_no_runtime() -> Result<()> {
     let server = RedisServer::start()?;
@@ -230,12 +243,7 @@ fn blocking_code_needs_no_runtime() -> Result<()> {
         Ok(())
     };
     let locks = Locks::builder().nodes(urls.split(',')).build_blocking()?;
-    let guard = locks.lock("backup").acquire()?;
-    for file in files {
-        ensure!(guard.is_valid(), "the lock is lost");
-        copy(file)?;
-    }
-    guard.finish();
+    super::spawned_work::back_up(&locks, files, copy)?;
     other.lock("backup").acquire()?.finish();
     Ok(())
 }

@@ -29,12 +29,14 @@ async fn archive(locks: &Locks, write_archive: impl FnOnce() -> Result<()> + Sen
 }
 
 async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + 'static) -> Result<()> {
+    let longest_step = Duration::from_secs(1); // Your worst case, and at most a third of the TTL.
     let queue = locks.lock("queue").run(|held| async move {
         let working = held.working().context("the lock is lost")?;
         let consumer = tokio::task::spawn_blocking(move || {
             let _working = working;
             while !held.is_stop_requested() {
-                consume_next()?; // Must return regularly, even if the queue is empty.
+                ensure!(held.remaining() > longest_step, "the lock may expire during the next step");
+                consume_next()?; // Must return in time, even if the queue is empty.
             }
             anyhow::Ok(())
         });
@@ -57,10 +59,25 @@ async fn compact_while_leading(term: redlock::Term, store: Arc<Store>) -> Result
     Ok(())
 }
 
+pub(super) fn back_up<F>(
+    locks: &redlock::blocking::Locks,
+    files: impl IntoIterator<Item = F>,
+    copy: impl Fn(F) -> Result<()>,
+) -> Result<()> {
+    let guard = locks.lock("backup").acquire()?;
+    let longest_step = Duration::from_secs(1); // Your worst case, and at most a third of the TTL.
+    for file in files {
+        ensure!(guard.remaining() > longest_step, "the lock may expire during the next step");
+        copy(file)?;
+    }
+    guard.finish();
+    Ok(())
+}
+
 /// A step of the work, which blocks its thread until the test sends its result.
 type Step = oneshot::Sender<Result<()>>;
 
-struct Store(mpsc::UnboundedSender<Step>);
+pub(super) struct Store(pub(super) mpsc::UnboundedSender<Step>);
 
 impl Store {
     fn compact(&self) -> Result<()> {
@@ -71,28 +88,34 @@ impl Store {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Recipe {
+pub(super) enum Recipe {
     Job,
     Loop,
     Leader,
+    Blocking,
 }
 
 impl Recipe {
-    fn name(self) -> &'static str {
+    pub(super) fn name(self) -> &'static str {
         match self {
             Self::Job => "archive",
             Self::Loop => "queue",
             Self::Leader => "compactor",
+            Self::Blocking => "backup",
         }
     }
 
-    async fn run(self, locks: Locks, store: Arc<Store>) -> Result<()> {
+    pub(super) async fn run(self, locks: Locks, store: Arc<Store>) -> Result<()> {
         match self {
             Self::Job => archive(&locks, move || store.compact()).await,
             Self::Loop => consume(&locks, move || store.compact()).await,
             Self::Leader => {
                 let election = locks.election(self.name());
                 Ok(election.keep_running(|term| compact_while_leading(term, store.clone())).await?)
+            }
+            Self::Blocking => {
+                tokio::task::spawn_blocking(move || back_up(&locks.blocking(), 0.., |_| store.compact()))
+                    .await?
             }
         }
     }
@@ -135,7 +158,7 @@ impl Program {
     }
 }
 
-/// Runs `check` for all recipes at the same time, each during its first step.
+/// Runs `check` for all recipes with a work token at the same time, each during its first step.
 async fn check_each_recipe(check: impl AsyncFn(Program, Step) -> Result<()>) -> Result<()> {
     let servers = RedisFleet::start(1)?;
     let checks = [Recipe::Job, Recipe::Loop, Recipe::Leader].map(async |recipe| {
@@ -188,7 +211,7 @@ async fn shutdown_keeps_the_lock_until_the_step_has_ended() -> Result<()> {
         let locks = program.locks.clone();
         let shutdown = tokio::spawn(async move { locks.shutdown(TIMEOUT).await });
         match program.recipe {
-            Recipe::Job => {}
+            Recipe::Job | Recipe::Blocking => {}
             Recipe::Loop => program.cancel().await,
             // The default grace cancels the future of the work.
             Recipe::Leader => (&mut program.caller).await??,
