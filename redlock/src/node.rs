@@ -51,7 +51,7 @@ pub(crate) use examination::AofDefect;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
-pub(crate) use examination::{AofSetup, SettingsAccess, is_this_machine};
+pub(crate) use examination::{AofSetup, LockDurations, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
 #[cfg(feature = "redis")]
 pub(crate) use finding::ON_KEYS;

@@ -45,23 +45,33 @@ pub struct Examination {
     pub(crate) advise: Option<fn(&FindingKind) -> Option<&'static str>>,
 }
 
+/// The durations of a client that a [`Diagnosis`] compares with the servers' settings.
+#[derive(Debug, Clone, Copy)]
+#[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only the checks of Sentinel need them"))]
+pub(crate) struct LockDurations {
+    /// The default TTL.
+    pub(crate) ttl: Ttl,
+    /// The minimum time for which a new server grants nothing. Zero without the restart guard.
+    pub(crate) quarantine: Duration,
+}
+
 /// Further checks that wait for other servers. They run only for operators, so they delay no client's start.
 #[derive(Clone)]
 pub(crate) struct Diagnosis(Arc<AssertUnwindSafe<Box<Diagnose>>>);
 
-type Diagnose = dyn Fn(Ttl) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync;
+type Diagnose = dyn Fn(LockDurations) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync;
 
 impl Diagnosis {
     #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
     pub(crate) fn new(
-        diagnose: impl Fn(Ttl) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync + 'static,
+        diagnose: impl Fn(LockDurations) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(AssertUnwindSafe(Box::new(diagnose))))
     }
 
-    /// Returns the findings for locks with this TTL.
-    pub(crate) fn run(&self, ttl: Ttl) -> BoxFuture<'static, Vec<FindingKind>> {
-        (self.0.0)(ttl)
+    /// Returns the findings for locks with these durations.
+    pub(crate) fn run(&self, locks: LockDurations) -> BoxFuture<'static, Vec<FindingKind>> {
+        (self.0.0)(locks)
     }
 }
 

@@ -7,8 +7,7 @@ use tokio::sync::oneshot;
 
 use super::task::Task;
 use crate::env::Env;
-use crate::id::Ttl;
-use crate::node::{Diagnosis, FindingKind};
+use crate::node::{Diagnosis, FindingKind, LockDurations};
 
 type Check = BoxFuture<'static, Vec<FindingKind>>;
 
@@ -16,14 +15,14 @@ type Check = BoxFuture<'static, Vec<FindingKind>>;
 pub(crate) fn on_io_thread<S: Send + Sync + 'static>(
     env: &Arc<dyn Env>,
     state: &Arc<S>,
-    check: fn(Arc<S>, Ttl) -> Check,
+    check: fn(Arc<S>, LockDurations) -> Check,
 ) -> Diagnosis {
     // An examination that the caller keeps must not keep the node and its threads.
     let env = Arc::downgrade(env);
     let state = Arc::downgrade(state);
 
-    Diagnosis::new(move |ttl| match env.upgrade().zip(state.upgrade()) {
-        Some((env, state)) => Box::pin(run(env, check(state, ttl))),
+    Diagnosis::new(move |locks| match env.upgrade().zip(state.upgrade()) {
+        Some((env, state)) => Box::pin(run(env, check(state, locks))),
         None => Box::pin(async { Vec::new() }),
     })
 }

@@ -13,7 +13,7 @@ use crate::id::Ttl;
 use crate::node::{Diagnosis, FindingKind, Severity};
 
 pub(crate) fn diagnosis(state: &Arc<NodeState>) -> Diagnosis {
-    on_io_thread(&state.env, state, |state, ttl| Box::pin(async move { diagnose(&state, ttl).await }))
+    on_io_thread(&state.env, state, |state, locks| Box::pin(async move { diagnose(&state, locks.ttl).await }))
 }
 
 async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {

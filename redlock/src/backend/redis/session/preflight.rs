@@ -175,6 +175,15 @@ pub(crate) async fn is_denied(state: &NodeState, session: &Session, command: Vec
     checked.is_ok_and(|checked| checked.may() == Some(&[check::May::No]))
 }
 
+/// Reads a setting that is not a secret, if the ACL permits that. It leaves no entry in the `ACL LOG`.
+pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'static str) -> Option<String> {
+    let key = permissions::main_key(&state.config);
+    let checked =
+        check::check(&session.connection, &session.server, key, optional_commands().into()).await.ok()?;
+    let may_read = permissions::may_send(&state.config, &checked, 0, permissions::CONFIG_GET);
+    setting(&session.connection, name, may_read).await.ok()
+}
+
 /// The cause for which `trustAof` distrusts a restarted server. The new marker of a quarantine replaces the evidence.
 async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<FindingKind>, Failure> {
     let Session { connection, server, marker, .. } = session;

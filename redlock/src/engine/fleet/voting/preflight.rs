@@ -17,8 +17,8 @@ use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::Ttl;
 use crate::node::{
-    Examination, Finding, FindingKind, Identity, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    Severity,
+    Examination, Finding, FindingKind, Identity, LockDurations, MemoryStatus, Node, NodeError, NodeErrorKind,
+    NodeFuture, Severity,
 };
 use crate::protocol::{DriftFactor, Quorum};
 
@@ -134,9 +134,7 @@ pub(crate) async fn run_for_client(
 ) -> Report {
     let (mut examined, costs) = examine(env, nodes, identities, criteria).await;
     let unproven = match depth {
-        Depth::Diagnosis => {
-            join_all(examined.iter_mut().map(|node| diagnose(node, criteria.ttl))).await.concat()
-        }
+        Depth::Diagnosis => join_all(examined.iter_mut().map(|node| diagnose(node, criteria))).await.concat(),
         Depth::Readiness => Vec::new(),
     };
 
@@ -158,14 +156,17 @@ pub(crate) async fn run_for_client(
 }
 
 /// Adds the findings about a node's addresses and its failover. Returns the passed checks that they put in doubt.
-async fn diagnose(node: &mut ExaminedNode, ttl: Ttl) -> Vec<Finding> {
+async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
+    let quarantine = if criteria.restart_guard { criteria.max_ttl.get() } else { Duration::ZERO };
+    let locks = LockDurations { ttl: criteria.ttl, quarantine };
+
     let Ok((_, examination)) = &mut node.reply else { return Vec::new() };
     if let Some(check) = examination.address_check.take() {
-        examination.findings.extend(check.run(ttl).await);
+        examination.findings.extend(check.run(locks).await);
     }
 
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
-    let problems = diagnosis.run(ttl).await;
+    let problems = diagnosis.run(locks).await;
 
     // Only a node behind Sentinel has a diagnosis. Its master is not independent, because a replica can replace it.
     let mut unproven = vec![FindingKind::IndependentMaster];
