@@ -6,6 +6,7 @@ mod clocks;
 mod cluster;
 mod disagreement;
 mod forming;
+mod isolation;
 mod migration;
 mod refused;
 mod releases;

@@ -39,10 +39,11 @@ impl StoreIdentity for Sample {
 }
 
 pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
-    diagnosis::on_io_thread(&state.env, state, |state, _| {
+    diagnosis::on_io_thread(&state.env, state, |state, locks| {
         Box::pin(async move {
             // Both wait for a silent sentinel, so they run concurrently.
-            let (mut findings, of_failover) = join(compare_sentinels(&state), check_failover(&state)).await;
+            let (mut findings, of_failover) =
+                join(compare_sentinels(&state), check_failover(&state, locks)).await;
             findings.extend(of_failover);
             findings
         })

@@ -36,6 +36,8 @@ pub(super) struct MonitoredReplica {
     pub(super) is_eligible: bool,
     /// The age of the oldest ping without a reply.
     pub(super) silence: Duration,
+    /// This sentinel's `down-after-milliseconds`, which a replica inherits from its master.
+    pub(super) down_after: Option<Duration>,
 }
 
 pub(super) async fn read_info(connection: &Connection, sections: Vec<Value>) -> Result<String, Failure> {
@@ -91,6 +93,7 @@ impl MonitoredReplica {
             is_promoted: has_flag("promoted"),
             is_eligible: has_replied && !has_flag("s_down"),
             silence: Duration::from_millis(number(value("last-ping-sent")).unwrap_or(0)),
+            down_after: number(value("down-after-milliseconds")).map(Duration::from_millis),
         })
     }
 }

@@ -105,9 +105,15 @@ mod tests {
             is_promoted: false,
             is_eligible: true,
             silence: Duration::ZERO,
+            down_after: None,
         };
-        let promoted =
-            MonitoredReplica { address: local(2), is_promoted: true, is_eligible: false, silence: MAX_TTL };
+        let promoted = MonitoredReplica {
+            address: local(2),
+            is_promoted: true,
+            is_eligible: false,
+            silence: MAX_TTL,
+            down_after: None,
+        };
 
         for replica in [eligible, promoted] {
             let state = FailoverState::default();
@@ -126,8 +132,13 @@ mod tests {
     #[test]
     fn master_and_its_replicas_are_known() {
         let state = FailoverState::default();
-        let named =
-            MonitoredReplica { address: local(2), is_promoted: false, is_eligible: false, silence: MAX_TTL };
+        let named = MonitoredReplica {
+            address: local(2),
+            is_promoted: false,
+            is_eligible: false,
+            silence: MAX_TTL,
+            down_after: None,
+        };
         state.follow(&local(1), vec![named]);
 
         // Another replica joins later, and then leaves its master.

@@ -242,6 +242,7 @@ mod tests {
                 is_promoted: port == promoted,
                 is_eligible: true,
                 silence: Duration::ZERO,
+                down_after: None,
             });
             let reply = SentinelReply { master: Some(local(named)), replicas: Some(replicas.into()) };
             assert_eq!(report(&reply, &local(1), &local(2)), expected, "{named} {promoted}");

@@ -16,8 +16,12 @@ const NAME: &str = RedisSentinels::MASTER_NAME;
 const FIRST_MASTER: Host = Host::SERVERS[0];
 const CLUSTER_REPLICA: Host = Host::SERVERS[3];
 const SLOTS: usize = 16_384;
-/// The time after which a silent master is replaced. Cells without a failover keep the defaults of 15 and 30 s.
+/// The time after which a Cluster replaces a silent master, and the timeout of a failover by sentinels. Cells without
+/// a failover keep the defaults.
 const FAILURE_TIMEOUT_MS: u32 = 3_000;
+/// The manual's settings for a fast failover. They are exactly at its limit, because the TTL equals `maxExpiration`.
+const MAX_LAG: &str = "min-replicas-max-lag 2";
+const DOWN_AFTER: &str = "down-after-milliseconds 5000";
 
 pub(super) struct Masters {
     pub(super) count: usize,
@@ -71,8 +75,7 @@ impl Store for Sentinel {
     fn launch(&self, machine: &mut Machine) -> Result<()> {
         let mut lines = vec!["min-replicas-to-write 1".to_owned()];
         if self.fails_over {
-            // The old master must stop granting before its successor's quarantine begins.
-            lines.push("min-replicas-max-lag 2".to_owned());
+            lines.push(MAX_LAG.to_owned());
         }
         if machine.host != FIRST_MASTER {
             lines.push(format!("replicaof {} {PORT}", FIRST_MASTER.ip()));
@@ -89,7 +92,7 @@ impl Store for Sentinel {
 
         let mut commands = vec![format!("SENTINEL MONITOR {NAME} {} {PORT} 2", FIRST_MASTER.ip())];
         if self.fails_over {
-            commands.push(format!("SENTINEL SET {NAME} down-after-milliseconds {FAILURE_TIMEOUT_MS}"));
+            commands.push(format!("SENTINEL SET {NAME} {DOWN_AFTER}"));
             commands.push(format!("SENTINEL SET {NAME} failover-timeout {FAILURE_TIMEOUT_MS}"));
         }
         for machine in machines {
@@ -182,4 +185,15 @@ fn ask(machine: &Machine, port: u16, command: &str) -> String {
 fn wait_for_reply(machine: &Machine, port: u16, command: &str, text: &str) -> Result<()> {
     let expectation = format!("{} replied `{text}` to `{command:.40}`", machine.host.name());
     wait_until(&expectation, || ask(machine, port, command).contains(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn manual_advises_the_settings_of_sentinel() {
+        let page = include_str!("../../../../../docs/sentinel.md");
+        assert!(page.contains(&format!("`{MAX_LAG}` with `{DOWN_AFTER}`")));
+    }
 }

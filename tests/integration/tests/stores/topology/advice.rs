@@ -84,3 +84,23 @@ fn doctor_does_not_wait_for_a_replica_that_ignores_the_sentinels() {
         report.to_string().contains("does not answer the sentinels either")
     });
 }
+
+#[test]
+fn advised_reset_removes_a_replica_and_keeps_a_held_lock() {
+    let group = slow_sentinels();
+    let config = by_sentinels(&group);
+    let locks = locks(config.clone());
+    let guard = block_on(locks.lock("job").acquire()).unwrap();
+    group.server(2).kill();
+    await_replicas(group.server(0), 1);
+
+    let report = doctor(&config);
+    let command = report.split('`').find(|code| code.starts_with("SENTINEL RESET")).unwrap();
+    for index in 0..3 {
+        group.sentinel(index).command(&command.split(' ').collect::<Vec<_>>()).unwrap();
+    }
+
+    let report = doctor(&config);
+    assert!(!report.contains("cannot query"), "{report}");
+    eventually("the holder renews its lock", || block_on(guard.extend()).is_ok());
+}

@@ -1,0 +1,163 @@
+//! Checks for an operator whether the locks of an isolated master end before its successor grants any.
+//!
+//! A master that is cut off from its replicas renews locks for `min-replicas-max-lag`, and the last renewal is valid for
+//! a TTL. Its successor is promoted after `down-after-milliseconds`, and then waits for any quarantine. The rule is:
+//!
+//! ```text
+//! lag + TTL + MARGIN <= down-after + quarantine
+//! ```
+
+use std::time::Duration;
+
+use super::diagnosis::warning;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::session::preflight;
+use crate::backend::redis::session::state::{NodeState, Session};
+use crate::node::{FindingKind, LockDurations, Severity};
+
+const LAG_SETTING: &str = "min-replicas-max-lag";
+/// Redis counts the lag in whole seconds and checks it once a second, so a master can stop 2 s late. A sentinel can
+/// count from its last successful ping, which may precede the partition by another second.
+const MARGIN: Duration = Duration::from_secs(3);
+const DEFAULT_LAG: Duration = Duration::from_secs(10);
+/// Replicas report once a second, so a lower limit could stop a healthy master.
+const MIN_LAG: Duration = Duration::from_secs(2);
+
+/// The time for which a master accepts writes after it has lost its replicas.
+pub(super) enum WriteLimit {
+    Off {
+        replicas: usize,
+    },
+    Lag(Duration),
+    /// A limit is in force, but this client cannot read it.
+    Unreadable,
+}
+
+impl WriteLimit {
+    /// `info` is the master's `INFO replication`.
+    pub(super) async fn read(state: &NodeState, session: &Session, info: &str, replicas: usize) -> Self {
+        // INFO has this line only while both settings are in force.
+        if field(info, "min_slaves_good_slaves").is_none() {
+            return Self::Off { replicas };
+        }
+
+        let query = async { Ok::<_, Failure>(preflight::read_setting(state, session, LAG_SETTING).await) };
+        let Ok(Some(text)) = state.dialer.step("CONFIG GET", query).await else { return Self::Unreadable };
+        text.parse().map_or(Self::Unreadable, |seconds| Self::Lag(Duration::from_secs(seconds)))
+    }
+}
+
+/// The settings that a [`WriteLimit`] must fit.
+pub(super) struct FailoverTiming<'a> {
+    pub(super) master_name: &'a str,
+    /// The lowest value among the sentinels. `None` if none of them has listed a replica.
+    pub(super) down_after: Option<Duration>,
+    pub(super) locks: LockDurations,
+}
+
+impl FailoverTiming<'_> {
+    pub(super) fn check(&self, limit: &WriteLimit) -> Option<FindingKind> {
+        match (limit, self.down_after) {
+            (&WriteLimit::Off { replicas }, _) => Some(self.missing_limit(replicas)),
+            (&WriteLimit::Lag(lag), Some(down_after)) => self.check_lag(lag, down_after),
+            (WriteLimit::Unreadable, Some(down_after)) => Some(self.unreadable_lag(down_after)),
+            (_, None) => Some(FindingKind::Unreadable {
+                what: vec!["down-after-milliseconds".to_owned()],
+                reason: "no sentinel has listed a replica".to_owned(),
+            }),
+        }
+    }
+
+    fn check_lag(&self, lag: Duration, down_after: Duration) -> Option<FindingKind> {
+        if lag <= self.max_lag(down_after) {
+            return None;
+        }
+
+        let what = format!(
+            "has {LAG_SETTING} {}, so a partition can give a lock two holders: {}",
+            lag.as_secs(),
+            self.describe_rule(down_after)
+        );
+        Some(warning(what, &self.remedy(lag, down_after)))
+    }
+
+    /// Most servers keep the default, so this is a warning if the default would break the rule.
+    fn unreadable_lag(&self, down_after: Duration) -> FindingKind {
+        const HOW_TO_READ: &str = "check it by hand, or allow +config|get on Redis 7 or later";
+
+        let max_lag = self.max_lag(down_after);
+        if DEFAULT_LAG <= max_lag {
+            let what = format!("{LAG_SETTING} could not be read, and must not exceed {}", max_lag.as_secs());
+            return FindingKind::Other {
+                severity: Severity::Unknown,
+                what,
+                advice: Some(HOW_TO_READ.to_owned()),
+            };
+        }
+
+        let what = format!(
+            "{LAG_SETTING} could not be read, and with its default of {} a partition can give a lock two holders: {}",
+            DEFAULT_LAG.as_secs(),
+            self.describe_rule(down_after)
+        );
+        warning(what, &format!("{HOW_TO_READ}; if it is too high, {}", self.remedy(DEFAULT_LAG, down_after)))
+    }
+
+    fn missing_limit(&self, replicas: usize) -> FindingKind {
+        // With a single replica, the setting would stop all locks whenever either server is down.
+        let first_step = if replicas < 2 { "run at least two replicas, and then " } else { "" };
+
+        let max_lag = self.down_after.map_or(DEFAULT_LAG, |down_after| self.max_lag(down_after));
+        let lag = max_lag.clamp(MIN_LAG, DEFAULT_LAG);
+        let last_step =
+            if lag > max_lag { format!(", and {}", self.delay_failover(lag)) } else { String::new() };
+
+        // A new master then grants nothing until a replica has copied its data, which Redis delays by 5 s by default.
+        let advice = format!(
+            "{first_step}set `min-replicas-to-write 1`, `{LAG_SETTING} {}` and `repl-diskless-sync-delay 0` on the \
+             master and every replica{last_step}; from then on, plan a failover only while two replicas are in sync",
+            lag.as_secs()
+        );
+        let what = "has no min-replicas-to-write, so an isolated master keeps granting locks alongside its successor";
+        warning(what.to_owned(), &advice)
+    }
+
+    /// The longest lag that keeps the rule, or zero if none does.
+    fn max_lag(&self, down_after: Duration) -> Duration {
+        let first_grant = down_after.saturating_add(self.locks.quarantine);
+        first_grant.saturating_sub(self.locks.ttl.get()).saturating_sub(MARGIN)
+    }
+
+    fn describe_rule(&self, down_after: Duration) -> String {
+        let LockDurations { ttl, quarantine } = self.locks;
+        let quarantine = if quarantine.is_zero() {
+            String::new()
+        } else {
+            format!(" plus the quarantine ({quarantine:?})")
+        };
+        format!(
+            "the lag plus the TTL ({:?}) plus {MARGIN:?} must not exceed down-after-milliseconds ({down_after:?}){quarantine}",
+            ttl.get()
+        )
+    }
+
+    fn remedy(&self, lag: Duration, down_after: Duration) -> String {
+        let on_sentinels = self.delay_failover(lag);
+        let max_lag = self.max_lag(down_after);
+        if max_lag < MIN_LAG {
+            return on_sentinels;
+        }
+        format!(
+            "set `{LAG_SETTING} {}` on the master and every replica, or {on_sentinels}",
+            max_lag.as_secs()
+        )
+    }
+
+    /// The advice that makes the sentinels wait long enough for this lag.
+    fn delay_failover(&self, lag: Duration) -> String {
+        let last_expiry = lag.saturating_add(self.locks.ttl.get()).saturating_add(MARGIN);
+        let millis = last_expiry.saturating_sub(self.locks.quarantine).as_millis();
+        format!("run `SENTINEL SET {} down-after-milliseconds {millis}` on every sentinel", self.master_name)
+    }
+}

@@ -1,0 +1,110 @@
+//! `doctor` checks that the locks of an isolated master would end before its successor grants any.
+
+use redlock::LocksBuilder;
+use redlock::preflight::{Finding, Severity};
+use redlock_testkit::markdown;
+
+use super::switchover::slow_sentinels;
+use super::*;
+
+const LAG: &str = "min-replicas-max-lag";
+/// Long enough that the matching `down-after-milliseconds` outlasts a stall of the machine.
+const TTL: Duration = Duration::from_secs(100);
+
+fn client(config: RedisConfig) -> LocksBuilder {
+    patient().restart_guard(false).ttl(TTL).max_ttl(TTL).redis(config)
+}
+
+fn lag_finding(client: &LocksBuilder) -> Option<Finding> {
+    let nodes = block_on(client.look()).unwrap();
+    let report = block_on(client.preflight(&nodes)).unwrap();
+    report.findings().iter().find(|finding| finding.to_string().contains(LAG)).cloned()
+}
+
+/// The settings and commands that the warning advises.
+fn advised_steps(client: &LocksBuilder) -> Vec<String> {
+    let finding = lag_finding(client).unwrap();
+    assert_eq!(finding.severity(), Severity::Warning, "{finding}");
+    markdown::code(&finding.advice().unwrap()).map(str::to_owned).collect()
+}
+
+fn apply(group: &RedisSentinels, step: &str) {
+    let words: Vec<_> = step.split(' ').collect();
+    for index in 0..3 {
+        match words[..] {
+            [name, value] => group.server(index).command(&["CONFIG", "SET", name, value]).unwrap(),
+            _ => group.sentinel(index).command(&words).unwrap(),
+        };
+    }
+}
+
+fn configure(group: &RedisSentinels, lag: u32, down_after_millis: u32) {
+    apply(group, "min-replicas-to-write 1");
+    apply(group, &format!("{LAG} {lag}"));
+    apply(group, &format!("SENTINEL SET mymaster down-after-milliseconds {down_after_millis}"));
+}
+
+#[test]
+fn doctor_warns_of_a_long_lag_until_either_remedy_is_applied() {
+    let group = slow_sentinels();
+
+    for (has_guard, limit) in [(false, 133_000), (true, 33_000)] {
+        let client = client(by_sentinels(&group)).restart_guard(has_guard);
+        configure(&group, 30, limit - 1);
+        let remedies = advised_steps(&client);
+        assert_eq!(
+            remedies,
+            [format!("{LAG} 29"), format!("SENTINEL SET mymaster down-after-milliseconds {limit}")]
+        );
+
+        for remedy in remedies {
+            configure(&group, 30, limit - 1);
+            apply(&group, &remedy);
+            assert!(lag_finding(&client).is_none(), "{remedy}");
+        }
+    }
+
+    // The sentinel with the lowest value decides. No lag fits this one.
+    configure(&group, 30, 133_000);
+    group.sentinel(2).command(&["SENTINEL", "SET", "mymaster", "down-after-milliseconds", "60000"]).unwrap();
+    let client = client(by_sentinels(&group));
+    assert_eq!(advised_steps(&client), ["SENTINEL SET mymaster down-after-milliseconds 133000"]);
+
+    // A client's own checks decide whether it starts, and must not include this one.
+    let report = block_on(block_on(client.build()).unwrap().preflight()).to_string();
+    assert!(!report.contains(LAG), "{report}");
+}
+
+#[test]
+fn advice_for_a_master_without_a_write_limit_keeps_the_rule() {
+    let group = slow_sentinels();
+    let client = client(by_sentinels(&group));
+
+    for down_after_millis in [108_000, 60_000] {
+        // A lag of 0 turns the limit off.
+        configure(&group, 0, down_after_millis);
+        for step in advised_steps(&client) {
+            apply(&group, &step);
+        }
+        assert!(lag_finding(&client).is_none(), "{down_after_millis}");
+    }
+}
+
+#[test]
+fn unreadable_lag_is_a_warning_only_if_the_default_is_too_long() {
+    let group = slow_sentinels();
+    group.servers().for_each(add_locker);
+    let master = group.server(0);
+    master.command(&["ACL", "SETUSER", "locker", "-config"]).unwrap();
+    let client = client(by_sentinels(&group).login("locker", "pw"));
+
+    for (down_after_millis, severity) in [(113_000, Severity::Unknown), (112_999, Severity::Warning)] {
+        configure(&group, 9, down_after_millis);
+        assert_eq!(lag_finding(&client).unwrap().severity(), severity);
+    }
+    let refusals = master.command(&["INFO", "errorstats"]).unwrap();
+    assert!(!refusals.text().unwrap().contains("NOPERM"), "{refusals:?}");
+
+    master.command(&["ACL", "SETUSER", "locker", "+config|get"]).unwrap();
+    assert!(lag_finding(&client).is_none());
+}
