@@ -67,6 +67,8 @@ data:
     # A full node refuses new locks, but never drops one.
     maxmemory 256mb
     maxmemory-policy noeviction
+    # Redis remembers names that clients have waited for. The default of a million can take 160 MB.
+    tracking-table-max-keys 100000
 ---
 apiVersion: v1
 kind: Service

@@ -7,7 +7,7 @@ use redlock_testkit::asking::{RETENTION, counter, extension, fenced};
 use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{eventually, patient};
 
 use super::refusals::mark;
 use super::*;
@@ -102,4 +102,29 @@ fn its_marker_can_be_changed(redis: RedisKind) {
     let node = connected(config(&server).restart_guard(true));
     fill(&server);
     assert!(matches!(mark(&node).unwrap(), MemoryStatus::Marked(_)));
+}
+
+#[test]
+fn limit_on_tracked_keys_loses_no_notification() {
+    let server = RedisServer::options().arg("--tracking-table-max-keys", "2").start().unwrap();
+    let builder = patient().restart_guard(false);
+    let locks = block_on(builder.nodes([server.url()]).build()).unwrap();
+    let watch = |lock: &str| block_on(Arc::clone(&locks.nodes()[0]).watch(name(lock))).unwrap();
+
+    server.command(&["SET", "redlock:held", "other", "EX", "300"]).unwrap();
+    let held = watch("held");
+    let waiter = std::thread::spawn(move || block_on(held));
+
+    // Nobody writes these keys, so only the limit removes them. Redis evicts at random, and so hits the held key too.
+    let mut names = 0;
+    eventually("the table is at its limit", || {
+        names += 1;
+        drop(watch(&format!("once:{names}")));
+        let stats = server.command(&["INFO", "stats"]).unwrap();
+        names >= 30 && stats.text().unwrap().contains("tracking_total_keys:2\r")
+    });
+
+    server.command(&["DEL", "redlock:held"]).unwrap();
+    eventually("the waiter is notified", || waiter.is_finished());
+    waiter.join().unwrap().unwrap();
 }
