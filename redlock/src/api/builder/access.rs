@@ -119,6 +119,11 @@ impl LocksBuilder {
     /// - The address may belong to another server by now. The client assumes so if the server refuses its login or its
     ///   certificate, if Redis or memcached has restarted or reports no id, if a sentinel names an unknown master,
     ///   and if a Cluster, etcd or ZooKeeper is not the one that the client knows.
+    /// - `myhostname` follows `dns` in the `hosts` line of `/etc/nsswitch.conf`, as on RHEL. glibc then reports a failed
+    ///   lookup as "no such name", which discards the addresses. Use the order `files myhostname dns` instead.
+    ///
+    /// The client logs in before it can recognise a server. Without TLS, a server that has taken over one of these
+    /// addresses therefore receives the password.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = Some(timeout);
         self
