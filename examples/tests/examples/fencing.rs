@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use redlock::FencingToken;
-use redlock::testing::servers::{PostgresServer, RedisServer};
+use redlock::testing::servers::{ClockStep, PostgresServer, RedisServer};
 use redlock_examples::fencing::redis::Accounts;
 use redlock_examples::fencing::{self, StoreError, postgres_leader, postgres_readers, postgres_row};
 use redlock_testkit::markdown;
@@ -16,7 +16,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The tokens of two successive holders.
 async fn tokens() -> [FencingToken; 2] {
-    let server = RedisServer::start().unwrap();
+    tokens_of(&RedisServer::start().unwrap()).await
+}
+
+async fn tokens_of(server: &RedisServer) -> [FencingToken; 2] {
     let locks = crate::client(&[server.url()]).init().await.unwrap();
     let old = fencing::token(&locks.lock("account").acquire().await.unwrap()).unwrap();
     let new = fencing::token(&locks.lock("account").acquire().await.unwrap()).unwrap();
@@ -187,6 +190,51 @@ async fn postgres_leader_is_not_blocked_by_a_paused_predecessor() {
     paused.batch_execute(INSERT_JOB).await.unwrap();
     assert_eq!(timeout(TIMEOUT, jobs_seen(&mut new_db, new)).await.unwrap().unwrap(), 0);
     assert!(paused.commit().await.is_err());
+}
+
+/// Whether the recipes for a row, for readers and for a leader accept this token.
+async fn accepted_by_recipes(db: &mut Client, token: FencingToken) -> [bool; 3] {
+    let row = is_accepted(postgres_row::read(db, 7, token).await);
+    let product = is_accepted(postgres_readers::read(db, 7, token).await)
+        && is_accepted(postgres_readers::write(db, 7, token, 1).await);
+    [row, product, is_accepted(jobs_seen(db, token).await)]
+}
+
+#[tokio::test]
+#[ignore = "second tier: needs much CPU time"]
+async fn runbook_recovers_postgres_after_tokens_have_fallen() {
+    let runbook = include_str!("../../../docs/runbook.md");
+    let entry = markdown::section(runbook, "The database rejects every token");
+    let [end_sessions, reset] = markdown::blocks(entry, "sql").try_into().unwrap();
+
+    let (server, [mut db]) = postgres().await;
+    db.batch_execute("CREATE USER app; GRANT ALL ON account TO app").await.unwrap();
+    let as_app = server.connection_string().replace("user=postgres", "user=app");
+    let former_db = fencing::connect_postgres(&as_app).await.unwrap();
+
+    let ahead = RedisServer::options().clock_shim(redlock_testkit::clock_shim()).start().unwrap();
+    ahead.step_clock(ClockStep::Forward(Duration::from_secs(8 * 3600))).unwrap();
+    let [raised, _] = tokens_of(&ahead).await;
+    assert_eq!(accepted_by_recipes(&mut db, raised).await, [true; 3]);
+
+    // An empty server with the right time takes over, and a former holder leaves a write pending.
+    let [old, new] = tokens().await;
+    assert_eq!(accepted_by_recipes(&mut db, new).await, [false; 3]);
+    former_db.batch_execute("BEGIN").await.unwrap();
+    postgres_row::write(&former_db, 7, raised, 0).await.unwrap();
+
+    let recovery = async {
+        while db.execute(end_sessions, &[]).await.unwrap() > 0 {
+            sleep(Duration::from_millis(10)).await;
+        }
+        db.batch_execute(reset).await.unwrap();
+    };
+    timeout(TIMEOUT, recovery).await.unwrap();
+
+    assert!(former_db.batch_execute("COMMIT").await.is_err());
+    assert_eq!(accepted_by_recipes(&mut db, new).await, [true; 3]);
+    assert_eq!(accepted_by_recipes(&mut db, old).await, [false; 3]);
+    assert_eq!(number(&db, "SELECT balance FROM account").await, 100);
 }
 
 /// A server on which the key `a` has 100.
