@@ -395,7 +395,9 @@ impl FindingKind {
             Self::RefusesWrites { setting: None, .. } => {
                 "make it accept writes; until then it grants no locks"
             }
-            Self::MemoryNearlyFull { .. } => "raise maxmemory, or move other data elsewhere",
+            Self::MemoryNearlyFull { .. } => {
+                "raise maxmemory, move other data elsewhere, or lower fencingRetention if you use many lock names"
+            }
             Self::ForgetsOnRestart { .. } => {
                 "safe with the restart guard, but costs a quarantine; without it, set appendonly yes and \
                  appendfsync always, or start the server again only after maxExpiration"

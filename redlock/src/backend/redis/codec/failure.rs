@@ -259,7 +259,9 @@ fn remedy(text: &str) -> &'static str {
         Some((NO_PASSWORD | "Client sent AUTH", _)) => {
             "; a password is configured here and none on the server: set requirepass there, or leave it out here"
         }
-        Some(("OOM", _)) => "; its memory is full: raise maxmemory, or move other data elsewhere",
+        Some(("OOM", _)) => {
+            "; its memory is full: raise maxmemory, move other data elsewhere, or lower fencingRetention if you use many lock names"
+        }
         Some(("MISCONF", _)) => "; it cannot write to its disk: make room there, its log has the reason",
         Some(("NOREPLICAS", _)) => {
             "; min-replicas-to-write requires more replicas than it has: bring them back, and keep that setting if a \
