@@ -110,7 +110,9 @@ impl Network {
             Fault::PowerLoss | Fault::IsolatedLeader => return self.await_failover(),
             Fault::Partition => {
                 self.await_failover()?;
-                LONG_TIME
+
+                // Two holders can only show if the new master grants locks before the partition ends.
+                if self.store.quarantines_successor() { 2 * LONG_TIME } else { LONG_TIME }
             }
             Fault::ShortCut => SHORT_TIME,
             Fault::DeadNameServer | Fault::PacketLoss => TROUBLE_TIME,

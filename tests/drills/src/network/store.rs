@@ -42,6 +42,11 @@ pub(super) trait Store: Send {
     fn is_leader(&self, _machine: &Machine) -> bool {
         true
     }
+
+    /// Whether a promoted server waits for `maxExpiration` before it grants locks.
+    fn quarantines_successor(&self) -> bool {
+        false
+    }
 }
 
 pub(super) fn of(cell: Cell, fault: Fault) -> Result<Box<dyn Store>> {

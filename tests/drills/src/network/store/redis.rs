@@ -72,6 +72,10 @@ impl Store for Sentinel {
         "restartGuard = true".to_owned()
     }
 
+    fn quarantines_successor(&self) -> bool {
+        true
+    }
+
     fn launch(&self, machine: &mut Machine) -> Result<()> {
         let mut lines = vec!["min-replicas-to-write 1".to_owned()];
         if self.fails_over {
