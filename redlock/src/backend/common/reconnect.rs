@@ -9,9 +9,9 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
+use super::dial::Dialer;
 use super::failure::Failure;
 use super::task::within;
-use crate::env::Env;
 use crate::node::{Cause, NodeError, NodeErrorKind, NodeFuture};
 use crate::telemetry::Link;
 
@@ -207,12 +207,12 @@ pub(crate) fn not_yet() -> Failure {
 
 /// Opens one connection after the other. `connection` lasts as long as one of them, and returns why it ended.
 pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
-    env: &dyn Env,
-    connect_timeout: Duration,
+    dialer: &Dialer,
     telemetry: &Link,
     state: &Connectivity<S>,
     mut connection: impl FnMut() -> F,
 ) {
+    let env = &*dialer.env;
     let mut failures = 0_u32;
     let mut early_attempts = 0_u32;
 
@@ -228,10 +228,13 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
         state.set(ConnectionState::Disconnected(failure));
 
         // A slow attempt that failed must not reset the backoff, because the server may be overloaded.
-        if was_connected && lasted > MAX_PAUSE + connect_timeout {
+        if was_connected && lasted > MAX_PAUSE + dialer.access.connect_timeout {
             failures = 0;
             early_attempts = 0;
         }
+
+        // The wait at an address that the server may have left is no sign of an overload.
+        let waited_for_server = lasted.min(ended.saturating_since(dialer.fallback_failed_at()));
 
         // The next attempt follows the regular pause, or a shorter one if a caller needs the server.
         let random = env.jitter();
@@ -240,7 +243,7 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
                 return std::future::pending().await;
             }
             state.demand.notified().await;
-            let attempt = if was_connected { Duration::ZERO } else { lasted };
+            let attempt = if was_connected { Duration::ZERO } else { waited_for_server };
             env.sleep_until(ended.saturating_add(early_pause(early_attempts, attempt, random))).await;
         };
         match within(env, pause(failures, random), early).await {

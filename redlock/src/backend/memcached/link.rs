@@ -48,11 +48,8 @@ impl From<Failure> for End {
 
 /// Keeps the server connected until this future is dropped.
 pub(super) async fn keep(shard: Arc<Shard>) {
-    let timeout = shard.config.access.connect_timeout;
-    keep_connected(&*shard.env, timeout, &shard.telemetry, &shard.state, || {
-        confirm_unmatched(|| connect(&shard))
-    })
-    .await;
+    keep_connected(&shard.dialer, &shard.telemetry, &shard.state, || confirm_unmatched(|| connect(&shard)))
+        .await;
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.

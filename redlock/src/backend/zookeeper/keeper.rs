@@ -50,10 +50,8 @@ enum End {
 pub(super) async fn keep(shared: Arc<ZooKeeperState>) {
     let _closing = CloseOnDrop(Arc::clone(&shared));
     let link = Link::new(&shared.address);
-    let timeout = shared.config.access.connect_timeout;
     let broken = Mutex::new(None);
-    keep_connected(&*shared.env, timeout, &link, &shared.state, || run_session(&shared, &link, &broken))
-        .await;
+    keep_connected(&shared.dialer, &link, &shared.state, || run_session(&shared, &link, &broken)).await;
 }
 
 /// Closes the session when the node is dropped. Dropping the last handle of a session closes it, which

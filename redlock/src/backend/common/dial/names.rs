@@ -33,6 +33,9 @@ use crate::node::NodeErrorKind;
 const HEAD_START: Duration = Duration::from_millis(250);
 /// The time between two attempts at the remembered addresses.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The first pause before a failed lookup is repeated beside the attempt at the remembered addresses. It then doubles.
+const FIRST_LOOKUP_PAUSE: Duration = Duration::from_millis(50);
+const MAX_LOOKUP_PAUSE: Duration = Duration::from_millis(200);
 /// Reconnects share an unfinished lookup of up to this age, because each one that hangs occupies a thread.
 const MAX_SHARED_AGE: Duration = Duration::from_secs(5);
 /// Sentinels and Clusters can keep announcing new names, so only this many are remembered.
@@ -56,6 +59,8 @@ struct Name {
     unconfirmed: Vec<SocketAddr>,
     /// Those among them at which an unknown etcd may have replied.
     distrusted: Vec<SocketAddr>,
+    /// When the latest attempt at the remembered addresses has failed.
+    fallback_failed_at: Instant,
     /// Turns the fallback off until a server has accepted the client.
     suspects_takeover: bool,
     /// When an answer has ruled out the address of an attempt. The next attempt uses that answer.
@@ -162,14 +167,61 @@ impl Dialer {
                 }
             };
 
-            let Err(mut failure) = result else { return result };
-            match self.try_remembered(&name).await {
-                Some(Ok(addresses)) => return Ok(addresses),
-                Some(Err(last)) => failure.detail += &format!("; at its last known address: {last}"),
-                None => {}
+            let Err(failure) = result else { return result };
+            if lock(&name).addresses.is_empty() {
+                return Err(failure);
             }
-            Err(failure)
+
+            let result = self.fall_back(server, &name, failure).await;
+            if result.is_err() {
+                self.on_failed_fallback(server);
+            }
+            result
         })
+    }
+
+    /// Tries the remembered addresses after a lookup has ended with `failure`.
+    async fn fall_back(&self, server: &Endpoint, name: &Mutex<Name>, mut failure: Failure) -> Resolved {
+        // An abandoned address stays silent for the whole timeout, during which the server may return elsewhere.
+        let remembered = tokio::select! {
+            biased;
+            remembered = self.try_remembered(name) => remembered,
+            answer = self.repeat_until_answered(server, name) => return answer,
+        };
+
+        match remembered {
+            Some(Ok(addresses)) => return Ok(addresses),
+            Some(Err(last)) => failure.detail += &format!("; at its last known address: {last}"),
+            None => {}
+        }
+        Err(failure)
+    }
+
+    /// Repeats a lookup until DNS gives addresses, or says that there is no such name.
+    async fn repeat_until_answered(&self, server: &Endpoint, name: &Mutex<Name>) -> Resolved {
+        let mut pause = FIRST_LOOKUP_PAUSE;
+        loop {
+            sleep(&*self.env, pause).await;
+            pause = MAX_LOOKUP_PAUSE.min(pause * 2);
+
+            // If the lookup outlasts this attempt, the next one must find it still running.
+            let lookup = self.join_lookup(server);
+            self.finish_in_background(&lookup);
+
+            let result = lookup.result.await;
+            if result.is_ok() || lock(name).addresses.is_empty() {
+                return result;
+            }
+        }
+    }
+
+    pub(crate) fn on_failed_fallback(&self, server: &Endpoint) {
+        lock(&self.names.entry(server)).fallback_failed_at = self.env.now();
+    }
+
+    /// When the fallback of any name has last failed.
+    pub(crate) fn fallback_failed_at(&self) -> Instant {
+        self.names.all().iter().map(|(_, name)| lock(name).fallback_failed_at).max().unwrap_or_default()
     }
 
     /// Explains why a node has no connection yet.

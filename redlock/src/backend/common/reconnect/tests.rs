@@ -3,6 +3,7 @@ use std::sync::Mutex;
 use futures::FutureExt as _;
 
 use super::*;
+use crate::backend::common::fixture::local;
 use crate::testing::virtual_env::VirtualEnv;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -18,6 +19,8 @@ struct Outage {
 #[derive(Default)]
 struct Server {
     is_up: bool,
+    /// Attempts spend their time at a remembered address.
+    has_moved: bool,
     attempts: usize,
 }
 
@@ -30,6 +33,7 @@ impl Outage {
         let (env, state, server) = (outage.sim.env(), Arc::clone(&outage.state), Arc::clone(&outage.server));
         let telemetry = Link::new(&outage.node);
         outage.sim.env().spawn(Box::pin(async move {
+            let dialer = Dialer::new(&Default::default(), Default::default(), &env).unwrap();
             let connection = || async {
                 server.lock().unwrap().attempts += 1;
                 if server.lock().unwrap().is_up {
@@ -37,9 +41,12 @@ impl Outage {
                     std::future::pending::<()>().await;
                 }
                 env.sleep_until(env.now().saturating_add(takes)).await;
+                if server.lock().unwrap().has_moved {
+                    dialer.on_failed_fallback(&local(1));
+                }
                 Failure::new(kind, "connection refused")
             };
-            keep_connected(&*env, 2 * SECOND, &telemetry, &state, connection).await;
+            keep_connected(&dialer, &telemetry, &state, connection).await;
         }));
         outage.sim.advance(60 * SECOND);
         outage
@@ -109,6 +116,15 @@ fn attempts_are_limited_and_slow_down_without_callers() {
 fn slow_server_gets_no_early_attempts() {
     let attempts = Outage::new(1, NodeErrorKind::Unreachable, 2 * SECOND).attempts(true);
     assert!(attempts < 38, "{attempts}");
+}
+
+#[test]
+fn wait_at_a_remembered_address_does_not_count_as_overload() {
+    let outage = Outage::new(1, NodeErrorKind::Unreachable, 2 * SECOND);
+    outage.server.lock().unwrap().has_moved = true;
+
+    let attempts = outage.attempts(true);
+    assert!(attempts > 40, "{attempts}");
 }
 
 #[test]

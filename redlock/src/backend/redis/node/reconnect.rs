@@ -28,10 +28,9 @@ use crate::node::{Cause, NodeErrorKind};
 
 /// Runs until the node is dropped.
 pub(crate) async fn run(state: Arc<NodeState>) {
-    let timeout = state.config.access.connect_timeout;
     let connection =
         || async { state.dialer.on_failure(confirm_unmatched(|| boxed(connect_and_serve(&state))).await) };
-    let connected = keep_connected(&*state.env, timeout, &state.telemetry, &state.connectivity, connection);
+    let connected = keep_connected(&state.dialer, &state.telemetry, &state.connectivity, connection);
     join3(connected, boxed(sentinel::confirm_grants(&state)), boxed(sentinel::follow_releases(&state))).await;
 }
 

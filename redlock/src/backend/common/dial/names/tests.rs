@@ -63,6 +63,57 @@ async fn refusal_at_a_remembered_address_does_not_show_a_stopped_server() {
     let failure = dialer.open(&server()).await.map(drop).unwrap_err();
     assert_eq!(failure.cause, Cause::NoContact);
     assert!(failure.detail.contains("DNS") && failure.detail.contains("connection refused"), "{failure}");
+    assert_eq!(dialer.fallback_failed_at(), START);
+}
+
+/// An address that drops connection requests while its sockets live, because its backlog is full.
+#[cfg(target_os = "linux")]
+async fn silent() -> (SocketAddr, tokio::net::TcpListener, tokio::net::TcpStream) {
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(socket_address(&local(0))).unwrap();
+    let listener = socket.listen(0).unwrap();
+
+    let address = listener.local_addr().unwrap();
+    (address, listener, tokio::net::TcpStream::connect(address).await.unwrap())
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn answer_ends_the_attempt_at_a_silent_remembered_address() {
+    let (old, _listener, _backlog) = silent().await;
+    let server = server();
+
+    for answer in [Ok(vec![accepting().await]), Err(lookup_error("Name or service not known"))] {
+        let (dialer, env) = dialer_that_knows(old).await;
+        env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+        let mut resolved = dialer.resolve(&server);
+        assert!((&mut resolved).now_or_never().is_none());
+
+        let expected = answer.as_ref().ok().cloned();
+        env.hold_lookup().send(answer).unwrap();
+        assert_eq!(in_time(resolved).await.ok(), expected);
+    }
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn distant_remembered_address_is_reached_while_a_repeated_lookup_hangs() {
+    let (old, listener, _backlog) = silent().await;
+    let server = server();
+    let (dialer, env) = dialer_that_knows(old).await;
+    env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+    let mut resolved = dialer.resolve(&server);
+    assert!((&mut resolved).now_or_never().is_none());
+
+    let _unanswered = env.hold_lookup();
+    let is_lookup_running = || lock(&dialer.names.entry(&server)).running_lookup().is_some();
+    let make_room = async {
+        eventually(is_lookup_running).await;
+        listener.accept().await.unwrap()
+    };
+    let (addresses, _) = in_time(futures::future::join(resolved, make_room)).await;
+    assert_eq!(addresses, Ok(vec![old]));
+    assert!(is_lookup_running(), "the next attempt would start a second lookup");
 }
 
 #[tokio::test]
