@@ -113,7 +113,7 @@ impl LocksBuilder {
     ///
     /// # While DNS is down
     /// If a lookup takes more than 250 ms or fails temporarily, a running client tries the addresses from the last
-    /// answer. It still has to wait for DNS in these cases:
+    /// answer, and keeps asking DNS meanwhile. It still has to wait for DNS in these cases:
     /// - It has never resolved the name, as with a new master that Sentinel or a Cluster announces by name.
     /// - It needs a new session on ZooKeeper with TLS.
     /// - The address may belong to another server by now. The client assumes so if the server refuses its login or its
