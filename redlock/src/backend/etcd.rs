@@ -137,8 +137,8 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// ```
 ///
 /// Another prefix takes the place of `redlock:`. With an empty one the user needs access to all names that
-/// are locked. The node logs in again when its token has expired. etcd refuses a login before
-/// `etcdctl auth enable`.
+/// are locked. The node logs in again when its token has expired, or when a restored ensemble ignores it.
+/// etcd refuses a login before `etcdctl auth enable`.
 ///
 /// # Wake-ups
 /// Waiters are notified when the key of the lock is deleted, including when its lease expires. All of them

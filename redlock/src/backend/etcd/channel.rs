@@ -11,6 +11,7 @@ use tonic::transport::Uri;
 
 use super::failure::{Failure, Result};
 use super::socket::Socket;
+use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure as DialFailure;
@@ -43,9 +44,20 @@ pub(super) async fn connect(
     let (channel, sockets) =
         open(dialer, server, resolved).await.map_err(|error| Failure::of(&error, may_need_tls))?;
 
+    let client = log_in(dialer, &channel, credentials.as_ref(), may_need_tls).await?;
+    Ok(Login { client, channel, sockets })
+}
+
+/// Returns a client on this channel, with a new token if there are credentials.
+pub(super) async fn log_in(
+    dialer: &Dialer,
+    channel: &Channel,
+    credentials: Option<&Credentials>,
+    may_need_tls: bool,
+) -> Result<Client> {
     // A member that is cut off from its leader then reports that at once, and ends its watches.
     let mut options = ConnectOptions::new().with_require_leader(true).with_auto_token_refresh(true);
-    if let Some(credentials) = &credentials {
+    if let Some(credentials) = credentials {
         options = options.with_user(credentials.user(), &credentials.password);
     }
 
@@ -56,7 +68,7 @@ pub(super) async fn connect(
     };
     let logged_in = dialer.step("the login", login).await;
     let failure = match logged_in {
-        Ok(client) => return Ok(Login { client, channel, sockets }),
+        Ok(client) => return Ok(client),
         Err(failure) => failure,
     };
     if !matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Tls) {
@@ -64,9 +76,8 @@ pub(super) async fn connect(
     }
 
     // The dialer manages passwords and certificates, so it must learn that they were refused.
-    let refusal = DialFailure::new(failure.kind, failure.detail)
-        .with_cause(failure.cause)
-        .of_login(credentials.as_ref());
+    let refusal =
+        DialFailure::new(failure.kind, failure.detail).with_cause(failure.cause).of_login(credentials);
     Err(Failure { try_elsewhere: failure.try_elsewhere, ..dialer.on_failure(refusal).into() })
 }
 

@@ -56,15 +56,25 @@ impl EtcdState {
 
     /// Keeps reading the revision, so that an idle client serves its quarantine before its next job. Never returns.
     pub(super) async fn check_for_loss(self: Arc<Self>) {
+        let mut pause = LOSS_CHECK_INTERVAL;
         loop {
-            sleep(&*self.env, LOSS_CHECK_INTERVAL).await;
+            // An ignored token is a sign of a loss, and a read that still carries it would hang.
+            pause = tokio::select! {
+                biased;
+                () = self.ensemble.transport.token_replaced.notified() => Duration::ZERO,
+                () = self.read_position_after(pause) => LOSS_CHECK_INTERVAL,
+            };
+        }
+    }
 
-            // The read must be linearizable, because a lagging member would look as if it had lost data.
-            let at_request = self.timeline();
-            let read = self.ensemble.call(self.env.now().saturating_add(self.timeout), read_top);
-            if let Some(Ok(top)) = within(&*self.env, LOSS_CHECK_INTERVAL, read).await {
-                self.record_position(at_request, top.origin(), false);
-            }
+    async fn read_position_after(&self, pause: Duration) {
+        sleep(&*self.env, pause).await;
+
+        // The read must be linearizable, because a lagging member would look as if it had lost data.
+        let at_request = self.timeline();
+        let read = self.ensemble.call(self.env.now().saturating_add(self.timeout), read_top);
+        if let Some(Ok(top)) = within(&*self.env, LOSS_CHECK_INTERVAL, read).await {
+            self.record_position(at_request, top.origin(), false);
         }
     }
 

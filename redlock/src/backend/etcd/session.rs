@@ -1,12 +1,15 @@
 //! A login on one member. It outlasts its sockets, and fails each one that becomes silent.
 
+mod token;
+
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
 
 use etcd_client::{Channel, Client, Error};
 use futures::FutureExt as _;
+use tokio::sync::Notify;
 use tonic::body::Body;
 use tonic::codegen::Body as _;
 use tonic::codegen::http::Request;
@@ -19,19 +22,28 @@ use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::silence::{Ttls, until_silent};
 use crate::backend::common::task::Task;
+use crate::env::lock;
+use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
 /// The state that all members of an ensemble share.
 pub(super) struct Transport {
     pub(super) dialer: Arc<Dialer>,
     pub(super) ttls: Ttls,
+    /// Signals that a member has ignored a [`token`], and has issued a new one.
+    pub(super) token_replaced: Notify,
     /// Whether any member has ever replied.
     has_any_reply: AtomicBool,
 }
 
 impl Transport {
     pub(super) fn new(dialer: Arc<Dialer>) -> Arc<Self> {
-        Arc::new(Self { dialer, ttls: Ttls::default(), has_any_reply: AtomicBool::new(false) })
+        Arc::new(Self {
+            dialer,
+            ttls: Ttls::default(),
+            token_replaced: Notify::new(),
+            has_any_reply: AtomicBool::new(false),
+        })
     }
 
     pub(super) fn record_reply(&self) {
@@ -45,7 +57,6 @@ impl Transport {
 }
 
 pub(super) struct Session {
-    client: Client,
     pub(super) sockets: Sockets,
     monitor: Arc<Monitor>,
     _monitoring: Task,
@@ -61,11 +72,13 @@ impl Session {
             transport: Arc::clone(transport),
             server: server.clone(),
             channel,
+            client: Mutex::new(client),
+            request_hung: Notify::new(),
             waiting: AtomicUsize::new(0),
             has_abandoned: AtomicBool::new(false),
         });
         let monitoring = Task::start(&*transport.dialer.env, Arc::clone(&monitor).run(sockets.clone()));
-        Ok(Arc::new(Self { client, sockets, monitor, _monitoring: monitoring }))
+        Ok(Arc::new(Self { sockets, monitor, _monitoring: monitoring }))
     }
 
     /// The latest socket. It may have ended.
@@ -84,7 +97,7 @@ impl Session {
         F: Future<Output = Result<T, Error>>,
     {
         let waiting = Waiting::begin(&self.monitor);
-        let result = request(self.client.clone()).await;
+        let result = request(self.monitor.client()).await;
         waiting.end();
 
         result.map_err(|error| self.classify(&error))
@@ -101,11 +114,14 @@ impl Session {
     }
 }
 
-/// Applies the common detection of silence to the sockets of a session.
+/// Applies the common detection of silence to the sockets of a session, and keeps its [`token`] usable.
 struct Monitor {
     transport: Arc<Transport>,
     server: Endpoint,
     channel: Channel,
+    client: Mutex<Client>,
+    /// Signals that a request was given up after a long wait.
+    request_hung: Notify,
     /// The number of requests that wait for their replies.
     waiting: AtomicUsize,
     /// Whether a request was given up since the last check. Short requests can begin and end between two checks.
@@ -113,12 +129,21 @@ struct Monitor {
 }
 
 impl Monitor {
+    fn client(&self) -> Client {
+        lock(&self.client).clone()
+    }
+
     async fn run(self: Arc<Self>, mut sockets: Sockets) {
+        let mut has_reconnected = false;
         loop {
             let socket = sockets.borrow_and_update().clone();
             let watch_socket = async {
                 if let Some(socket) = socket {
-                    self.fail_when_silent(&socket).await;
+                    tokio::select! {
+                        biased;
+                        () = self.fail_when_silent(&socket) => {}
+                        never = self.keep_token_usable(has_reconnected) => match never {},
+                    }
                 }
                 std::future::pending().await
             };
@@ -128,6 +153,7 @@ impl Monitor {
                 changed = sockets.changed() => if changed.is_err() { return },
                 () = watch_socket => {}
             }
+            has_reconnected = true;
         }
     }
 
@@ -184,13 +210,14 @@ async fn ping(channel: Channel) {
 /// Counts a request while it waits.
 struct Waiting<'a> {
     monitor: &'a Monitor,
+    since: Instant,
     has_ended: bool,
 }
 
 impl<'a> Waiting<'a> {
     fn begin(monitor: &'a Monitor) -> Self {
         monitor.waiting.fetch_add(1, Ordering::Relaxed);
-        Self { monitor, has_ended: false }
+        Self { monitor, since: monitor.transport.dialer.env.now(), has_ended: false }
     }
 
     fn end(mut self) {
@@ -203,6 +230,7 @@ impl Drop for Waiting<'_> {
         self.monitor.waiting.fetch_sub(1, Ordering::Relaxed);
         if !self.has_ended {
             self.monitor.has_abandoned.store(true, Ordering::Relaxed);
+            self.monitor.on_abandoned(self.since);
         }
     }
 }

@@ -13,6 +13,7 @@ mod mixed;
 mod races;
 mod relay;
 mod replies;
+mod restored;
 mod silence;
 mod starting;
 mod versions;
