@@ -5,6 +5,7 @@
 mod access;
 mod batches;
 mod described;
+mod echoes;
 mod faults;
 mod full;
 mod lost_scripts;

@@ -220,7 +220,7 @@ impl Connection {
 
     /// Sets the hash of `echo.lua`, which the server has or is about to get.
     pub(crate) fn set_echo_script(&self, hash: Option<Str>) {
-        lock(&self.output).echo_script = hash;
+        lock(&self.output).set_echo_script(hash);
     }
 
     /// Delivers replies by their position alone, as without the safeguard `reply_id`.

@@ -7,6 +7,7 @@
 use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
 
 use fred::bytes_utils::Str;
 use fred::types::Value;
@@ -19,12 +20,17 @@ use crate::backend::common::dial::WriteHalf;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::id::Instant;
 
+/// After the server has refused `echo.lua`, echoes are unknown commands for this long.
+const ECHO_RETRY_PAUSE: Duration = Duration::from_secs(10);
+
 pub(super) struct Output {
     /// `None` once the connection is closed.
     pub(super) stream: Option<WriteHalf>,
     pub(super) queue: SendQueue,
     /// The hash of `echo.lua`, while the server is expected to run it.
-    pub(super) echo_script: Option<Str>,
+    echo_script: Option<Str>,
+    /// The script is not called before this time.
+    echo_paused_until: Instant,
     unsent: Vec<u8>,
     /// The number of bytes of `unsent` that were written.
     written: usize,
@@ -39,10 +45,21 @@ impl Output {
             stream: Some(stream),
             queue,
             echo_script: None,
+            echo_paused_until: Instant::default(),
             unsent: Vec::new(),
             written: 0,
             is_blocked: false,
         }
+    }
+
+    pub(super) fn set_echo_script(&mut self, hash: Option<Str>) {
+        self.echo_script = hash;
+        self.echo_paused_until = Instant::default();
+    }
+
+    /// Avoids `echo.lua` for a while. An operator may correct the permissions, or another client may load it again.
+    pub(super) fn pause_echo_script(&mut self, now: Instant) {
+        self.echo_paused_until = now.saturating_add(ECHO_RETRY_PAUSE);
     }
 
     /// Appends a command whose reply has no id.
@@ -63,6 +80,9 @@ impl Output {
 
     /// Appends a request whose reply has an id, and so proves the position of the reply before it.
     fn append_echo(&mut self, now: Instant) {
+        if now < self.echo_paused_until {
+            return self.append_error_echo(now);
+        }
         let Some(hash) = &self.echo_script else { return self.append_error_echo(now) };
 
         let id = self.queue.sent.next_id();

@@ -145,11 +145,11 @@ impl Connection {
         self.replies.fetch_add(1, Ordering::AcqRel);
         let mut output = lock(&self.output);
 
-        // Once the server cannot run `echo.lua`, further echoes are unknown commands.
+        // While the server cannot run `echo.lua`, echoes are unknown commands.
         let is_echo =
             output.queue.sent.expected().is_some_and(|sent| matches!(sent.awaited, Awaited::ScriptEcho));
         if is_echo && reply::error(&frame).is_some_and(|text| !ends_by_itself(&text)) {
-            output.echo_script = None;
+            output.pause_echo_script(self.env.now());
         }
 
         match output.queue.sent.receive(frame)? {
