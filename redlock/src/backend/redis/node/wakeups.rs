@@ -66,6 +66,7 @@ struct WakeupConnection {
     users: AtomicUsize,
     /// Limits the watches that poll while the connection opens.
     polling_watches: Semaphore,
+    /// Whether a refusal was logged since the server last accepted tracking.
     is_refusal_logged: AtomicBool,
     stop: Notify,
 }
@@ -308,6 +309,7 @@ impl WakeupConnection {
             client.close(failure.clone());
             return Some(failure);
         }
+        self.is_refusal_logged.store(false, Ordering::Relaxed);
         self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
 
         let auth = |arguments| client.command("AUTH", arguments);

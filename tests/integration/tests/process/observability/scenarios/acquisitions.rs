@@ -105,6 +105,18 @@ pub(super) fn node_sends_no_notifications(stage: &Stage) {
         stage.said("node refuses release notifications; waiters poll, in no order", "node", &server.address())
     };
     eventually("it is said", || (&mut waiting).now_or_never().is_none() && said() == 1);
+    drop(waiting);
+
+    // A second refusal is logged too, if notifications have worked in between.
+    let can_watch = || block_on(locks.nodes()[0].clone().watch(self::name(&name))).is_ok();
+    let change_permission = |rule| {
+        server.command(&["ACL", "SETUSER", "plain", rule]).unwrap();
+        server.command(&["CLIENT", "KILL", "USER", "plain"]).unwrap();
+    };
+    change_permission("+client|tracking");
+    eventually("notifications work", can_watch);
+    change_permission("-client|tracking");
+    eventually("it is said again", || !can_watch() && said() == 2);
 }
 
 /// Each connection gets one warning.
