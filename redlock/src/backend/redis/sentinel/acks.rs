@@ -22,6 +22,8 @@ use crate::protocol::safety::failover::MAX_REPLICAS;
 
 /// The pause after a new connection has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after a refused `WAIT`. The `ACL LOG` merges refusals that are less than a minute apart.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// The arguments of `WAIT`. The master asks its replicas only if too few are up to date, so the count is never
 /// reached. The timeout is the shortest one.
@@ -32,9 +34,20 @@ pub(super) fn wait_arguments() -> Vec<Value> {
 /// Requests acknowledgements whenever a renewal waits for them.
 pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -> Infallible {
     let mut kept: Option<ConnectionGuard> = None;
+    let mut attempted_at = state.env.now();
     loop {
         state.failover.acks_due.notified().await;
-        if state.failover.master().refuses_wait {
+
+        let is_refused = state.failover.master().refuses_wait;
+        if is_refused && state.env.now().saturating_since(attempted_at) < REFUSAL_PAUSE {
+            continue;
+        }
+        attempted_at = state.env.now();
+
+        // The permission may have been granted since. If not, the earlier warning still stands.
+        if is_refused {
+            kept = Box::pin(connect_and_send_wait(state, master)).await.ok();
+            state.failover.master().refuses_wait = kept.is_none();
             continue;
         }
 
@@ -73,7 +86,7 @@ pub(super) async fn request_on_new_connection(
     None
 }
 
-/// Sends no further `WAIT` until the next reconnect. Each denied one would leave an entry in the `ACL LOG`.
+/// Lets renewals do without `WAIT` until a later one succeeds.
 pub(super) fn give_up(state: &NodeState, cause: Risk) {
     state.failover.master().refuses_wait = true;
     warn(state, cause);

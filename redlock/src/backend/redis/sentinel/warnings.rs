@@ -154,9 +154,7 @@ impl Risk {
                 "order no failover until that replica is in sync, or stop it"
             }
             Self::Replica(Gap::Unexplained(_)) => "order no failover until every sentinel replies",
-            Self::WaitDenied => {
-                "add the permission +wait on the master and its replicas, and restart the client"
-            }
+            Self::WaitDenied => "add the permission +wait on the master and its replicas",
             Self::WaitFails(_) => "let the master accept WAIT, and one more connection from each client",
             Self::ListDenied(_) => "add the permission +sentinel|replicas on every sentinel",
         }

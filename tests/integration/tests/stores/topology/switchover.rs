@@ -2,8 +2,10 @@
 
 use std::time::Instant;
 
+use redlock_testkit::asking::extension;
 use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::markdown;
+use redlock_testkit::moved_env::MovedEnv;
 
 use super::*;
 
@@ -163,6 +165,31 @@ fn documented_permissions_suffice_and_earlier_ones_work() {
     group.server(1).promote().unwrap();
     await_replicas(group.server(0), 1);
     assert_failover(extend(&node, "a", 1, TTL), group.server(1));
+}
+
+#[test]
+fn renewals_use_wait_again_after_its_permission_is_restored() {
+    let group = slow_sentinels();
+    let master = group.server(0);
+    master.command(&["ACL", "SETUSER", "default", "-wait"]).unwrap();
+
+    let env = MovedEnv::new();
+    let config = by_sentinels(&group).connect_timeout(CONNECT_TIMEOUT);
+    let node: Arc<dyn Node> = RedisNode::start(config, env.clone(), Protections::default()).unwrap();
+    acquire_eventually(&node, "a", 1);
+    let renews = || {
+        let mut request = extension("a", 1, TTL);
+        request.deadline = from_now(TTL);
+        is_granted(&block_on(Arc::clone(&node).extend(request)))
+    };
+    eventually("WAIT is refused", || renews() && info(master, "errorstats").contains("NOPERM"));
+
+    master.command(&["ACL", "SETUSER", "default", "+wait"]).unwrap();
+    env.skip(Duration::from_secs(30));
+    for _ in 0..3 {
+        master.command(&["CONFIG", "RESETSTAT"]).unwrap();
+        eventually("WAIT is used", || renews() && info(master, "commandstats").contains("cmdstat_wait"));
+    }
 }
 
 #[test]
