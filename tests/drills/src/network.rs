@@ -5,6 +5,7 @@
 mod fault;
 mod host;
 mod machine;
+mod name_server;
 mod namespace;
 mod store;
 mod switch;
@@ -23,6 +24,7 @@ use crate::testbed::Testbed;
 pub(crate) use fault::Fault;
 use host::Host;
 use machine::Machine;
+use name_server::NameServer;
 use store::Store;
 use switch::Switch;
 
@@ -41,7 +43,7 @@ pub(crate) struct Network {
     servers: Vec<Machine>,
     service: Machine,
     standby: Machine,
-    _name_server: Machine,
+    name_server: NameServer,
     store: Box<dyn Store>,
     switch: Switch,
 }
@@ -49,7 +51,7 @@ pub(crate) struct Network {
 impl Network {
     pub(crate) fn start(cell: Cell, fault: Fault) -> Result<Self> {
         let switch = Switch::new()?;
-        let name_server = start_name_server(&switch)?;
+        let name_server = NameServer::start(&switch, fault)?;
         let service = Machine::new(Host::SERVICE, &switch)?;
         let standby = Machine::new(Host::STANDBY, &switch)?;
 
@@ -62,12 +64,13 @@ impl Network {
             servers.rotate_left(1);
         }
 
-        Ok(Self { cell, fault, servers, service, standby, _name_server: name_server, store, switch })
+        Ok(Self { cell, fault, servers, service, standby, name_server, store, switch })
     }
 
     fn address(&self, host: Host) -> String {
         // Host names are the harder case, so only one layout does without them.
-        if self.cell.layout == Layout::ThreeRedis && !self.cell.has_tls {
+        let needs_names = self.cell.has_tls || matches!(self.fault, Fault::NewAddresses(_));
+        if self.cell.layout == Layout::ThreeRedis && !needs_names {
             return format!("{}:{}", host.ip(), self.store.port());
         }
         format!("{}:{}", host.name(), self.store.port())
@@ -86,6 +89,10 @@ impl Network {
             Fault::DeadNameServer => {
                 self.switch.cut(&[Host::NAME_SERVER], &[Host::SERVICE, Host::STANDBY])?;
                 self.forget_flows()
+            }
+            Fault::NewAddresses(_) => {
+                self.name_server.publish(&[])?;
+                self.switch.cut(&Host::SERVERS, &[Host::SERVICE, Host::STANDBY])
             }
             Fault::IsolatedFollower | Fault::IsolatedLeader => self.switch.cut(&[target], &others),
             Fault::PowerLoss => self.servers[0].power_off(&self.switch),
@@ -113,6 +120,11 @@ impl Network {
 
                 // Two holders can only show if the new master grants locks before the partition ends.
                 if self.store.quarantines_successor() { 2 * LONG_TIME } else { LONG_TIME }
+            }
+            Fault::NewAddresses(_) => {
+                // The old addresses stay silent.
+                sleep(SHORT_TIME);
+                return self.name_server.publish(&Host::SERVERS.map(|host| (host, host.spare_ip())));
             }
             Fault::ShortCut => SHORT_TIME,
             Fault::DeadNameServer | Fault::PacketLoss => TROUBLE_TIME,
@@ -157,22 +169,6 @@ impl Testbed for Network {
             self.switch.dropped_packets().is_ok_and(|count| count > 0)
         })
     }
-}
-
-fn start_name_server(switch: &Switch) -> Result<Machine> {
-    // It answers every query itself, and forwards none.
-    let options = ["--no-daemon", "--conf-file=/dev/null", "--no-resolv", "--no-hosts", "--local=/#/"];
-    let mut arguments = options.map(str::to_owned).to_vec();
-    arguments.extend(Host::ALL.map(|host| format!("--host-record={},{}", host.name(), host.ip())));
-
-    let mut machine = Machine::new(Host::NAME_SERVER, switch)?;
-    machine.launch("dnsmasq", &arguments)?;
-
-    let ready = wait_until("the name server listened", || {
-        machine.ports("-lu").is_ok_and(|ports| ports.contains(&53))
-    });
-    machine.check_processes()?;
-    ready.map(|()| machine)
 }
 
 fn start_servers(store: &dyn Store, switch: &Switch) -> Result<Vec<Machine>> {

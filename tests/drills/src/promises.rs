@@ -1,5 +1,7 @@
 //! The absolute limits. A candidate must keep them, however bad the releases are.
 
+use redlock_testkit::servers::Layout;
+
 use crate::cell::{CROWD_SIZE, Cell, Event};
 use crate::exceptions::is_exempt;
 use crate::figures::{Figure, Figures};
@@ -7,6 +9,8 @@ use crate::network::Fault;
 
 /// A running client gets a lock at most this many seconds after a new one.
 const MAX_LAG: f64 = 3.0;
+/// The same after the servers have moved. A client that waits out its timeout at an old address needs longer.
+const MAX_LAG_AFTER_MOVE: f64 = 1.0;
 /// Grants have stopped if a call waits for more seconds. A single timeout and the next call take less.
 const MAX_WAIT: f64 = 1.5;
 /// A client opens one session at each member, to check that they are one ensemble.
@@ -37,6 +41,8 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
             let quarantine_end = CHECK_INTERVAL + cell.long_ttl().as_secs_f64();
             Some(quarantine_end - cell.observation_time().as_secs_f64() + MAX_LAG)
         }
+        // A ZooKeeper client tests a silent member only once a second, and then needs a new session.
+        Figure::Lag if moves_servers(cell) && cell.layout != Layout::ZooKeeper => Some(MAX_LAG_AFTER_MOVE),
         Figure::Lag | Figure::IdleClient => Some(MAX_LAG),
         Figure::WaitersMissing => Some(0.0),
         Figure::SecondStop => Some(MAX_WAIT),
@@ -48,6 +54,10 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
 
 pub(crate) fn are_kept(cell: Cell, figures: &Figures) -> bool {
     !Figure::ALL.into_iter().any(|figure| limit(cell, figure).is_some_and(|limit| figures[figure] > limit))
+}
+
+fn moves_servers(cell: Cell) -> bool {
+    matches!(cell.event, Event::Network(Fault::NewAddresses(_)))
 }
 
 fn clients(cell: Cell) -> usize {

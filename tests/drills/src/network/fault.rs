@@ -11,6 +11,8 @@ pub(crate) enum Fault {
     ForgottenFlows,
     /// The same while the name server is silent, so that the service must reconnect without it.
     DeadNameServer,
+    /// All servers fall silent, and return at new addresses in less than 2 s. Their names do not resolve meanwhile.
+    NewAddresses(FailedLookup),
     /// All links lose 5 % of their packets.
     PacketLoss,
     /// A follower is cut off from its ensemble. The clients still reach every member.
@@ -27,11 +29,21 @@ pub(crate) enum Fault {
     Partition,
 }
 
+/// The name server's reply for a name that has no address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum FailedLookup {
+    NoSuchName,
+    /// The client then tries the address that it remembers.
+    TemporaryError,
+}
+
 impl Fault {
-    pub(crate) const ALL: [Self; 10] = [
+    pub(crate) const ALL: [Self; 12] = [
         Self::ShortCut,
         Self::ForgottenFlows,
         Self::DeadNameServer,
+        Self::NewAddresses(FailedLookup::NoSuchName),
+        Self::NewAddresses(FailedLookup::TemporaryError),
         Self::PacketLoss,
         Self::IsolatedFollower,
         Self::IsolatedLeader,
@@ -46,6 +58,8 @@ impl Fault {
             Self::ShortCut => "short-cut",
             Self::ForgottenFlows => "forgotten-flows",
             Self::DeadNameServer => "dead-name-server",
+            Self::NewAddresses(FailedLookup::NoSuchName) => "moved-no-name",
+            Self::NewAddresses(FailedLookup::TemporaryError) => "moved-dns-error",
             Self::PacketLoss => "packet-loss",
             Self::IsolatedFollower => "isolated-follower",
             Self::IsolatedLeader => "isolated-leader",
@@ -60,6 +74,8 @@ impl Fault {
         match self {
             Self::IsolatedFollower | Self::IsolatedLeader => layout.is_ensemble(),
             Self::Partition => layout != Layout::OneRedis,
+            // These announce their masters by IP address.
+            Self::NewAddresses(_) => !matches!(layout, Layout::Sentinel | Layout::Cluster),
             _ => true,
         }
     }

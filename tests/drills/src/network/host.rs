@@ -26,6 +26,11 @@ impl Host {
         Ipv4Addr::new(192, 0, 2, self.0)
     }
 
+    /// A second address of the same machine, which is unused until its name moves there.
+    pub(super) fn spare_ip(self) -> Ipv4Addr {
+        Ipv4Addr::new(192, 0, 2, 100 + self.0)
+    }
+
     pub(super) fn mac(self) -> String {
         format!("02:00:00:00:00:{:02x}", self.0)
     }

@@ -10,6 +10,7 @@ use std::{env, fs};
 
 use anyhow::{Result, ensure};
 use redlock_testkit::child::Process;
+use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::host::Host;
@@ -32,6 +33,14 @@ impl Machine {
 
     pub(super) fn write(&self, file: &str, lines: &[String]) -> Result<()> {
         Ok(fs::write(self.folder.path().join(file), lines.join("\n") + "\n")?)
+    }
+
+    pub(super) fn folder(&self) -> &Path {
+        self.folder.path()
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        self.processes.iter().for_each(|process| process.signal(signal));
     }
 
     pub(super) fn command(&self, program: &Path) -> Command {

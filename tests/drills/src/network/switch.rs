@@ -35,8 +35,11 @@ impl Switch {
         // A failed ARP query would tell a sender that its peer is gone. Behind a router it gets no such hint.
         let mut commands =
             format!("link set lo up\nlink set eth0 up\naddress add {}/24 dev eth0\n", host.ip());
+        commands += &format!("address add {}/24 dev eth0\n", host.spare_ip());
         for other in Host::ALL {
-            commands += &format!("neighbour add {} lladdr {} dev eth0\n", other.ip(), other.mac());
+            for address in [other.ip(), other.spare_ip()] {
+                commands += &format!("neighbour add {address} lladdr {} dev eth0\n", other.mac());
+            }
         }
         ip(&namespace, &commands)?;
         Ok(namespace)
