@@ -5,6 +5,8 @@ use fred::types::Value;
 
 /// The longest reply that is read, in bytes. A full batch of inspections with descriptions stays far below.
 pub(super) const MAX_REPLY_BYTES: usize = 4 * 1_024 * 1_024;
+/// The most bytes that are kept of an error reply. Its text is searched many times on the I/O thread, and is logged.
+const MAX_ERROR_BYTES: usize = 8 * 1_024;
 /// The deepest nesting of arrays.
 const MAX_DEPTH: usize = 8;
 
@@ -134,7 +136,8 @@ impl<'a> Reader<'a> {
         match kind {
             b'+' => Ok(Resp3Frame::SimpleString { data: line.to_vec().into(), attributes: None }),
             b'-' => {
-                let text = String::from_utf8_lossy(line).into_owned();
+                let kept = line.get(..MAX_ERROR_BYTES).unwrap_or(line);
+                let text = String::from_utf8_lossy(kept).into_owned();
                 Ok(Resp3Frame::SimpleError { data: text.into(), attributes: None })
             }
             b':' => Ok(Resp3Frame::Number { data: number(line)?, attributes: None }),
@@ -249,6 +252,15 @@ mod tests {
         let mut out = Vec::new();
         encode(&mut out, "SET", &["a\r\n".into(), 7.into(), Value::Bytes(vec![0xff].into())]);
         assert_eq!(out, b"*4\r\n$3\r\nSET\r\n$3\r\na\r\n\r\n$1\r\n7\r\n$1\r\n\xff\r\n");
+    }
+
+    #[test]
+    fn long_error_is_truncated() {
+        let text = format!("ERR {}", "x".repeat(MAX_ERROR_BYTES));
+        let frame = read(format!("-{text}\r\n").as_bytes());
+        assert!(
+            matches!(frame, Some(Resp3Frame::SimpleError { data, .. }) if data[..] == text[..MAX_ERROR_BYTES])
+        );
     }
 
     #[test]
