@@ -8,7 +8,8 @@
 //! which passes them to the global subscriber inside a tokio runtime. Up to 20,000 lines can wait, and DEBUG is
 //! dropped first. A queued line is timestamped when it is written. Starting or shutting down a client waits up to
 //! 200 ms for the queue to drain. A lost lock, a failed acquire or extension and the end of a leadership wait up to
-//! 5 ms, and process exit up to 1 s.
+//! 5 ms, and process exit up to 1 s. These calls wait only for lines that are already queued, which may not include the
+//! line about the loss or the resignation itself.
 //!
 //! That runtime ends with the client, so a layer whose tasks must outlive the client should spawn them through a
 //! stored `Handle`. As with any thread that logs, do not keep stdout locked if your writer wraps it in a mutex.

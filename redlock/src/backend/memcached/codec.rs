@@ -436,8 +436,26 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
 
         #[test]
-        fn hostile_bytes_neither_panic_nor_fill_the_memory(bytes in vec(any::<u8>(), 0..300), step in 1..50_usize) {
-            let _ = all(&bytes, step);
+        fn hostile_bytes_neither_panic_nor_fill_the_memory(
+            head in prop::sample::select(vec!["", "STAT ", "VA 9 c1 t1\r\n", "VA 999999999 c1 t1\r\n"]),
+            bytes in prop_oneof![vec(any::<u8>(), 1..300), Just(b"STAT a b\r\n".to_vec())],
+        ) {
+            let max_unread = MAX_LINE_BYTES.max(MAX_VALUE_BYTES + 2);
+            let chunk = bytes.repeat(max_unread / bytes.len() + 1);
+            let mut decoder = Decoder::default();
+            decoder.feed(head.as_bytes());
+
+            for _ in 0..8 {
+                decoder.feed(&chunk);
+                // An error closes the connection, which frees the decoder.
+                let mut replies = std::iter::from_fn(|| decoder.next().transpose());
+                if replies.any(|reply| reply.is_err()) {
+                    break;
+                }
+
+                prop_assert!(decoder.bytes.len() <= max_unread + chunk.len());
+                prop_assert!(decoder.stats.len() <= MAX_STATS_LINES);
+            }
         }
 
         #[test]

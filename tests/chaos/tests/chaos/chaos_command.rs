@@ -74,25 +74,25 @@ fn assert_passes_on(fleet: &str, server: &str) {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn memcached_locks_survive_all_faults() {
+fn short_random_run_passes_on_memcached() {
     assert_passes_on("memcached", "memcached 1.");
 }
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn etcd_locks_survive_all_faults() {
+fn short_random_run_passes_on_etcd() {
     assert_passes_on("etcd", "etcd 3.");
 }
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn zookeeper_locks_survive_all_faults() {
+fn short_random_run_passes_on_zookeeper() {
     assert_passes_on("zookeeper", "zookeeper 3.");
 }
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn file_locks_survive_client_faults() {
+fn short_random_run_passes_on_files() {
     assert_passes_on("file", "files of this machine");
 }
 

@@ -51,7 +51,7 @@ const WAITING: &[Promise] = promises![
     ends::minimum_hold_outlasts_the_process,
     ends::revoked_holder_has_time_to_stop,
     waiters::release_reaches_the_waiter,
-    waiters::queue_serves_in_order,
+    waiters::queue_serves_every_waiter,
     waiters::cancelled_waiter_is_passed,
     waiters::exited_waiter_is_passed,
     waiters::killed_waiter_is_passed,
@@ -65,8 +65,11 @@ const AFTER_DATA_LOSS: &[Promise] = promises![
 ];
 
 /// These promises need real time.
-const IN_OUTAGES: &[Promise] =
-    promises![faults::outage_is_reported_and_ends, faults::minority_fails_unnoticed,];
+const IN_REAL_TIME: &[Promise] = promises![
+    waiters::queue_serves_in_order,
+    faults::outage_is_reported_and_ends,
+    faults::minority_fails_unnoticed,
+];
 
 macro_rules! test_stores {
     ($($(#[$condition:meta])* $module:ident: $store:ident,)+) => {
@@ -83,7 +86,7 @@ macro_rules! test_stores {
             #[test]
             #[ignore = "second tier: upper bounds on real time"]
             fn are_kept_in_time() {
-                check(&stores::$store, Tier::Second, WAITING, &[BRIEF, IN_OUTAGES]);
+                check(&stores::$store, Tier::Second, WAITING, &[BRIEF, IN_REAL_TIME]);
             }
 
             #[test]

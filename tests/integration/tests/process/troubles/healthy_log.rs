@@ -7,10 +7,10 @@ use std::{env, io, thread};
 use futures::FutureExt as _;
 use futures::executor::block_on;
 use futures::future::select;
-use redlock::Locks;
 use redlock::testing::servers::RedisServer;
 use redlock::testing::tokio_env;
 use redlock::testing::virtual_env::VirtualEnv;
+use redlock::{Instant, Locks};
 use redlock_testkit::child::{Finished, finish};
 use redlock_testkit::support::{LIMIT, eventually, patient};
 use redlock_testkit::{isolated, this_test};
@@ -24,7 +24,7 @@ use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
 use tracing_subscriber::{fmt, registry};
 
 use super::stalled_log::{WARNING, log_in_background};
-use super::trap::{lines_with, writer};
+use super::trap::{self, Trouble, lines_with, writer};
 
 pub(super) fn client() -> Locks {
     block_on(patient().memory().build()).unwrap()
@@ -139,44 +139,53 @@ fn failed_work_is_logged_before_its_task_yields() {
     });
 }
 
-/// Checks that a program can close its log right after `call`. The library waits only 5 ms for the line, which a busy
-/// machine can miss. So the call gets several tries, each with a new client and name.
-fn assert_written_on_return(text: &str, call: impl Fn(&Locks, &RedisServer, &str)) {
-    let slow_writer = || {
-        thread::sleep(Duration::from_millis(2));
-        writer()
-    };
-    set_global_default(fmt().with_writer(slow_writer).finish()).unwrap();
-    let server = RedisServer::start().unwrap();
+/// Checks that `call` gives a blocked log 5 ms for a line that was queued just before it.
+///
+/// The line about the call's own event would not do, because the I/O thread may queue it after the call has returned.
+fn assert_waits_for_the_log(locks: &Locks, call: impl FnOnce()) {
+    let guard = block_on(locks.lock("other").acquire()).unwrap();
 
-    let is_written = |attempt| {
-        let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
-        call(&locks, &server, &format!("job-{attempt}"));
-        let is_written = lines_with(text).len() > attempt;
+    trap::begin(Trouble::Blocks);
+    let started = Instant::now();
+    warn_of_a_margin(&guard);
+    call();
+    let waited = Instant::now().saturating_since(started);
+    trap::end();
 
-        eventually("the line is written", || lines_with(text).len() > attempt);
-        is_written
-    };
-    assert!((0..200).any(is_written));
+    assert!(waited >= Duration::from_millis(5), "the call has returned after {waited:?}");
+    await_line("at_risk");
+}
+
+/// Keeps other lines out of the queue, because an older one would shorten the wait.
+fn log_only_settings() {
+    let filter = Targets::new().with_target("redlock::settings", Level::WARN);
+    set_global_default(fmt().with_writer(writer).finish().with(filter)).unwrap();
 }
 
 #[test]
-fn loss_is_logged_before_the_extension_fails() {
+fn failed_extension_waits_for_queued_lines() {
     isolated(|| {
-        assert_written_on_return("lock is lost", |locks, server, name| {
-            let guard = block_on(locks.lock(name).acquire()).unwrap();
-            server.command(&["SET", &format!("redlock:{name}"), "another owner"]).unwrap();
-            block_on(guard.extend()).unwrap_err();
-        });
+        log_only_settings();
+        let server = RedisServer::start().unwrap();
+        let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
+        let guard = block_on(locks.lock("a").acquire()).unwrap();
+        server.command(&["SET", "redlock:a", "another owner"]).unwrap();
+
+        // The second extension fails without a round trip, which could itself take 5 ms.
+        let extend = || assert!(block_on(guard.extend()).is_err());
+        extend();
+        assert_waits_for_the_log(&locks, extend);
     });
 }
 
 #[test]
-fn resignation_is_logged_when_the_leadership_is_dropped() {
+fn dropped_leadership_waits_for_queued_lines() {
     isolated(|| {
-        assert_written_on_return("leader has resigned", |locks, _, name| {
-            drop(block_on(locks.election(name).campaign()).unwrap());
-        });
+        log_only_settings();
+        let locks = client();
+        let leadership = block_on(locks.election("chief").campaign()).unwrap();
+
+        assert_waits_for_the_log(&locks, || drop(leadership));
     });
 }
 

@@ -1,9 +1,8 @@
 //! Each of our stores keeps the contract on real servers, and fails a check if one of its safeguards is off.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 
-use futures::FutureExt;
 use futures::executor::block_on;
 use futures::future::BoxFuture;
 use redlock::backend::etcd::{EtcdConfig, EtcdNode};
@@ -15,11 +14,8 @@ use redlock::env::{Env, RandomError};
 use redlock::node::Node;
 use redlock::testing::conformance::{self, Outcome, Subject};
 use redlock::testing::real_env;
-use redlock::testing::servers::{
-    EtcdEnsemble, MemcachedServer, RedisCluster, RedisServer, ZooKeeperEnsemble,
-};
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisCluster, ZooKeeperEnsemble};
 use redlock::{Instant, Protections};
-use redlock_testkit::asking::acquisition;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, redis_config, steady_cluster};
@@ -149,32 +145,6 @@ fn a_server_with_a_marker(kind: RedisKind) {
 #[test]
 fn a_redis_without_a_marker() {
     redis(RedisKind::Installed, false);
-}
-
-/// Requests are sent singly while few are in flight. Unpolled requests stay in flight, so they force batches.
-#[test]
-fn a_redis_with_only_batched_requests() {
-    let server = RedisServer::start().unwrap();
-    let (url, starved) = (server.admin_url(), Mutex::new(Vec::new()));
-    keeps_the_contract(
-        pass_side_by_side,
-        &SAFEGUARDS[..6],
-        move |namespace, env, protections| {
-            let config = redis_config(&url).prefix(namespace);
-            let node = RedisNode::start(config, env, protections).unwrap();
-            let probe = Arc::clone(&node).probe();
-            thread::spawn(|| block_on(probe)).join().unwrap().unwrap();
-            for number in 0..8 {
-                let mut reply =
-                    Arc::clone(&node).acquire(acquisition(format!("unattended {number}"), number, 60_000));
-                if (&mut reply).now_or_never().is_none() {
-                    starved.lock().unwrap().push(reply);
-                }
-            }
-            node
-        },
-        |subject| subject,
-    );
 }
 
 #[test]

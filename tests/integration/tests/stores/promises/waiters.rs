@@ -4,10 +4,10 @@ use std::thread;
 use std::time::Duration;
 
 use redlock::blocking::{LockGuard, Locks};
-use redlock::{AcquireError, Instant};
+use redlock::{AcquireError, FencingToken, Instant};
 use redlock_testkit::support::eventually;
 
-use super::fixture::{Fixture, Tier, finish, hold, next_token};
+use super::fixture::{Fixture, finish, hold, next_token};
 
 /// The longest time that a waiter delays the next holder after it has gone.
 const WAITER_DELAY: Duration = Duration::from_secs(2);
@@ -24,7 +24,20 @@ pub(super) fn release_reaches_the_waiter(fixture: &Fixture, name: &str) {
     assert_next_holder_within(fixture, name, hold(&locks, name), Duration::ZERO, || {});
 }
 
+pub(super) fn queue_serves_every_waiter(fixture: &Fixture, name: &str) {
+    serve_queue(fixture, name, |mut tokens| {
+        tokens.sort();
+        assert!(tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
+    });
+}
+
+/// This needs a quiet machine, because a waiter that stalls loses its place.
 pub(super) fn queue_serves_in_order(fixture: &Fixture, name: &str) {
+    serve_queue(fixture, name, |tokens| assert!(tokens.is_sorted(), "{tokens:?}"));
+}
+
+/// Queues three waiters, releases the lock, and passes their tokens to `check` in the order of their arrival.
+fn serve_queue(fixture: &Fixture, name: &str, check: fn([FencingToken; 3])) {
     let locks = fixture.client();
     if !fixture.store.features.queues {
         assert!(!locks.as_async().nodes().iter().any(|node| node.has_queue()));
@@ -43,8 +56,7 @@ pub(super) fn queue_serves_in_order(fixture: &Fixture, name: &str) {
         waiters.map(|waiter| waiter.join().unwrap())
     });
 
-    // On a busy machine, a waiter can stall for so long that it loses its place.
-    assert!(fixture.tier == Tier::First || tokens.is_sorted(), "{tokens:?}");
+    check(tokens);
 }
 
 pub(super) fn cancelled_waiter_is_passed(fixture: &Fixture, name: &str) {
