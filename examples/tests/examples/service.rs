@@ -8,7 +8,7 @@ use std::thread;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::child::Process;
-use redlock_testkit::network::{Direction, Network, Treatment};
+use redlock_testkit::network::{Direction, Network};
 use redlock_testkit::support::{LIMIT, eventually, poll, servers_with};
 use rustix::process::Signal;
 
@@ -191,13 +191,12 @@ fn startup_probe_passes_with_a_node_in_quarantine() {
 fn hold_writes(network: &Arc<Network>, client: usize) -> mpsc::Receiver<()> {
     let (report, held) = mpsc::channel();
     let weak = Arc::downgrade(network);
-    network.proxy(client, 0).falsify(move |request| {
-        // Only that write has two keys.
-        if matches!(request, [command, _, keys, ..] if command == "EVAL" && keys == "2") {
-            weak.upgrade().unwrap().proxy(client, 0).cut(Direction::Requests);
-            report.send(()).unwrap();
-        }
-        Treatment::Pass
+    // Only that write has two keys.
+    let is_write =
+        |request: &[String]| matches!(request, [command, _, keys, ..] if command == "EVAL" && keys == "2");
+    network.proxy(client, 0).before_request(is_write, move || {
+        weak.upgrade().unwrap().proxy(client, 0).cut(Direction::Requests);
+        report.send(()).unwrap();
     });
     held
 }

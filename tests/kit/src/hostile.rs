@@ -4,10 +4,11 @@
 
 use redlock::testing::servers::RedisServer;
 
+use crate::armed::ArmedFault;
 use crate::network::{Network, Proxy};
 pub use crate::network::{Request, Treatment};
 
-/// Dropping it ends every connection through it.
+/// Dropping it ends every connection through it, and panics if a fault [has never fired](crate::armed).
 pub struct HostileServer {
     network: Network,
     url: String,
@@ -27,17 +28,21 @@ impl HostileServer {
     }
 
     /// Chooses the fate of the replies to all later requests.
-    pub fn behave(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) {
-        self.proxy().falsify(behaviour);
+    #[track_caller]
+    pub fn behave(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) -> ArmedFault {
+        self.proxy().falsify(behaviour)
     }
 
     /// Falsifies the replies to one command, as in `"EVALSHA"` or `"CLIENT TRACKING"`.
-    pub fn on(&self, command: &'static str, treatment: Treatment) {
-        self.behave(move |request| if is(request, command) { treatment.clone() } else { Treatment::Pass });
+    #[track_caller]
+    pub fn on(&self, command: &'static str, treatment: Treatment) -> ArmedFault {
+        self.proxy().falsify_as(&format!("{treatment} on {command}"), move |request| {
+            if is(request, command) { treatment.clone() } else { Treatment::Pass }
+        })
     }
 
     pub fn be_honest(&self) {
-        self.behave(|_| Treatment::Pass);
+        self.proxy().be_honest();
     }
 
     pub fn connections(&self) -> usize {
@@ -49,7 +54,8 @@ impl HostileServer {
         self.proxy().flooded()
     }
 
-    fn proxy(&self) -> &Proxy {
+    /// The proxy in front of the server.
+    pub fn proxy(&self) -> &Proxy {
         self.network.proxy(0, 0)
     }
 }

@@ -2,6 +2,7 @@
 
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
 
+pub mod armed;
 pub mod asking;
 pub mod child;
 mod clock_shim;

@@ -6,6 +6,8 @@
 //! read is a message. Losing a reply there drops the server's next bytes, and all that follow on that
 //! connection within a moment.
 //!
+//! A fault for a particular message [must fire](crate::armed) before the network is dropped.
+//!
 //! # Differences from a real network
 //! - The kernel accepts connections during a cut, whereas a partition would let `connect` hang. They get no
 //!   reply until the proxy is mended. A connection that its client has closed by then never reaches the server.

@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use redlock_testkit::network::{Network, Treatment};
+use redlock_testkit::network::Network;
 
 /// An idle connection sends these commands too.
 const HOUSEKEEPING: [&str; 13] = [
@@ -22,11 +22,10 @@ impl CommandCounter {
             let total = Arc::new(AtomicUsize::new(0));
             for proxy in network.proxies() {
                 let total = Arc::clone(&total);
-                proxy.falsify(move |request| {
+                proxy.spy(move |request| {
                     if request.first().is_some_and(|name| !HOUSEKEEPING.contains(&name.as_str())) {
                         total.fetch_add(1, Ordering::Relaxed);
                     }
-                    Treatment::Pass
                 });
             }
             total

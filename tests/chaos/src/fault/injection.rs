@@ -11,6 +11,8 @@ use super::{FaultKind, Holder};
 use crate::fleet::{Action, Fleet};
 use crate::history::{FaultId, Target};
 
+const RANDOM_TIMING: &str = "the client may be idle, and the run itself counts the faults that had an effect";
+
 /// The start of the description of each part of a split.
 pub(super) const SPLIT: &str = "split";
 /// The start of the description of a cut-off.
@@ -266,10 +268,10 @@ impl Injector<'_> {
                 self.on_proxies(injection, |proxy| proxy.delay(Some(by.clone()), *seed))
             }
             (FaultKind::ReplyLost, Figures::ReplyTo(None)) => {
-                self.on_proxies(injection, Proxy::lose_next_reply)
+                self.on_proxies(injection, |proxy| proxy.lose_next_reply().may_miss(RANDOM_TIMING))
             }
             (FaultKind::ReplyLost, Figures::ReplyTo(Some(word))) => {
-                self.on_proxies(injection, |proxy| proxy.lose_reply_to(word))
+                self.on_proxies(injection, |proxy| proxy.lose_reply_to(word).may_miss(RANDOM_TIMING))
             }
             (FaultKind::Reset, _) => self.on_proxies(injection, Proxy::reset),
 

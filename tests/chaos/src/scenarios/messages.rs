@@ -233,7 +233,7 @@ fn lost_reply(fixture: &Fixture) -> Result {
     let locks = build_client(fixture.builder(0)?.node_timeout(LOST_REPLY_TIMEOUT))?;
 
     for proxy in fixture.proxies(0) {
-        proxy.lose_reply_to("EVALSHA");
+        proxy.lose_reply_to("EVALSHA").may_miss("the wait below reports a miss as an error, not as a panic");
     }
 
     let lock = locks.lock(NAME);

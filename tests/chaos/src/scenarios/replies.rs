@@ -22,15 +22,17 @@ fn repeated_reply(fixture: &Fixture) -> Result {
         let free = format!("free-{trial}");
 
         let name = free.clone();
-        fixture.proxy(1, 0).falsify(move |request| match request.get(3) {
+        let repeat = fixture.proxy(1, 0).falsify(move |request| match request.get(3) {
             Some(key) if key.ends_with(&name) => Treatment::Repeat,
             _ => Treatment::Pass,
         });
+        repeat.may_miss("the wait below reports a miss as an error, not as a panic");
 
         let _free = block_on(locks.lock(free).wait_at_most(LIMIT).acquire())?;
         if let Some(rival) = fixture.try_acquire(&locks) {
             return check_no_overlap(&guard, &rival);
         }
+        fixture.eventually("the reply is repeated", || Ok(repeat.has_fired()))?;
     }
     Ok(Finding::Good)
 }

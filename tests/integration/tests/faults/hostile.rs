@@ -15,19 +15,18 @@ mod wakeups;
 use std::sync::Arc;
 use std::sync::Once;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
 use futures::executor::block_on;
 use futures::future::{Either, select};
 use proptest::test_runner::{Config, RngSeed};
 use redlock::Protections;
-use redlock::backend::redis::RedisNode;
+use redlock::backend::redis::{RedisConfig, RedisNode};
 use redlock::env::Env;
 use redlock::node::{Node, NodeError, Reply};
 use redlock::testing::real_env;
 use redlock_testkit::asking::{acquisition, name};
 use redlock_testkit::hostile::HostileServer;
-use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, eventually, redis_config};
+use redlock_testkit::support::{LIMIT, eventually, redis_config};
 
 /// How many random cases a property tries.
 fn cases(default: u32) -> Config {
@@ -68,13 +67,26 @@ fn assert_no_panic() {
 
 /// A node behind a hostile server, which need not be connected yet.
 fn start(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
-    start_within(CONNECT_TIMEOUT, server, env)
+    start_with(redis_config(&server.url()), env)
 }
 
-fn start_within(timeout: Duration, server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
+fn start_with(config: RedisConfig, env: &Arc<dyn Env>) -> Arc<RedisNode> {
     count_panics();
-    let config = redis_config(&server.url()).connect_timeout(timeout);
     RedisNode::start(config, Arc::clone(env), Protections::default()).unwrap()
+}
+
+/// A node that has connected while the server was honest. It checks no call ids, so false replies reach its decoder.
+fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
+    server.be_honest();
+    connected_with(redis_config(&server.url()), env)
+}
+
+fn connected_with(config: RedisConfig, env: &Arc<dyn Env>) -> Arc<RedisNode> {
+    count_panics();
+    let without = Protections::without("reply_id").unwrap();
+    let node = RedisNode::start(config, Arc::clone(env), without).unwrap();
+    ends(env, "connecting", Arc::clone(&node).probe()).unwrap();
+    node
 }
 
 fn environment() -> Arc<dyn Env> {

@@ -1,5 +1,6 @@
 //! Tests of the proxies between clients and real servers: they are transparent by default, and each fault works.
 
+mod armed;
 mod cuts;
 mod lateness;
 mod passing;

@@ -13,7 +13,7 @@ use futures::future::{join, try_join_all};
 use redlock::config::Config;
 use redlock::node::{Node, QueuePlace, RefusalReason, Ticket};
 use redlock::preflight::Severity;
-use redlock::testing::servers::{RedisCluster, RedisSentinels};
+use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock::{Locks, LocksBuilder};
 use redlock_testkit::asking::{acquire, acquisition, is_granted, look, name, refusal};
 use redlock_testkit::support::{LIMIT, eventually, patient, steady_cluster, steady_sentinels, with_timeouts};
@@ -67,7 +67,6 @@ cases! {
     cluster_mode_needs_its_key: CLUSTER, "" => Refused("cluster = true");
     cluster_mode_needs_its_key_with_the_guard: CLUSTER, GUARD => Refused("cluster = true");
     cluster_mode_works_by_one_endpoint: CLUSTER, "cluster = true" => Works("no restart guard");
-    cluster_mode_is_refused_on_a_single_server: REDIS, "cluster = true" => Refused("not a member");
     memorydb_works: Service { info: UPSTASH.info, ..CLUSTER }, "cluster = true" => Works("no run_id");
     elasticache_serverless_is_refused:
         Service { forbidden_in_scripts: "TIME", ..CLUSTER }, "cluster = true" => Refused("need TIME");
@@ -99,6 +98,12 @@ cases! {
         Service { forbidden_in_scripts: "cmsgpack", ..REDIS }, "" => Refused("cmsgpack");
     a_server_without_evalsha_is_refused:
         Service { unknown_commands: &["EVALSHA"], ..REDIS }, "" => Refused("EVALSHA");
+}
+
+#[test]
+fn cluster_mode_is_refused_on_a_single_server() {
+    let server = RedisServer::start().unwrap();
+    check(configured(&server.address(), "cluster = true"), &Refused("not a member"));
 }
 
 #[test]

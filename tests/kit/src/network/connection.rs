@@ -21,7 +21,6 @@ use super::proxy::{Conditions, Proxy};
 use super::resp::{Command, script_source};
 use super::route::Route;
 use super::scanner::Scanner;
-use super::tamper::{Treatment, request};
 
 /// For how long a connection whose reply was lost is silent before it is reset.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -139,14 +138,13 @@ async fn read_requests(client: &TcpStream, proxy: &Proxy, inlet: &Inlet, is_opaq
             }
             let (mark, observed) = match scanner.words() {
                 words @ [name, arguments @ ..] if scanned.ends && scanner.is_command() => {
-                    let treatment =
-                        proxy.tampering().behaviour.map_or(Treatment::Pass, |choose| choose(&request(words)));
+                    let falsification = proxy.tampering().on_command(words);
                     let command = tap.is_active().then(|| Arc::new(Command::new(name, arguments)));
                     let observed = command.map(|command| {
                         let source = script_source(&command.name, arguments);
                         tap.received(command, None, source)
                     });
-                    (Mark::EndsCommand(name.to_ascii_uppercase(), treatment), observed)
+                    (Mark::EndsCommand(name.to_ascii_uppercase(), falsification), observed)
                 }
                 _ => (Mark::Nothing, None),
             };
@@ -199,9 +197,9 @@ async fn pass_requests(
                         leg.insert(begun)
                     }
                 };
-                if let Mark::EndsCommand(word, treatment) = mark {
+                if let Mark::EndsCommand(word, falsification) = mark {
                     let command = observed.as_ref().map(|observed| observed.command());
-                    leg.expect_reply_to(Pending { word, treatment, command }).await;
+                    leg.expect_reply_to(Pending { word, falsification, command }).await;
                 }
                 if let Some(observed) = observed {
                     observed.forwarded();

@@ -7,7 +7,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::Instant;
 
 use super::observer::Observed;
-use super::tamper::Treatment;
+use super::tamper::Falsification;
 use super::wire::Wire;
 
 /// How many bytes of a connection are held in one direction; senders beyond that are held up. A smaller buffer would
@@ -37,7 +37,7 @@ pub(super) enum Part {
 pub(super) enum Mark {
     Nothing,
     /// Completes a command with this name, in upper case.
-    EndsCommand(String, Treatment),
+    EndsCommand(String, Option<Falsification>),
     /// Begins the reply to a command with this name, or opaque bytes.
     BeginsReply(Option<String>),
 }

@@ -18,7 +18,8 @@ use super::proxy::Proxy;
 use super::resp::Command;
 use super::route::{Route, Translator};
 use super::scanner::Scanner;
-use super::tamper::{Rewrite, Treatment, rewrite_lines};
+use super::tamper::{Falsification, Rewrite, Treatment, rewrite_lines};
+use crate::armed::ArmedFault;
 
 /// How much is read at a time.
 const BUFFER: usize = 16 * 1024;
@@ -43,7 +44,7 @@ pub(super) struct Leg {
 pub(super) struct Pending {
     /// The name of the command, in upper case.
     pub(super) word: String,
-    pub(super) treatment: Treatment,
+    pub(super) falsification: Option<Falsification>,
     /// The excerpt, if observers have seen the command.
     pub(super) command: Option<Arc<Command>>,
 }
@@ -139,12 +140,13 @@ async fn read_replies(
     let mut scanner = Scanner::for_replies(proxy.protocol());
     let mut reader = Reader::new(&server, proxy.tampering().reply_lines);
     let mut is_reply = false;
-    let mut treatment = Treatment::Pass;
+    let mut falsification = None;
     let mut command = None;
     // A reply that is to be falsified is held back until it is complete.
     let mut withheld = Vec::new();
     // Earlier replies that are sent before the next one, and behind it.
-    let (mut repeated, mut swapped) = (Vec::new(), Vec::new());
+    let mut repeated: Option<(Vec<u8>, ArmedFault)> = None;
+    let mut swapped = Vec::new();
     while let Some(mut chunk) = reader.next().await {
         if let Some(translator) = &mut translator {
             chunk = translator.translate(&chunk);
@@ -163,14 +165,18 @@ async fn read_replies(
                     mark = Mark::BeginsReply(None);
                 } else if is_reply && let Some(asked) = asked {
                     mark = Mark::BeginsReply(Some(asked.word));
-                    (treatment, command) = (asked.treatment, asked.command);
+                    falsification = asked.falsification;
+                    command = asked.command;
                 }
             }
             let answered = command.take_if(|_| scanned.ends).filter(|_| !scanner.is_opaque());
-            if begins.is_some() && !repeated.is_empty() {
-                inlet.put(mem::take(&mut repeated), Some(proxy.count()), Mark::Nothing, None).await;
+            if begins.is_some()
+                && let Some((copy, fault)) = repeated.take()
+            {
+                fault.fire();
+                inlet.put(copy, Some(proxy.count()), Mark::Nothing, None).await;
             }
-            if treatment == Treatment::Pass {
+            if falsification.is_none() {
                 let observed = answered.map(|command| {
                     let reply = scanner.reply(&command);
                     tap.received(command, Some(reply), None)
@@ -180,11 +186,17 @@ async fn read_replies(
                 withheld.extend_from_slice(part);
             }
             let overtaken = if scanned.ends { mem::take(&mut swapped) } else { Vec::new() };
-            if scanned.ends && treatment != Treatment::Pass {
+            if scanned.ends
+                && let Some((treatment, fault)) = falsification.take()
+            {
                 match treatment {
-                    Treatment::Repeat => repeated.clone_from(&withheld),
-                    Treatment::Swap => swapped.clone_from(&withheld),
-                    _ => {}
+                    // The client sees nothing wrong until the copy is sent.
+                    Treatment::Repeat => repeated = Some((withheld.clone(), fault)),
+                    Treatment::Swap => {
+                        swapped.clone_from(&withheld);
+                        fault.fire();
+                    }
+                    _ => fault.fire(),
                 }
                 let drained = async {
                     while reader.next().await.is_some() {
@@ -192,7 +204,6 @@ async fn read_replies(
                         unanswered.fewer.notify_one();
                     }
                 };
-                let treatment = mem::replace(&mut treatment, Treatment::Pass);
                 if treatment.apply(&mem::take(&mut withheld), &proxy, &inlet, drained).await.is_break() {
                     return inlet.end();
                 }
@@ -216,12 +227,12 @@ async fn read_replies(
 /// Reads one direction of a connection.
 pub(super) struct Reader<'a> {
     from: &'a TcpStream,
-    rewrite: Option<Rewrite>,
+    rewrite: Option<(Rewrite, ArmedFault)>,
     buffer: Vec<u8>,
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(from: &'a TcpStream, rewrite: Option<Rewrite>) -> Self {
+    pub(super) fn new(from: &'a TcpStream, rewrite: Option<(Rewrite, ArmedFault)>) -> Self {
         Self { from, rewrite, buffer: vec![0; BUFFER] }
     }
 
@@ -230,9 +241,11 @@ impl<'a> Reader<'a> {
         let mut bytes = Vec::new();
         while let Ok(count @ 1..) = read(self.from, &mut self.buffer).await {
             bytes.extend_from_slice(&self.buffer[..count]);
-            match self.rewrite {
+            match &self.rewrite {
                 None => return Some(bytes),
-                Some(rewrite) if bytes.ends_with(b"\n") => return Some(rewrite_lines(&bytes, rewrite)),
+                Some((rewrite, fault)) if bytes.ends_with(b"\n") => {
+                    return Some(rewrite_lines(&bytes, *rewrite, fault));
+                }
                 Some(_) => {}
             }
         }

@@ -8,6 +8,7 @@ use redlock::Instant;
 use tokio::sync::watch;
 
 use super::resp::{Command, Reply};
+use crate::armed::{ArmedFault, ArmedFaults};
 
 /// A command or a reply in a proxy.
 #[derive(Debug, Clone)]
@@ -37,13 +38,33 @@ pub enum Stage {
 }
 
 /// Holds messages back until it is dropped. Later messages of the same connection and direction wait too.
-#[derive(Debug, Default)]
-pub struct Barrier(watch::Sender<()>);
+///
+/// Dropping it panics if it has never held a message.
+#[derive(Debug)]
+pub struct Barrier {
+    closed: watch::Sender<()>,
+    fault: ArmedFault,
+    _check: ArmedFaults,
+}
+
+impl Default for Barrier {
+    #[track_caller]
+    fn default() -> Self {
+        let faults = ArmedFaults::default();
+        Self { closed: watch::Sender::default(), fault: faults.arm("a barrier"), _check: faults }
+    }
+}
 
 impl Barrier {
     /// Returns the value with which an observer puts a message behind this barrier.
     pub fn hold(&self) -> Hold {
-        Hold(self.0.subscribe())
+        self.fault.fire();
+        Hold(self.closed.subscribe())
+    }
+
+    /// The fault, which fires with the first held message.
+    pub fn fault(&self) -> &ArmedFault {
+        &self.fault
     }
 }
 

@@ -14,6 +14,7 @@ use super::held::Counted;
 use super::scanner::Protocol;
 use super::tamper::{Request, Rewrite, Tampering, Treatment};
 use super::wire::Wire;
+use crate::armed::{ArmedFault, ArmedFaults};
 
 /// The direction of traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -39,13 +40,14 @@ pub struct Proxy {
     at: SocketAddr,
     protocol: Protocol,
     conditions: watch::Sender<Conditions>,
-    loss: Mutex<Option<Loss>>,
+    loss: Mutex<Option<(Loss, ArmedFault)>>,
     lateness: Mutex<StdRng>,
     waiting: Arc<AtomicUsize>,
     connections: Arc<AtomicUsize>,
     traffic: AtomicU64,
     flooded: AtomicUsize,
     tampering: Mutex<Tampering>,
+    faults: ArmedFaults,
     /// For requests, and for replies.
     pub(super) wires: [Arc<Wire>; 2],
 }
@@ -101,6 +103,7 @@ impl Proxy {
             traffic: AtomicU64::new(0),
             flooded: AtomicUsize::new(0),
             tampering: Mutex::default(),
+            faults: ArmedFaults::default(),
             wires: Default::default(),
         }
     }
@@ -139,13 +142,22 @@ impl Proxy {
 
     /// The next reply to a command is lost, and with it all that comes from the node on that connection: a lost segment on
     /// a path that is dead in one direction. Requests still arrive. A moment later the connection is reset.
-    pub fn lose_next_reply(&self) {
-        *lock(&self.loss) = Some(Loss::Next);
+    #[track_caller]
+    pub fn lose_next_reply(&self) -> ArmedFault {
+        self.lose(Loss::Next)
     }
 
     /// The same for the next reply to this command, such as `EVALSHA`. In an opaque stream any reply matches.
-    pub fn lose_reply_to(&self, word: &str) {
-        *lock(&self.loss) = Some(Loss::To(word.to_ascii_uppercase()));
+    #[track_caller]
+    pub fn lose_reply_to(&self, word: &str) -> ArmedFault {
+        self.lose(Loss::To(word.to_ascii_uppercase()))
+    }
+
+    #[track_caller]
+    fn lose(&self, loss: Loss) -> ArmedFault {
+        let fault = self.faults.arm("a lost reply");
+        *lock(&self.loss) = Some((loss, fault.clone()));
+        fault
     }
 
     /// Cancels a pending loss of a reply.
@@ -189,16 +201,65 @@ impl Proxy {
         self.waiting.load(Ordering::SeqCst)
     }
 
-    /// Rewrites the lines of a text protocol on new connections.
-    pub fn rewrite_lines(&self, requests: Rewrite, replies: Rewrite) {
-        let mut tampering = lock(&self.tampering);
-        tampering.request_lines = Some(requests);
-        tampering.reply_lines = Some(replies);
+    /// Rewrites the request lines of a text protocol on new connections.
+    #[track_caller]
+    pub fn rewrite_requests(&self, rewrite: Rewrite) -> ArmedFault {
+        let fault = self.faults.arm("a rewritten request");
+        lock(&self.tampering).request_lines = Some((rewrite, fault.clone()));
+        fault
     }
 
-    /// Chooses the fate of the reply to each later RESP command.
-    pub fn falsify(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) {
-        lock(&self.tampering).behaviour = Some(Arc::new(behaviour));
+    /// The same for the lines of replies.
+    #[track_caller]
+    pub fn rewrite_replies(&self, rewrite: Rewrite) -> ArmedFault {
+        let fault = self.faults.arm("a rewritten reply");
+        lock(&self.tampering).reply_lines = Some((rewrite, fault.clone()));
+        fault
+    }
+
+    /// Chooses the fate of the reply to each later RESP command. The fault fires with the first falsified reply.
+    #[track_caller]
+    pub fn falsify(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) -> ArmedFault {
+        self.falsify_as("a falsified reply", behaviour)
+    }
+
+    #[track_caller]
+    pub(crate) fn falsify_as(
+        &self,
+        description: &str,
+        behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static,
+    ) -> ArmedFault {
+        let fault = self.faults.arm(description);
+        lock(&self.tampering).behaviour = Some((Arc::new(behaviour), fault.clone()));
+        fault
+    }
+
+    /// Stops falsifying the replies to later commands.
+    pub fn be_honest(&self) {
+        lock(&self.tampering).behaviour = None;
+    }
+
+    /// Runs `action` before each later RESP command that matches.
+    #[track_caller]
+    pub fn before_request(
+        &self,
+        matches: fn(&Request) -> bool,
+        action: impl Fn() + Send + Sync + 'static,
+    ) -> ArmedFault {
+        let fault = self.faults.arm("an action before a request");
+        let armed = fault.clone();
+        self.spy(move |request| {
+            if matches(request) {
+                armed.fire();
+                action();
+            }
+        });
+        fault
+    }
+
+    /// Shows each later RESP command to `spy`, without arming a fault.
+    pub fn spy(&self, spy: impl Fn(&Request) + Send + Sync + 'static) {
+        lock(&self.tampering).spies.push(Arc::new(spy));
     }
 
     /// The number of open connections.
@@ -258,16 +319,14 @@ impl Proxy {
 
     /// Whether to lose the reply to this command, which uses up the pending loss. `None` stands for opaque bytes.
     pub(super) fn takes_reply_to(&self, word: Option<&str>) -> bool {
-        let mut loss = lock(&self.loss);
-        let takes = match (&*loss, word) {
-            (None, _) => false,
-            (Some(Loss::Next), _) | (Some(Loss::To(_)), None) => true,
-            (Some(Loss::To(wanted)), Some(word)) => wanted == word,
-        };
-        if takes {
-            *loss = None;
-        }
-        takes
+        let taken = lock(&self.loss).take_if(|(loss, _)| match (&*loss, word) {
+            (Loss::Next, _) | (Loss::To(_), None) => true,
+            (Loss::To(wanted), Some(word)) => wanted == word,
+        });
+        let Some((_, fault)) = taken else { return false };
+
+        fault.fire();
+        true
     }
 }
 

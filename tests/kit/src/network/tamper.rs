@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use super::held::{Inlet, Mark};
 use super::proxy::Proxy;
+use crate::armed::ArmedFault;
 
 /// The treatment of the reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,24 +46,59 @@ pub type Request = [String];
 pub type Rewrite = fn(&str) -> Option<String>;
 
 /// Returns the words of a command as a [`Request`].
-pub(super) fn request(words: &[String]) -> Vec<String> {
+fn request(words: &[String]) -> Vec<String> {
     let mut words = words.to_vec();
     words.iter_mut().take(2).for_each(|word| word.make_ascii_uppercase());
     words
 }
 
 type Behaviour = Arc<dyn Fn(&Request) -> Treatment + Send + Sync>;
+type Spy = Arc<dyn Fn(&Request) + Send + Sync>;
+
+/// A treatment other than [`Treatment::Pass`], and the fault that has chosen it.
+pub(super) type Falsification = (Treatment, ArmedFault);
 
 #[derive(Clone, Default)]
 pub(super) struct Tampering {
-    pub(super) behaviour: Option<Behaviour>,
-    pub(super) request_lines: Option<Rewrite>,
-    pub(super) reply_lines: Option<Rewrite>,
+    pub(super) behaviour: Option<(Behaviour, ArmedFault)>,
+    pub(super) spies: Vec<Spy>,
+    pub(super) request_lines: Option<(Rewrite, ArmedFault)>,
+    pub(super) reply_lines: Option<(Rewrite, ArmedFault)>,
+}
+
+impl Tampering {
+    /// Shows a command to the spies, and decides whether to falsify its reply.
+    pub(super) fn on_command(self, words: &[String]) -> Option<Falsification> {
+        for spy in &self.spies {
+            spy(&request(words));
+        }
+
+        let (choose, fault) = self.behaviour?;
+        match choose(&request(words)) {
+            Treatment::Pass => None,
+            treatment => Some((treatment, fault)),
+        }
+    }
 }
 
 impl fmt::Debug for Tampering {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Tampering").finish_non_exhaustive()
+    }
+}
+
+/// Shows only the start of false bytes, which can be a megabyte long.
+impl fmt::Display for Treatment {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, bytes) = match self {
+            Self::Replace(bytes) => ("Replace", bytes),
+            Self::Precede(bytes) => ("Precede", bytes),
+            Self::Append(bytes) => ("Append", bytes),
+            Self::ReplaceAndClose(bytes) => ("ReplaceAndClose", bytes),
+            Self::Endless(bytes, ..) => ("Endless", bytes),
+            _ => return write!(f, "{self:?}"),
+        };
+        write!(f, "{name}({})", bytes[..bytes.len().min(60)].escape_ascii())
     }
 }
 
@@ -112,10 +148,13 @@ impl Treatment {
     }
 }
 
-pub(super) fn rewrite_lines(bytes: &[u8], rewrite: Rewrite) -> Vec<u8> {
+pub(super) fn rewrite_lines(bytes: &[u8], rewrite: Rewrite, fault: &ArmedFault) -> Vec<u8> {
     let lines = bytes.split_inclusive(|&byte| byte == b'\n').flat_map(|line| {
         let changed = str::from_utf8(line).ok().and_then(|line| rewrite(line.trim_end()));
-        changed.map_or_else(|| line.to_vec(), |line| format!("{line}\r\n").into_bytes())
+        let Some(changed) = changed else { return line.to_vec() };
+
+        fault.fire();
+        format!("{changed}\r\n").into_bytes()
     });
     lines.collect()
 }

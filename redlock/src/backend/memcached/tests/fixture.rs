@@ -33,6 +33,19 @@ pub(super) struct Fixture {
     server: Arc<Mutex<Server>>,
 }
 
+/// A test must not pass without the faults that it has armed.
+impl Drop for Fixture {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            return;
+        }
+
+        let server = self.server();
+        assert!(server.awaited.is_empty(), "these commands never arrived: {:?}", server.awaited);
+        assert_eq!(server.next_reply, None, "this reply was never sent");
+    }
+}
+
 impl Fixture {
     /// The node begins to connect at the test's next wait.
     pub(super) async fn start(configure: impl FnOnce(MemcachedConfig) -> MemcachedConfig) -> Self {
@@ -74,8 +87,11 @@ impl Fixture {
     /// Runs the event before the next command with this name and key.
     pub(super) fn before(&self, name: &str, key: &str, event: fn(&mut Server)) {
         let mut awaited = Some(format!("{name} {key}"));
+        self.server().awaited.extend(awaited.clone());
         self.server().hook = Some(Box::new(move |server, command| {
             if awaited.take_if(|awaited| awaited == command).is_some() {
+                // Any earlier entry belongs to an event that this one has replaced.
+                server.awaited.pop();
                 event(server);
             }
         }));

@@ -31,6 +31,8 @@ pub(super) struct Server {
     /// The name and the key of each command, without the echoes.
     pub(super) commands: Vec<String>,
     pub(super) hook: Option<Hook>,
+    /// The commands that an event is still waiting for.
+    pub(super) awaited: Vec<String>,
     writes: u64,
 }
 

@@ -83,6 +83,7 @@ async fn before_each_command(event: fn(&mut Server, &str), check: fn(&Run)) {
 
             let reply = fixture.vote(vote).await;
             let sent = fixture.server().commands[place..].to_vec();
+            assert!(!sent.is_empty(), "{vote:?} has ended before the event at command {place}");
             println!("{vote:?}, held: {was_held}, event before {sent:?}: {reply:?}");
             check(&Run { fixture, vote, was_held, reply, planned: commands[place..].to_vec(), sent });
         }

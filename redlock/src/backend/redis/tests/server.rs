@@ -40,6 +40,8 @@ pub(crate) struct State {
     facts: HashMap<String, String>,
     /// Replies in RESP, by the first two words of their command.
     replies: HashMap<String, String>,
+    /// The commands whose scripted error has not been sent yet, each with that error.
+    unsent_errors: Vec<(String, String)>,
     pub(crate) time: u64,
     /// No reply is sent while this is set.
     pub(crate) is_stalled: bool,
@@ -55,6 +57,20 @@ pub(crate) struct State {
 pub(crate) struct FakeRedis {
     pub(crate) address: Endpoint,
     state: Arc<Mutex<State>>,
+}
+
+/// A test must not pass without the faults that it has armed.
+impl Drop for FakeRedis {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            return;
+        }
+
+        let state = self.state();
+        assert!(state.unsent_errors.is_empty(), "these errors were never sent: {:?}", state.unsent_errors);
+        assert_eq!(state.next_error, None, "no script has met this error");
+        assert_eq!(state.next_code, 0, "no script has returned this code");
+    }
 }
 
 impl FakeRedis {
@@ -109,8 +125,13 @@ impl FakeRedis {
         self.state().facts[name].clone()
     }
 
+    /// Sets the reply to a command. If it is an error, the test fails unless it is sent.
     pub(crate) fn reply(&self, command: &str, reply: &str) {
-        self.state().replies.insert(command.to_owned(), reply.to_owned());
+        let mut state = self.state();
+        if reply.starts_with('-') {
+            state.unsent_errors.push((command.to_owned(), reply.to_owned()));
+        }
+        state.replies.insert(command.to_owned(), reply.to_owned());
     }
 
     /// The commands so far that contain this word.
@@ -175,7 +196,9 @@ impl State {
         let words: Vec<_> = texts.iter().map(String::as_str).collect();
         self.commands.push(texts.clone());
 
-        if let Some(reply) = self.replies.get(&words[..words.len().min(2)].join(" ")) {
+        let command = words[..words.len().min(2)].join(" ");
+        if let Some(reply) = self.replies.get(&command) {
+            self.unsent_errors.retain(|(awaited, error)| (awaited, error) != (&command, reply));
             return reply.clone();
         }
 

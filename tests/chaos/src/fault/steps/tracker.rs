@@ -377,8 +377,9 @@ impl State {
     fn apply_trap(&mut self, message: &Message) -> Option<Hold> {
         if let TrapState::Armed(step) = self.trap {
             let caught = self.catch(step, message)?;
-            self.trap =
-                TrapState::Holding { step, caught, barrier: Barrier::default(), nodes: BTreeSet::new() };
+            let barrier = Barrier::default();
+            barrier.fault().may_miss("after a stall, it is too late to hold even the first message");
+            self.trap = TrapState::Holding { step, caught, barrier, nodes: BTreeSet::new() };
         }
 
         let TrapState::Holding { step, caught, .. } = &self.trap else { return None };

@@ -13,7 +13,7 @@ use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
 use redlock::node::{Effect, Node, NodeError, NodeErrorKind, OwnerId, PeriodRequest, ReleaseRequest, Reply};
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::asking::{acquisition, extension, is_granted, name, owner};
-use redlock_testkit::hostile::{HostileServer, Request, Treatment, is};
+use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use redlock_testkit::network::{Network, Proxy, SentinelGroup};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
@@ -60,33 +60,35 @@ fn ask(node: &Arc<dyn Node>, kind: u8, number: u8) -> BoxFuture<'static, Result<
     .boxed()
 }
 
-/// Runs random requests whose replies get random faults. `usual` treats the other replies.
-fn try_streams(
-    count: u32,
-    proxy: &Proxy,
-    usual: impl Fn(&Request) -> Treatment + Copy + Send + Sync + 'static,
-    start: impl Fn() -> Arc<dyn Node>,
-) -> Result<(), String> {
+/// Runs random requests whose replies get random faults.
+fn try_streams(count: u32, proxy: &Proxy, start: impl Fn() -> Arc<dyn Node>) -> Result<(), String> {
     let (env, failures) = (environment(), Mutex::new(Vec::new()));
     let treatment = prop_oneof![3 => Just(Treatment::Pass), 1 => prop::sample::select(FAULTS.to_vec())];
-    let streams = (vec((0..8_u8, 0..HELD), 2..16), vec(treatment, 1..12));
+    let streams =
+        (vec((0..8_u8, 0..HELD), 2..16), vec(treatment, 0..11), prop::sample::select(FAULTS.to_vec()));
     let run = TestRunner::new(Config { max_shrink_iters: 0, ..cases(count) }).run(
         &streams,
-        |(asked, treatments)| {
-            proxy.falsify(usual);
+        |(asked, treatments, last_fault)| {
+            proxy.be_honest();
             let node = start();
             eventually("it is connected", || ends(&env, "asking", ask(&node, 5, 0)).is_ok());
-            let treatments = Mutex::new(treatments.into_iter());
-            proxy.falsify(move |request| match is(request, "EVALSHA") || is(request, "GET") {
+            let treatments = Mutex::new(treatments.into_iter().chain([last_fault]));
+            let fault = proxy.falsify(move |request| match is(request, "EVALSHA") || is(request, "GET") {
                 true => treatments.lock().unwrap().next().unwrap_or(Treatment::Pass),
-                false => usual(request),
+                false => Treatment::Pass,
             });
-            for result in
-                ends(&env, "asking", join_all(asked.iter().map(|&(kind, number)| ask(&node, kind, number))))
-            {
-                match result {
-                    Ok(is_true) => prop_assert!(is_true, "a request got another's result"),
-                    Err(error) => failures.lock().unwrap().push(error),
+
+            // Concurrent requests share a batch, so one burst may end before the first fault.
+            while !fault.has_fired() {
+                for result in ends(
+                    &env,
+                    "asking",
+                    join_all(asked.iter().map(|&(kind, number)| ask(&node, kind, number))),
+                ) {
+                    match result {
+                        Ok(is_true) => prop_assert!(is_true, "a request got another's result"),
+                        Err(error) => failures.lock().unwrap().push(error),
+                    }
                 }
             }
             Ok(())
@@ -110,12 +112,7 @@ fn on_one_server(count: u32, server: &RedisServer, protections: Protections) -> 
     let (proxy, env) = (network.proxy(0, 0), environment());
     let config = redis_config(&server.url().replace(&server.address(), &proxy.reached_at()));
     fill(server);
-    try_streams(
-        count,
-        proxy,
-        |_| Treatment::Pass,
-        || RedisNode::start(config.clone(), Arc::clone(&env), protections).unwrap(),
-    )
+    try_streams(count, proxy, || RedisNode::start(config.clone(), Arc::clone(&env), protections).unwrap())
 }
 
 on_every_redis!(no_request_gets_the_result_of_another);
@@ -136,17 +133,16 @@ fn cluster_gives_no_request_the_result_of_another() {
     let cluster = steady_cluster(RedisCluster::start(1).unwrap());
     let network = Network::start(&[cluster.master(0).address()], 1).unwrap();
     let (proxy, env) = (network.proxy(0, 0), environment());
-    let port: u16 = proxy.reached_at().rsplit(':').next().unwrap().parse().unwrap();
-    let slots = move |request: &Request| match is(request, "CLUSTER SLOTS") {
-        true => Treatment::Replace(
-            format!("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:{port}\r\n").into(),
-        ),
-        false => Treatment::Pass,
-    };
+
+    // Otherwise clients would bypass the proxy.
+    let address = proxy.reached_at();
+    let (_, port) = address.split_once(':').unwrap();
+    cluster.master(0).command(&["CONFIG", "SET", "cluster-announce-port", port]).unwrap();
+
     let config = RedisConfig::cluster([proxy.reached_at()]).unwrap().connect_timeout(CONNECT_TIMEOUT);
     let start = || RedisClusterNode::start(config.clone(), Arc::clone(&env), Protections::default()).unwrap();
     fill(cluster.master(0));
-    try_streams(10, proxy, slots, || start()).unwrap();
+    try_streams(10, proxy, || start()).unwrap();
 }
 
 #[test]
@@ -158,7 +154,7 @@ fn sentinel_gives_no_request_the_result_of_another() {
     let (config, env) = (config.connect_timeout(CONNECT_TIMEOUT), environment());
     let start = || RedisNode::start(config.clone(), Arc::clone(&env), Protections::default()).unwrap();
     fill(sentinels.server(0));
-    try_streams(10, network.proxy(0, 0), |_| Treatment::Pass, || start()).unwrap();
+    try_streams(10, network.proxy(0, 0), || start()).unwrap();
 }
 
 #[test]

@@ -1,13 +1,15 @@
 //! A fleet some of whose servers are hostile.
 
+use std::thread;
 use std::time::Duration;
 
 use futures::executor::block_on;
-use redlock::backend::redis::RedisConfig;
+use futures::future::join_all;
 use redlock::testing::servers::RedisFleet;
-use redlock::{AcquireError, Locks};
+use redlock::{Lock, Locks};
+use redlock_testkit::armed::ArmedFault;
 use redlock_testkit::hostile::{HostileServer, Treatment};
-use redlock_testkit::support::{NODE_TIMEOUT, assert_no_key_is_left, eventually, patient};
+use redlock_testkit::support::{NODE_TIMEOUT, assert_no_key_is_left, eventually, patient, redis_config};
 
 use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_no_panic, count_panics, ends, environment};
@@ -16,84 +18,111 @@ const NODES: usize = 5;
 /// Short, because a server that runs a request but denies it leaves a key until the expiry.
 const TTL: Duration = Duration::from_secs(10);
 
-/// Five real servers, the first of them behind hostile ones.
+/// A client of five real servers, the first of which falsify each reply about one lock.
+///
+/// Each fault needs a new client, because the previous one has made it disconnect from those servers.
 struct Besieged {
-    fleet: RedisFleet,
     hostile: Vec<HostileServer>,
+    faults: Vec<ArmedFault>,
     locks: Locks,
 }
 
 impl Besieged {
     /// `patience` is the timeout for honest servers, and so also the wait for a hostile majority.
-    fn start(hostile: usize, patience: Duration) -> Self {
+    fn connect(fleet: &RedisFleet, hostile: usize, patience: Duration) -> Self {
         count_panics();
-        let fleet = RedisFleet::start(NODES).unwrap();
         let hostile: Vec<_> = fleet.iter().take(hostile).map(HostileServer::before).collect();
         let urls = hostile.iter().map(HostileServer::url).chain(fleet.urls().into_iter().skip(hostile.len()));
         let builder = patient().restart_guard(false).ttl(TTL).node_timeout(patience);
-        let builder = urls.fold(builder, |builder, url| builder.redis(RedisConfig::from_url(&url).unwrap()));
-        let locks = block_on(builder.build()).unwrap();
-        Self { fleet, hostile, locks }
+        let builder = urls.fold(builder, |builder, url| builder.redis(redis_config(&url)));
+
+        // `build` would wait only for a quorum.
+        let locks = block_on(builder.init()).unwrap();
+        Self { hostile, faults: Vec::new(), locks }
     }
 
-    fn all(&self, treatment: &Treatment) {
+    fn falsified_lock(&mut self, case: usize, treatment: &Treatment) -> Lock {
         for server in &self.hostile {
-            server.on("EVALSHA", treatment.clone());
+            let key = format!("redlock:{case}");
+            let treatment = treatment.clone();
+            self.faults.push(server.behave(move |request| {
+                if request.contains(&key) { treatment.clone() } else { Treatment::Pass }
+            }));
         }
+        self.locks.lock(case.to_string())
     }
 
-    /// Shuts down, and checks that no key or connection is left.
-    fn end(self) {
-        let env = environment();
-        for server in &self.hostile {
-            server.be_honest();
-        }
-        ends(&env, "shutting down", self.locks.shutdown(Duration::from_secs(20)));
-        assert_no_key_is_left(&self.fleet);
-        drop(self.locks);
-        eventually("no connection is left", || self.hostile.iter().all(|server| server.connections() == 0));
-        assert_no_panic();
+    fn await_faults(&self) {
+        self.faults.iter().for_each(ArmedFault::wait);
     }
+
+    fn be_honest(&self) {
+        self.hostile.iter().for_each(HostileServer::be_honest);
+    }
+}
+
+/// Checks that no key or connection is left. The clients shut down together, because some wait for a timeout.
+fn shut_down(fleet: &RedisFleet, clients: Vec<Besieged>) {
+    let shutdowns = clients.iter().map(|client| client.locks.shutdown(Duration::from_secs(20)));
+    ends(&environment(), "shutting down", join_all(shutdowns));
+    assert_no_key_is_left(fleet);
+
+    let servers: Vec<_> = clients.into_iter().flat_map(|client| client.hostile).collect();
+    eventually("no connection is left", || servers.iter().all(|server| server.connections() == 0));
+    assert_no_panic();
 }
 
 fn treatments() -> Vec<Treatment> {
     let cuts = [0, 3, 10, 18].map(Treatment::CutAfter);
-    lies().into_iter().map(Treatment::Replace).chain(silences()).chain(cuts).collect()
+    silences().into_iter().chain(lies().into_iter().map(Treatment::Replace)).chain(cuts).collect()
 }
 
 #[test]
 fn hostile_minority_blocks_no_lock() {
-    let besieged = Besieged::start(2, NODE_TIMEOUT);
+    let fleet = RedisFleet::start(NODES).unwrap();
     let env = environment();
-    for treatment in treatments().into_iter().chain([LATE]) {
-        besieged.all(&treatment);
-        let lock = besieged.locks.lock("a").wait_at_most(Duration::from_secs(20));
-        let guard = ends(&env, "acquiring", lock.acquire());
-        let guard = guard.unwrap_or_else(|error| panic!("{}: {error}", brief(&treatment)));
+    let mut clients = Vec::new();
+
+    for (case, treatment) in [LATE].into_iter().chain(treatments()).enumerate() {
+        println!("{treatment}");
+        let mut client = Besieged::connect(&fleet, 2, NODE_TIMEOUT);
+        let lock = client.falsified_lock(case, &treatment).wait_at_most(Duration::from_secs(20));
+
+        // The deciding vote comes after the false ones.
+        let last_server = fleet.server(NODES - 1);
+        last_server.pause().unwrap();
+        let acquiring = thread::spawn(move || block_on(lock.acquire()));
+        client.await_faults();
+        last_server.resume().unwrap();
+
+        let guard = acquiring.join().unwrap().unwrap();
         assert!(guard.is_valid());
-        ends(&env, "extending", guard.extend())
-            .unwrap_or_else(|error| panic!("{}: {error}", brief(&treatment)));
-        ends(&env, "releasing", guard.release())
-            .unwrap_or_else(|error| panic!("{}: {error}", brief(&treatment)));
+        ends(&env, "extending", guard.extend()).unwrap();
+        ends(&env, "releasing", guard.release()).unwrap();
+
+        client.be_honest();
+        clients.push(client);
     }
-    besieged.end();
+    shut_down(&fleet, clients);
 }
 
 #[test]
 #[ignore = "second tier: needs real time"]
 fn malformed_replies_of_a_majority_grant_nothing() {
-    let besieged = Besieged::start(3, Duration::from_millis(200));
+    let fleet = RedisFleet::start(NODES).unwrap();
     let env = environment();
-    for treatment in treatments() {
-        besieged.all(&treatment);
-        let lock = besieged.locks.lock("a").wait_at_most(Duration::from_millis(60));
-        let result = ends(&env, "acquiring", lock.acquire());
-        let refused = matches!(&result, Err(AcquireError::Busy { .. } | AcquireError::Unavailable { .. }));
-        assert!(refused, "{}: {result:?}", brief(&treatment));
-    }
-    besieged.end();
-}
+    let mut clients = Vec::new();
 
-fn brief(treatment: &Treatment) -> String {
-    format!("{treatment:?}").chars().take(200).collect()
+    for (case, treatment) in treatments().into_iter().enumerate() {
+        println!("{treatment}");
+        let mut client = Besieged::connect(&fleet, 3, Duration::from_secs(1));
+
+        // A false reply means neither "granted" nor "held".
+        ends(&env, "acquiring", client.falsified_lock(case, &treatment).try_acquire()).unwrap_err();
+        client.await_faults();
+
+        client.be_honest();
+        clients.push(client);
+    }
+    shut_down(&fleet, clients);
 }

@@ -8,7 +8,6 @@ use futures::future::{BoxFuture, join_all};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
-use redlock::Protections;
 use redlock::backend::redis::RedisNode;
 use redlock::env::Env;
 use redlock::node::{
@@ -20,7 +19,7 @@ use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::{eventually, redis_config};
 
 use crate::hostile::catalogue::{lies, silences};
-use crate::hostile::{assert_heals, assert_no_panic, cases, count_panics, ends, environment};
+use crate::hostile::{assert_heals, assert_no_panic, cases, connected, connected_with, ends, environment};
 
 /// The result of an operation, as far as it matters to a holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,13 +62,28 @@ fn answered<T>(result: Result<T, NodeError>) -> Came {
     result.map_or(Came::Failed, |_| Came::Answered)
 }
 
-/// A node that has connected while the server was honest. It checks no call ids, so false replies reach its decoder.
-fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
+/// A new node, whose server falsifies a reply that this operation needs.
+fn deceived_in(
+    operation: &str,
+    treatment: Treatment,
+    real: &RedisServer,
+    server: &HostileServer,
+    env: &Arc<dyn Env>,
+) -> Arc<RedisNode> {
+    // A node writes a marker only if it has the restart guard, and the server lacks that marker.
+    let is_guarded = operation == "mark";
+    if is_guarded {
+        real.command(&["FLUSHALL"]).unwrap();
+    }
+
     server.be_honest();
-    count_panics();
-    let without = Protections::without("reply_id").unwrap();
-    let node = RedisNode::start(redis_config(&server.url()), Arc::clone(env), without).unwrap();
-    ends(env, "connecting", Arc::clone(&node).probe()).unwrap();
+    let node = connected_with(redis_config(&server.url()).restart_guard(is_guarded), env);
+    if operation == "examine" {
+        ends(env, "discarding the handshake's readings", Arc::clone(&node).probe()).unwrap();
+    }
+
+    // Without the restart guard, a probe does not run a script.
+    server.on(if operation == "probe" { "TIME" } else { "EVALSHA" }, treatment);
     node
 }
 
@@ -81,8 +95,7 @@ fn malformed_replies_never_grant_hang_or_leak() {
     // Each false reply is tried on a third of the operations, in rotation.
     for (index, lie) in lies().into_iter().enumerate() {
         for (what, run) in OPERATIONS.into_iter().skip(index % 3).step_by(3) {
-            let node = connected(&server, &env);
-            server.on("EVALSHA", Treatment::Replace(lie.clone()));
+            let node = deceived_in(what, Treatment::Replace(lie.clone()), &real, &server, &env);
             let came = ends(&env, what, run(node));
             let start = String::from_utf8_lossy(&lie[..lie.len().min(60)]).into_owned();
             assert_ne!(came, Came::Granted, "{what}: {start:?}");
@@ -257,9 +270,8 @@ fn random_reply_grants_only_if_it_is_a_valid_grant() {
     let answer = prop_oneof![frame(), damaged(), vec(any::<u8>(), 1..80)];
     let operation = prop::sample::select(OPERATIONS.to_vec());
     let run = TestRunner::new(cases(150)).run(&(operation, answer), |((what, run), answer)| {
-        let node = connected(&server, &env);
         // Closing the connection ends the wait for the rest of an incomplete frame.
-        server.on("EVALSHA", Treatment::ReplaceAndClose(answer.clone()));
+        let node = deceived_in(what, Treatment::ReplaceAndClose(answer.clone()), &real, &server, &env);
         let came = ends(&env, what, run(node));
         prop_assert!(came != Came::Granted || is_grant(&answer), "{} was granted", what);
         assert_no_panic();

@@ -176,12 +176,11 @@ fn lost_signing_script_is_loaded_only_after_reading_the_ids() {
     let config = redis_config(&proxy.url()).restart_guard(true).trust_aof(true);
     let node = RedisNode::start(config, real_env().unwrap(), Default::default()).unwrap();
     block_on(Arc::clone(&node).probe()).unwrap();
-    proxy.behave(move |request| {
+    proxy.proxy().spy(move |request| {
         if let Some(command) = ["INFO SERVER", "SCRIPT LOAD"].into_iter().find(|command| is(request, command))
         {
             let _ = sender.send(command);
         }
-        Treatment::Pass
     });
     server.command(&["SCRIPT", "FLUSH"]).unwrap();
     assert_eq!([(); 2].map(|()| requests.recv_timeout(LIMIT).unwrap()), ["INFO SERVER", "SCRIPT LOAD"]);

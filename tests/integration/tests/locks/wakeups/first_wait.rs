@@ -2,8 +2,8 @@
 
 use std::any::Any;
 use std::net::Ipv4Addr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use futures::FutureExt;
@@ -94,17 +94,16 @@ impl Layout {
     }
 
     /// Counts the replies to reads on the connections for votes. They wait until `barrier` is dropped.
-    fn count_reads(&self, barrier: &Arc<Barrier>) -> impl Fn() -> usize + use<> {
+    fn count_reads(&self, barrier: Weak<Barrier>) -> impl Fn() -> usize + use<> {
         let reads = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&reads);
-        let weak = Arc::downgrade(barrier);
         self.network.observe(move |message| {
             if message.command.name != "PTTL" || message.reply.is_none() || message.stage != Stage::Received {
                 return None;
             }
 
             counter.fetch_add(1, Ordering::SeqCst);
-            Some(weak.upgrade()?.hold())
+            Some(barrier.upgrade()?.hold())
         });
         move || reads.load(Ordering::SeqCst)
     }
@@ -126,12 +125,14 @@ fn assert_next_read_finds_the_release(layout: &Layout) {
     let guard = block_on(holder.lock("a").acquire()).unwrap();
     // This client makes no attempt unless a watch completes.
     let locks = block_on(layout.builder().wait_queue(false).acquire_interval(LONG).build()).unwrap();
-    let _stall = layout.stall_wakeups();
-    let replies = Arc::default();
-    let reads = layout.count_reads(&replies);
+    let stall = layout.stall_wakeups();
+    let replies = Arc::new(Barrier::default());
+    let reads = layout.count_reads(Arc::downgrade(&replies));
 
     let waiter = waiter(&locks);
     eventually("the waiter has read the key", || reads() == 1);
+    replies.fault().wait();
+    stall.fault().wait();
     block_on(guard.release()).unwrap();
     drop(replies);
 
@@ -160,15 +161,17 @@ fn next_read_finds_that_a_blocker_has_left() {
     let layout = Layout::server();
     let holder = layout.client();
     let locks = layout.client();
-    let _stall = layout.stall_wakeups();
+    let stall = layout.stall_wakeups();
     let ahead = QueuePlace::new(name("a"), Ticket::new(1, 0));
 
     for blocker in [Blocker::Waiter(ahead.clone()), Blocker::Holder(name("a")), Blocker::Writer(name("a"))] {
         let guard = block_on(holder.lock("a").acquire()).unwrap();
-        let replies = Arc::default();
-        let reads = layout.count_reads(&replies);
+        let replies = Arc::new(Barrier::default());
+        let reads = layout.count_reads(Arc::downgrade(&replies));
         let mut watches = [node(&locks).watch_blocker(blocker)];
         poll_until(&mut watches, || reads() == 1);
+        replies.fault().wait();
+        stall.fault().wait();
 
         block_on(guard.release()).unwrap();
         block_on(node(&holder).leave_queue(ahead.clone())).unwrap();
@@ -194,10 +197,11 @@ fn reads_are_bounded_and_end_with_the_opening() {
     let locks = layout.client();
     let guard = block_on(locks.lock("a").acquire()).unwrap();
     let stall = layout.stall_wakeups();
-    let reads = layout.count_reads(&Arc::default());
+    let reads = layout.count_reads(Weak::new());
 
     let mut watches: Vec<_> = (0..100).map(|_| node(&locks).watch(name("a"))).collect();
     poll_until(&mut watches, || reads() >= MAX_READS);
+    stall.fault().wait();
 
     drop(stall);
     let mut active = block_on(try_join_all(watches)).unwrap();

@@ -115,19 +115,16 @@ impl Fixture {
     }
 
     fn refusal_hides_no_earlier_copy(&self) {
-        let [stopping, denying] = [(); 2].map(|()| Relay::to(self.server.member(0).address()));
-        stopping.answers(Some(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true }));
-        denying.answers(Some(Answer {
-            to: "Txn",
-            error: "etcdserver: permission denied",
-            carried_out: false,
-        }));
+        // Both addresses lead through one relay, so it does not matter which is tried first.
+        let relay = Relay::to(self.server.member(0).address());
+        let alias = Relay::to(relay.address.clone());
+        let stop =
+            relay.answers_once(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true });
+        relay.answers(Some(Answer { to: "Txn", error: "etcdserver: permission denied", carried_out: false }));
 
-        // Chance decides which member is tried first.
-        eventually("a copy has run before the refusal", || {
-            let error = release(&asking_at(&[&stopping.address, &denying.address]), "copied", 1).unwrap_err();
-            stopping.given() > 0 && (error.kind, error.effect) == (NodeErrorKind::Denied, Effect::Unknown)
-        });
+        let error = release(&asking_at(&[&relay.address, &alias.address]), "copied", 1).unwrap_err();
+        assert_eq!((error.kind, error.effect), (NodeErrorKind::Denied, Effect::Unknown), "{error}");
+        stop.wait();
     }
 
     fn release_is_unsettled_while_a_lease_is_left(&self) {

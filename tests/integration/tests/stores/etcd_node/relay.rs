@@ -9,6 +9,7 @@ use h2::client::SendRequest;
 use h2::server::SendResponse;
 use h2::{RecvStream, SendStream};
 use http::{Request, Response};
+use redlock_testkit::armed::{ArmedFault, ArmedFaults};
 use tokio::net::{TcpListener, TcpStream};
 
 /// An error that replaces the member's reply.
@@ -21,22 +22,24 @@ pub(crate) struct Answer {
     pub(crate) carried_out: bool,
 }
 
-/// Forwards requests and replies.
+/// Forwards requests and replies. Dropping it panics if a fault has never fired.
 pub(crate) struct Relay {
     /// `127.0.0.1:PORT`
     pub(crate) address: String,
     shared: Arc<Shared>,
+    faults: ArmedFaults,
 }
 
 /// The suffix of a method, and the action before its next call.
 type Hook = (&'static str, Box<dyn FnOnce() + Send>);
 
 struct Shared {
-    hook: Mutex<Option<Hook>>,
+    hook: Mutex<Option<(Hook, ArmedFault)>>,
     member: String,
-    answer: Mutex<Option<Answer>>,
+    answer: Mutex<Option<(Answer, ArmedFault)>>,
+    next_answer: Mutex<Option<(Answer, ArmedFault)>>,
     /// The suffix of the methods that go to another server, and its address.
-    diversion: Mutex<Option<(&'static str, String)>>,
+    diversion: Mutex<Option<(&'static str, String, ArmedFault)>>,
     /// The number of injected errors so far.
     given: AtomicUsize,
 }
@@ -50,6 +53,7 @@ impl Relay {
             hook: Mutex::default(),
             member,
             answer: Mutex::default(),
+            next_answer: Mutex::default(),
             diversion: Mutex::default(),
             given: AtomicUsize::new(0),
         });
@@ -64,21 +68,38 @@ impl Relay {
                 }
             });
         });
-        Self { address, shared }
+        Self { address, shared, faults: ArmedFaults::default() }
     }
 
+    #[track_caller]
     pub(crate) fn answers(&self, answer: Option<Answer>) {
-        *self.shared.answer.lock().unwrap() = answer;
+        let mut current = self.shared.answer.lock().unwrap();
+        *current = None;
+        if let Some(answer) = answer {
+            *current = Some((answer, self.faults.arm(format!("{answer:?}"))));
+        }
+    }
+
+    /// Gives this answer to the next matching call only. It takes precedence over [`Self::answers`].
+    #[track_caller]
+    pub(crate) fn answers_once(&self, answer: Answer) -> ArmedFault {
+        let fault = self.faults.arm(format!("{answer:?}"));
+        *self.shared.next_answer.lock().unwrap() = Some((answer, fault.clone()));
+        fault
     }
 
     /// Sends the methods with this suffix to another server, also on open connections.
+    #[track_caller]
     pub(crate) fn divert(&self, method: &'static str, server: String) {
-        *self.shared.diversion.lock().unwrap() = Some((method, server));
+        let fault = self.faults.arm(format!("a diversion of {method:?}"));
+        *self.shared.diversion.lock().unwrap() = Some((method, server, fault));
     }
 
     /// Holds back the next call of a method with this suffix, until `action` has run.
+    #[track_caller]
     pub(crate) fn before_next(&self, method: &'static str, action: impl FnOnce() + Send + 'static) {
-        *self.shared.hook.lock().unwrap() = Some((method, Box::new(action)));
+        let fault = self.faults.arm(format!("an action before {method:?}"));
+        *self.shared.hook.lock().unwrap() = Some(((method, Box::new(action)), fault));
     }
 
     pub(crate) fn given(&self) -> usize {
@@ -97,7 +118,10 @@ async fn connection(stream: TcpStream, shared: Arc<Shared>) -> Result<(), AnyErr
         let (request, respond) = request?;
         let diversion = shared.diversion.lock().unwrap().clone();
         let server = match diversion {
-            Some((method, server)) if request.uri().path().ends_with(method) => connect(&server).await?,
+            Some((method, server, fault)) if request.uri().path().ends_with(method) => {
+                fault.fire();
+                connect(&server).await?
+            }
             _ => member.clone(),
         };
         tokio::spawn(exchange(request, respond, server, Arc::clone(&shared)));
@@ -119,15 +143,18 @@ async fn exchange(
     member: SendRequest<Bytes>,
     shared: Arc<Shared>,
 ) -> Result<(), h2::Error> {
-    let hook = shared.hook.lock().unwrap().take_if(|(method, _)| request.uri().path().ends_with(*method));
-    if let Some((_, action)) = hook {
+    let hook =
+        shared.hook.lock().unwrap().take_if(|((method, _), _)| request.uri().path().ends_with(*method));
+    if let Some(((_, action), fault)) = hook {
+        fault.fire();
         tokio::task::spawn_blocking(action).await.unwrap();
     }
 
-    let answer = *shared.answer.lock().unwrap();
-    let answer = answer.filter(|answer| request.uri().path().ends_with(answer.to));
+    let applies = |(answer, _): &(Answer, ArmedFault)| request.uri().path().ends_with(answer.to);
+    let next_answer = shared.next_answer.lock().unwrap().take_if(|next| applies(next));
+    let answer = next_answer.or_else(|| shared.answer.lock().unwrap().clone().filter(applies));
     let (head, body) = request.into_parts();
-    if answer.is_none_or(|answer| answer.carried_out) {
+    if answer.as_ref().is_none_or(|(answer, _)| answer.carried_out) {
         let (response, sender) = member.ready().await?.send_request(Request::from_parts(head, ()), false)?;
         tokio::spawn(pass(body, sender));
         let (head, mut body) = response.await?.into_parts();
@@ -140,7 +167,8 @@ async fn exchange(
             body.flow_control().release_capacity(part?.len())?;
         }
     }
-    let Some(answer) = answer else { return Ok(()) };
+    let Some((answer, fault)) = answer else { return Ok(()) };
+    fault.fire();
     shared.given.fetch_add(1, Ordering::SeqCst);
     let response = Response::builder()
         .header("content-type", "application/grpc")

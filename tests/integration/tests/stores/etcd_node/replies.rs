@@ -59,10 +59,13 @@ fn applied_extension_with_an_error_reply_keeps_the_lock() {
     assert_no_lease_is_left(&ensemble);
 
     // The retry on another member finds the effect of the first attempt.
-    let node = asking_at(&[&relay.address, &good]);
-    relay.answers(Some(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true }));
+    // Both addresses lead through one relay, so it does not matter which is tried first.
+    let alias = Relay::to(relay.address.clone());
+    let node = asking_at(&[&relay.address, &alias.address]);
+    let stop =
+        relay.answers_once(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true });
     assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
-    assert!(relay.given() > 0);
+    stop.wait();
     assert!(is_granted(&extend(&node, "b", 1, 60_000)));
     assert!(release(&node, "b", 1).unwrap().was_held);
     assert_no_lease_is_left(&ensemble);

@@ -3,20 +3,34 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use redlock::node::{Effect, Incarnation, Mark, MemoryStatus, NodeErrorKind};
-use redlock_testkit::network::{Network, Protocol, Rewrite};
+use redlock_testkit::network::{Network, Protocol, Proxy, Rewrite};
 
 use super::memory::{init, mark, quarantine};
 use super::*;
 
-/// The port of a proxy to this server. The proxy runs until the process ends.
-pub(super) fn relay(server: &MemcachedServer, requests: Rewrite, replies: Rewrite) -> u16 {
-    let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
-    let proxy = Box::leak(Box::new(network)).proxy(0, 0);
-    proxy.rewrite_lines(requests, replies);
-    proxy.reached_at().parse::<std::net::SocketAddr>().unwrap().port()
-}
+/// A proxy to one server.
+pub(super) struct Relay(Network);
 
-pub(super) const AS_IT_IS: Rewrite = |_| None;
+impl Relay {
+    fn to(server: &MemcachedServer) -> Self {
+        Self(Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap())
+    }
+
+    #[track_caller]
+    pub(super) fn with_replies(server: &MemcachedServer, rewrite: Rewrite) -> Self {
+        let relay = Self::to(server);
+        relay.proxy().rewrite_replies(rewrite);
+        relay
+    }
+
+    fn proxy(&self) -> &Proxy {
+        self.0.proxy(0, 0)
+    }
+
+    pub(super) fn port(&self) -> u16 {
+        self.proxy().reached_at().parse::<std::net::SocketAddr>().unwrap().port()
+    }
+}
 
 fn config(port: u16) -> MemcachedConfig {
     MemcachedConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT)
@@ -47,7 +61,8 @@ fn flush_all_but_the_marker(server: &MemcachedServer) {
 fn repeated_reply_fails_the_request_and_closes_the_connection() {
     let (server, _) = server();
     let repeats: Rewrite = |line| (line == "NOT_STORED").then(|| format!("{line}\r\n{line}"));
-    let node = connected(config(relay(&server, AS_IT_IS, repeats)).restart_guard(false));
+    let relay = Relay::with_replies(&server, repeats);
+    let node = connected(config(relay.port()).restart_guard(false));
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
     let error = acquire(&node, "a", 2, 60_000).unwrap_err();
     assert!(error.effect == Effect::Unknown && error.detail.contains("repeated or swapped"), "{error}");
@@ -60,7 +75,8 @@ fn misplaced_first_reply_costs_no_start() {
     let (server, _) = server();
     let repeats: Rewrite =
         |line| (line == "END" && IS_FIRST.swap(false, Ordering::SeqCst)).then(|| "END\r\nEND".to_owned());
-    connected(config(relay(&server, AS_IT_IS, repeats)));
+    let relay = Relay::with_replies(&server, repeats);
+    connected(config(relay.port()));
     assert!(!IS_FIRST.load(Ordering::SeqCst));
 }
 
@@ -68,7 +84,8 @@ fn misplaced_first_reply_costs_no_start() {
 fn server_that_returns_no_id_with_a_miss_works() {
     let (server, _) = server();
     let strips: Rewrite = |line| line.starts_with("EN ").then(|| "EN".to_owned());
-    let node = connected(config(relay(&server, AS_IT_IS, strips)).restart_guard(false));
+    let relay = Relay::with_replies(&server, strips);
+    let node = connected(config(relay.port()).restart_guard(false));
     assert!(!look(&node, "a").held && is_granted(&acquire(&node, "a", 1, 60_000)));
     assert!(release(&node, "a", 1).unwrap().was_held && !release(&node, "a", 1).unwrap().was_held);
 }
@@ -76,7 +93,8 @@ fn server_that_returns_no_id_with_a_miss_works() {
 #[test]
 fn a_flush_that_spares_the_marker_is_seen() {
     let (server, _) = server();
-    let port = relay(&server, AS_IT_IS, NEW);
+    let new_relay = Relay::with_replies(&server, NEW);
+    let port = new_relay.port();
     let node = connected(config(port));
     init(&node, 0);
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
@@ -90,7 +108,8 @@ fn a_flush_that_spares_the_marker_is_seen() {
     assert!(matches!(connected(config(port)).standing(), MemoryStatus::Unmarked(Some(_))));
 
     // A new incarnation begins, also for clients that do not know the canary.
-    let old = connected(config(relay(&server, AS_IT_IS, OLD)));
+    let old_relay = Relay::with_replies(&server, OLD);
+    let old = connected(config(old_relay.port()));
     assert!(matches!(old.standing(), MemoryStatus::Marked(_)));
     assert!(
         matches!(mark(&node, quarantine(60_000)), MemoryStatus::Marked(marker) if marker.floor.is_none())
@@ -110,10 +129,12 @@ fn a_flush_that_spares_the_marker_is_seen() {
 fn a_canary_that_was_evicted_or_never_there_is_no_flush() {
     let (server, _) = server();
     // Its marker comes from a client that writes no canary.
-    let old = connected(config(relay(&server, AS_IT_IS, OLD)));
+    let old_relay = Relay::with_replies(&server, OLD);
+    let old = connected(config(old_relay.port()));
     init(&old, 0);
     assert!(is_granted(&acquire(&old, "a", 1, 60_000)));
-    let node = connected(config(relay(&server, AS_IT_IS, NEW)));
+    let new_relay = Relay::with_replies(&server, NEW);
+    let node = connected(config(new_relay.port()));
     assert_eq!(node.standing(), old.standing());
     assert!(is_granted(&extend(&node, "a", 1, 60_000)));
 
@@ -133,8 +154,9 @@ fn deletes_nothing(line: &str) -> Option<String> {
 #[test]
 fn locks_are_released_on_servers_whose_md_compares_wrongly() {
     let (server, _) = server();
-    let node =
-        connected(config(relay(&server, deletes_nothing, |line| says(line, "1.6.12"))).restart_guard(false));
+    let relay = Relay::with_replies(&server, |line| says(line, "1.6.12"));
+    relay.proxy().rewrite_requests(deletes_nothing).may_miss("a correct client avoids `md` on this version");
+    let node = connected(config(relay.port()).restart_guard(false));
     for number in 1..4 {
         assert!(is_granted(&acquire(&node, "a", number, 60_000)));
         assert!(!release(&node, "a", number + 1).unwrap().was_held);
@@ -151,7 +173,8 @@ fn is_a_proxy(line: &str) -> Option<String> {
 #[test]
 fn the_built_in_proxy_is_refused_where_restarts_must_be_seen() {
     let (server, _) = server();
-    let port = relay(&server, AS_IT_IS, is_a_proxy);
+    let relay = Relay::with_replies(&server, is_a_proxy);
+    let port = relay.port();
     let error = probe(config(port)).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unsupported, "{error}");
     assert!(error.to_string().contains("built-in proxy"), "{error}");
@@ -169,7 +192,9 @@ fn knows_no_settings(line: &str) -> Option<String> {
 #[test]
 fn service_with_hidden_settings_gets_advice() {
     let (server, _) = server();
-    let config = config(relay(&server, knows_no_settings, AS_IT_IS));
+    let relay = Relay::to(&server);
+    relay.proxy().rewrite_requests(knows_no_settings);
+    let config = config(relay.port());
     let error = probe(config).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unsupported, "{error}");
     assert!(error.to_string().contains("ElastiCache Serverless"), "{error}");

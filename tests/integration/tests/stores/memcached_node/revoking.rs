@@ -7,7 +7,7 @@ use redlock::node::{Effect, RevokeRequest};
 use redlock_testkit::asking::{Vote, from_now, name, owner, ttl};
 use redlock_testkit::network::Rewrite;
 
-use super::posing::{AS_IT_IS, relay};
+use super::posing::Relay;
 use super::*;
 
 fn revoke(node: &Arc<MemcachedNode>, lasts: u64, deadline: Instant) -> Vote {
@@ -27,13 +27,16 @@ fn late_revocation_writes_nothing() {
 fn revocation_that_has_written_is_not_refused() {
     static ENV: LazyLock<Arc<MovedEnv>> = LazyLock::new(MovedEnv::new);
     let passes_deadline: Rewrite = |line| {
-        if line == "STORED" {
-            ENV.skip(millis(5_000));
+        if line != "STORED" {
+            return None;
         }
-        None
+
+        ENV.skip(millis(5_000));
+        Some(line.to_owned())
     };
     let (server, holder) = server();
-    let node = moved_node(config(&server).port(relay(&server, AS_IT_IS, passes_deadline)), &ENV);
+    let relay = Relay::with_replies(&server, passes_deadline);
+    let node = moved_node(config(&server).port(relay.port()), &ENV);
     assert!(is_granted(&acquire(&holder, "a", 1, 60_000)));
 
     let error = revoke(&node, 60_000, from_now(5_000)).unwrap_err();

@@ -9,7 +9,7 @@ use redlock::node::{
 };
 use redlock::testing::servers::ClockStep;
 use redlock_testkit::asking::{RETENTION, Vote, acquisition};
-use redlock_testkit::hostile::{HostileServer, Treatment};
+use redlock_testkit::hostile::HostileServer;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::eventually;
 use redlock_testkit::{clock_shim, on_every_redis};
@@ -243,9 +243,8 @@ fn signature_script_is_loaded_only_if_missing() {
     mark(&connected(config(&server).restart_guard(true))).unwrap();
     let (proxy, loads) = (HostileServer::before(&server), Arc::new(AtomicUsize::new(0)));
     let counted = Arc::clone(&loads);
-    proxy.behave(move |request| {
+    proxy.proxy().spy(move |request| {
         counted.fetch_add(request.iter().filter(|word| word.contains("REPL_AOF")).count(), Ordering::SeqCst);
-        Treatment::Pass
     });
     for _ in 0..3 {
         let size = info(&server, "aof_current_size");

@@ -128,12 +128,7 @@ fn renewal_at_the_moment_of_promotion_fails() {
     // The replica stays attached, but does not apply the renewal before its promotion.
     replica.command(&["CLIENT", "PAUSE", "300000", "WRITE"]).unwrap();
     let promoted = Arc::clone(&replica);
-    proxy.behave(move |request| {
-        if request[0] == "WAIT" {
-            promoted.promote().unwrap();
-        }
-        Treatment::Pass
-    });
+    proxy.proxy().before_request(|request| request[0] == "WAIT", move || promoted.promote().unwrap());
     assert_failover(extend(&node, "a", 1, 2 * TTL), &replica);
 }
 

@@ -5,6 +5,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
+use redlock_testkit::armed::{ArmedFault, ArmedFaults};
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::{LIMIT, fake_server};
 use zookeeper_client::Client;
@@ -33,6 +34,7 @@ pub(super) struct Delayed {
     pub(super) node: Arc<ZooKeeperNode>,
     pub(super) env: Arc<MovedEnv>,
     held: Receiver<Sender<()>>,
+    _faults: ArmedFaults,
 }
 
 impl Delayed {
@@ -44,16 +46,18 @@ impl Delayed {
     pub(super) fn at(ensemble: &ZooKeeperEnsemble, operation: u8, path: &'static str) -> Self {
         let server = ensemble.addresses().remove(0);
         let (report, held) = mpsc::channel();
+        let faults = ArmedFaults::default();
+        let fault = faults.arm(format!("a delay of operation {operation} on {path}"));
         let address = fake_server(move |client| {
-            let _ =
-                TcpStream::connect(server).map(|server| forward(client, server, operation, path, &report));
+            let _ = TcpStream::connect(server)
+                .map(|server| forward(client, server, operation, path, &report, &fault));
         });
 
         let env = MovedEnv::new();
         let config = config_at(&[address.to_string()], "app").connect_timeout(LIMIT);
         let node = ZooKeeperNode::start(config, env.clone(), Protections::default()).unwrap();
         eventually("the node is connected", || block_on(Arc::clone(&node).probe()).is_ok());
-        Self { node, env, held }
+        Self { node, env, held, _faults: faults }
     }
 
     /// Runs a request, and `rival` before its first such transaction.
@@ -98,6 +102,7 @@ fn forward(
     operation: u8,
     path: &str,
     report: &Sender<Sender<()>>,
+    fault: &ArmedFault,
 ) -> io::Result<()> {
     let mut replies = server.try_clone()?;
     let mut to_client = client.try_clone()?;
@@ -112,6 +117,7 @@ fn forward(
         let mut body = vec![0; if is_four_letter_word { 0 } else { u32::from_be_bytes(length) as usize }];
         client.read_exact(&mut body)?;
         if body.windows(wanted.len()).any(|window| window == wanted) {
+            fault.fire();
             let (barrier, dropped) = mpsc::channel();
             drop(report.send(barrier));
             let _ = dropped.recv();
