@@ -21,30 +21,41 @@ fn subcommands() -> Vec<String> {
     names
 }
 
-/// Passes text through a program. `None` if the program is not installed.
-fn through(program: &[&str], input: &str) -> Option<Finished> {
+/// Passes text through a program.
+fn through(program: &[&str], input: &str) -> Finished {
     let mut command = Command::new(program[0]);
-    command.args(&program[1..]).env("LC_ALL", "C.UTF-8").env("MANWIDTH", "100");
+    command.args(&program[1..]).env("LC_ALL", "C.UTF-8");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let mut child = Process::try_spawn(&mut command, drop).ok()?;
+    let mut child = Process::try_spawn(&mut command, drop)
+        .unwrap_or_else(|error| panic!("cannot start {}: {error}", program[0]));
     // A program that stops reading reports the reason when it exits.
     let _ = child.stdin().write_all(input.as_bytes());
     child.close_stdin();
-    Some(child.finish())
+    child.finish()
 }
 
 #[test]
-#[ignore = "second tier: needs much CPU time"]
-fn every_page_renders_without_a_complaint() {
+#[ignore = "second tier: needs groff"]
+fn every_page_renders_with_groff() {
+    // `man --warnings` runs groff in this way.
+    assert_pages_render(&["groff", "-Kutf8", "-t", "-mandoc", "-Tutf8", "-wmac", "-rLL=97n", "-rLT=97n"]);
+}
+
+#[test]
+#[ignore = "second tier: needs mandoc"]
+fn every_page_renders_with_mandoc() {
+    // Only errors of mandoc count: its hints are about dates and the like.
+    assert_pages_render(&["mandoc", "-W", "error", "-T", "utf8"]);
+}
+
+fn assert_pages_render(program: &[&str]) {
     let mut pages = vec![(String::new(), page(&[]))];
     pages.extend(subcommands().into_iter().map(|name| (name.clone(), page(&[&name]))));
     for (name, page) in pages {
         assert!([".TH ", ".SH NAME", "EXIT STATUS"].iter().all(|part| page.contains(part)), "{name}: {page}");
-        // Only errors of mandoc count: its hints are about dates and the like.
-        for program in [&["man", "--warnings", "-l", "-"][..], &["mandoc", "-W", "error", "-T", "utf8"]] {
-            let Some(rendered) = through(program, &page) else { continue };
-            assert_eq!(rendered.exits(0).stderr, "", "{name} by {program:?}");
-        }
+
+        let rendered = through(program, &page).exits(0).prints("redlock");
+        assert_eq!(rendered.stderr, "", "{name}");
     }
 }
 
@@ -75,13 +86,32 @@ fn all_pages_are_written_into_a_directory() {
 }
 
 #[test]
-fn completions_are_scripts_of_their_shells_and_name_every_subcommand() {
+fn completions_name_every_subcommand() {
     for shell in ["bash", "zsh", "fish"] {
         let script = finish(redlock(["completions", shell])).exits(0).stdout;
         let missing = subcommands().into_iter().find(|name| !script.contains(name.as_str()));
         assert_eq!(missing, None, "{shell}");
-        if let Some(parsed) = through(&[shell, "-n"], &script) {
-            parsed.exits(0);
-        }
     }
+}
+
+#[test]
+fn completions_parse_with_bash() {
+    assert_completions_parse("bash");
+}
+
+#[test]
+#[ignore = "second tier: needs zsh"]
+fn completions_parse_with_zsh() {
+    assert_completions_parse("zsh");
+}
+
+#[test]
+#[ignore = "second tier: needs fish"]
+fn completions_parse_with_fish() {
+    assert_completions_parse("fish");
+}
+
+fn assert_completions_parse(shell: &str) {
+    let script = finish(redlock(["completions", shell])).exits(0).stdout;
+    through(&[shell, "-n"], &script).exits(0);
 }
