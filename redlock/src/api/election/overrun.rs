@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::env::{Env, catch_panic, spawn_callback};
+use crate::env::{Env, abort_after, catch_panic, spawn_callback, write_to_stderr};
 use crate::telemetry::log;
 use crate::{FencingToken, LockName, LostReason};
 
@@ -29,25 +29,49 @@ pub(super) enum OnOverrun {
 impl OnOverrun {
     /// Reacts on a helper thread, because the hook and the log may block.
     pub(super) async fn react(self, overrun: Overrun, drift_allowance: Duration, env: &dyn Env) {
-        let must_abort = matches!(self, Self::Abort);
-
         // The next leader can begin when the allowance has passed.
         let log_wait = log::OVERRUN_WAIT.min(drift_allowance / 2);
+        let Self::Call(hook) = self else { return abort(&overrun, log_wait, env).await };
+
         spawn_callback(
             env,
             Box::new(move || {
                 log::flush_within(log_wait);
-                match self {
-                    Self::Call(hook) => _ = catch_panic(|| hook(&overrun)),
-                    Self::Abort => std::process::abort(),
-                }
+                catch_panic(|| hook(&overrun));
             }),
         );
-
-        // All helper threads may be stuck, in a process that can start no more.
-        if must_abort {
-            env.sleep_until(env.now().saturating_add(log_wait)).await;
-            std::process::abort();
-        }
     }
+}
+
+/// Aborts within `log_wait`. The reason also goes to stderr, because a non-blocking log loses its last lines.
+async fn abort(overrun: &Overrun, log_wait: Duration, env: &dyn Env) {
+    let deadline = env.now().saturating_add(log_wait);
+    let Overrun { name, epoch, reason } = overrun;
+    let line = format!(
+        "redlock: aborting, because the work of the leader of {:?} (epoch {epoch}) has not ended with its leadership: \
+         {reason}\n",
+        name.to_string()
+    );
+
+    // On a busy machine, a helper thread could start too late to write the line. But stderr may block, so this thread
+    // only writes it if another one keeps the deadline.
+    let may_block = abort_after(log_wait).is_ok();
+    if may_block {
+        write_to_stderr(&line);
+    }
+
+    spawn_callback(
+        env,
+        Box::new(move || {
+            if !may_block {
+                write_to_stderr(&line);
+            }
+            log::flush_within(log_wait);
+            std::process::abort();
+        }),
+    );
+
+    // All helper threads may be stuck, in a process that can start no more.
+    env.sleep_until(deadline).await;
+    std::process::abort();
 }

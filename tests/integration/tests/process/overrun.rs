@@ -1,12 +1,17 @@
 //! `Election::abort_on_overrun`.
 
+use std::io::{self, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::time::Duration;
 use std::{env, thread};
 
 use futures::executor::block_on;
+use redlock::backend::memory::MemoryNode;
+use redlock::testing::real_env;
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::child::Process;
+use redlock_testkit::child::{Process, finish};
 use redlock_testkit::support::{LIMIT, patient};
 use redlock_testkit::this_test;
 use rustix::process::{Resource, Rlimit, setrlimit};
@@ -28,5 +33,47 @@ fn overrun_aborts_the_process() {
     let mut leader = Process::start(this_test().env(NODE, server.url()));
     leader.wait_for_stdout("leading");
     server.kill();
+    assert_eq!(leader.wait().signal(), Some(libc::SIGABRT));
+}
+
+/// Set in the process that overruns.
+const CHILD: &str = "OVERRUN_CHILD";
+
+/// Loses a leadership, and keeps working. The large drift allowance gives the abort its longest deadline.
+fn overrun_without_a_log() {
+    setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).unwrap();
+    let env = real_env().unwrap();
+    let store = MemoryNode::new("memory", env.clone());
+    let builder = patient().node(store.clone()).env(env).ttl(Duration::from_secs(2)).drift_factor(0.1);
+    let locks = block_on(builder.build()).unwrap();
+
+    let leadership = block_on(locks.election("chief").abort_on_overrun().campaign()).unwrap();
+    store.evict(leadership.name());
+    thread::sleep(LIMIT);
+}
+
+#[test]
+fn abort_says_why_even_if_a_thread_has_locked_stderr() {
+    if env::var_os(CHILD).is_some() {
+        let _locked = io::stderr().lock();
+        return overrun_without_a_log();
+    }
+
+    let stderr = finish(this_test().env(CHILD, "1")).stderr;
+    assert!(stderr.contains("\"chief\"") && stderr.contains("has not ended with its leadership"), "{stderr}");
+}
+
+#[test]
+fn blocked_stderr_does_not_prevent_the_abort() {
+    if env::var_os(CHILD).is_some() {
+        return overrun_without_a_log();
+    }
+
+    let (mut full, _unread) = UnixStream::pair().unwrap();
+    full.set_nonblocking(true).unwrap();
+    while full.write(b".").is_ok() {}
+    full.set_nonblocking(false).unwrap();
+
+    let mut leader = Process::spawn(this_test().env(CHILD, "1").stderr(OwnedFd::from(full)));
     assert_eq!(leader.wait().signal(), Some(libc::SIGABRT));
 }
