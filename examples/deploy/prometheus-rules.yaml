@@ -166,6 +166,14 @@ groups:
         annotations:
           summary: "Lock node {{ $labels.node }} has a setting that can lose held locks, such as eviction"
           description: "Running clients still count its votes, and new ones refuse to start. `redlock doctor` says what to change."
+      - alert: RedlockNodeNeedsAttention
+        # A restarted client needs a minute to warn again, which must not resolve the alert.
+        expr: max by (job, node, reason) (max_over_time(redlock_node_warnings[2m])) > 0
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Lock node {{ $labels.node }} is heading for an outage ({{ $labels.reason }})"
+          description: "The clients' logs and `redlock doctor` say what to do."
       - alert: RedlockNodeUnfit
         # A restart or a node change can cause a few votes of the kinds in the last line.
         expr: >-

@@ -17,6 +17,7 @@ mod error;
 mod examination;
 pub(crate) mod fence;
 mod finding;
+mod forecast;
 mod notice;
 mod page;
 mod period;
@@ -58,6 +59,7 @@ pub(crate) use finding::ON_KEYS;
 #[cfg(feature = "etcd")]
 pub(crate) use finding::unreachable_advice;
 pub use finding::{Finding, FindingKind, Persistence, Severity};
+pub(crate) use forecast::{Expiring, Forecast, Hazard, Level};
 pub(crate) use notice::ReplyNotice;
 pub use page::NamePage;
 pub use period::{PeriodRequest, PeriodWrite};

@@ -21,6 +21,7 @@ mod names;
 #[cfg(not(feature = "metrics"))]
 mod no_facade;
 mod node_status;
+mod node_warnings;
 pub(crate) mod rounds;
 
 #[cfg(not(feature = "metrics"))]
@@ -37,6 +38,7 @@ pub(crate) use lock_log::{LockEvent, LockLog};
 pub(crate) use meters::Meters;
 pub(crate) use names::describe as describe_metrics;
 pub(crate) use node_status::{NodeFault, NodeStatus};
+pub(crate) use node_warnings::NodeWarnings;
 
 /// The targets of spans and events. They do not depend on module names, so filters keep working when modules
 /// change.

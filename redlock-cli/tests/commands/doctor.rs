@@ -215,6 +215,26 @@ fn far_clock_gets_one_warning_and_no_promise() {
 }
 
 #[test]
+fn clock_that_costs_a_vote_gets_the_same_advice_everywhere() {
+    let fleet = RedisFleet::start_with(3, &RedisServer::options().clock_shim(clock_shim())).unwrap();
+    // The drift allowance is 6 s, and votes allow half of it.
+    let settings = "expiration = '60s'\nmaxExpiration = '60s'\ndriftFactor = 0.1";
+    let run = |arguments: &[&str]| finish(configured(&fleet.urls(), settings, arguments));
+    run(&["init", "--yes"]).exits(0);
+    fleet.server(2).step_clock(ClockStep::Forward(Duration::from_secs(5))).unwrap();
+
+    let result = run(&["doctor", "--json"]).exits(1).json();
+    let findings = result["findings"].as_array().unwrap().iter();
+    let own = findings.filter(|one| one["node"] == fleet.server(2).address());
+    let of_clock: Vec<_> = own.filter(|one| one["found"].to_string().contains("clock")).collect();
+    assert!(matches!(of_clock[..], [one] if one["advice"].to_string().contains("synchronise")), "{result}");
+
+    let waited = run(&["wait", "--timeout", "0"]).exits(69);
+    assert!(waited.stderr.contains("synchronise the clocks"), "{waited}");
+    assert_eq!(run(&["run", "job", "true"]).exits(0).stderr, "");
+}
+
+#[test]
 fn expiring_certificates_are_a_warning() {
     for (hours, warns) in [(84, true), (1_000, false)] {
         let certificates = Certificates::expiring_in(Duration::from_secs(hours * 3_600));

@@ -5,6 +5,7 @@ mod elections;
 mod locks;
 mod nodes;
 mod prometheus;
+mod warnings;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -74,6 +75,11 @@ incidents! {
     nodes::server_is_full => [RedlockNodeUnfit, RedlockNoNodeToSpare],
     nodes::one_clock_jumps => [RedlockNodeClockJumped],
     nodes::all_clocks_jump => [RedlockOwnClockJumped, RedlockLockLost],
+    warnings::certificate_expires_soon => [RedlockNodeNeedsAttention],
+    warnings::clock_is_ahead => [RedlockNodeNeedsAttention],
+    warnings::memory_fills => [RedlockNodeNeedsAttention],
+    warnings::connections_run_out => [RedlockNodeNeedsAttention],
+    warnings::connections_peak_for_five_minutes => [],
 }
 
 #[test]

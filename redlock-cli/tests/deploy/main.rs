@@ -7,6 +7,7 @@ mod alarms;
 mod cluster;
 mod compose;
 mod docker;
+mod hazards;
 mod image;
 #[cfg(feature = "metrics")]
 mod incidents;

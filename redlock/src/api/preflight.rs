@@ -30,6 +30,9 @@
 //! a single node or an even number. `strict` accepts two of them: a Redis without TLS alongside nodes with
 //! it, and a default TTL above 30 s on new or restarted nodes. `Locks::preflight()` leaves out these two, and
 //! the warning about a no-break space or a similar character in `prefix` or `directory`.
+//!
+//! With the restart guard, a clock is reported once it is half of the drift allowance away from the others, because new
+//! clients then ignore its vote. `strict` only refuses an offset above the whole allowance.
 
 pub use crate::engine::fleet::voting::preflight::{Report, RestartCost, RestartEffect};
 pub use crate::node::{Finding, FindingKind, Persistence, Severity};

@@ -249,6 +249,7 @@ async fn examine(shard: &Shard) -> Result<Examination, NodeError> {
 /// Adds the examination of a further server to that of the node, apart from its findings.
 fn merge_examinations(mut merged: Examination, other: Examination) -> Examination {
     merged.round_trips.extend(other.round_trips);
+    merged.forecasts.extend(other.forecasts);
     merged.processes.extend(other.processes);
     // The servers may be on several machines.
     merged.host = None;

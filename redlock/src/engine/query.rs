@@ -125,7 +125,7 @@ impl Queries {
     pub(crate) fn preflight(&self, criteria: Criteria) -> BoxFuture<'_, Report> {
         Box::pin(async move {
             self.preflights
-                .run((), move |driver| async move { preflight::run_on_driver(&driver, criteria).await })
+                .run((), move |driver| async move { preflight::run_on_driver(&driver, criteria).await.0 })
                 .await
         })
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::{ClockReading, FindingKind, NodeError};
+use super::{ClockReading, Expiring, FindingKind, Forecast, NodeError};
 use crate::id::{Incarnation, Ttl};
 
 /// A node's report of its configuration. Contains findings about this node alone, and values that are
@@ -33,8 +33,10 @@ pub struct Examination {
     pub(crate) absent_members: Vec<String>,
     /// The rest of a quarantine that only this client knows, because the store has no marker.
     pub(crate) quarantine: Option<Duration>,
-    /// Warnings of certificates that expire soon. Only operators get them, so they stop no strict client.
-    pub(crate) expiring: Vec<FindingKind>,
+    /// The certificates that expire soon.
+    pub(crate) expiring: Expiring,
+    /// How close each of its servers is to its limits.
+    pub(crate) forecasts: Vec<Forecast>,
     /// The examined processes, as their grants name them. Empty if the store names none.
     pub(crate) processes: Vec<Incarnation>,
     /// Tests whether a planned failover is protected.
@@ -55,27 +57,27 @@ pub(crate) struct LockDurations {
     pub(crate) quarantine: Duration,
 }
 
-/// Further checks that wait for other servers. They run only for operators, so they delay no client's start.
+/// Further checks that wait for other servers. They run only on demand, so they delay no client's start.
 #[derive(Clone)]
-pub(crate) struct Diagnosis(Arc<AssertUnwindSafe<Box<Diagnose>>>);
+pub(crate) struct Diagnosis<T = FindingKind>(Arc<AssertUnwindSafe<Box<Diagnose<T>>>>);
 
-type Diagnose = dyn Fn(LockDurations) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync;
+type Diagnose<T> = dyn Fn(LockDurations) -> BoxFuture<'static, Vec<T>> + Send + Sync;
 
-impl Diagnosis {
+impl<T> Diagnosis<T> {
     #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
     pub(crate) fn new(
-        diagnose: impl Fn(LockDurations) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync + 'static,
+        diagnose: impl Fn(LockDurations) -> BoxFuture<'static, Vec<T>> + Send + Sync + 'static,
     ) -> Self {
         Self(Arc::new(AssertUnwindSafe(Box::new(diagnose))))
     }
 
     /// Returns the findings for locks with these durations.
-    pub(crate) fn run(&self, locks: LockDurations) -> BoxFuture<'static, Vec<FindingKind>> {
+    pub(crate) fn run(&self, locks: LockDurations) -> BoxFuture<'static, Vec<T>> {
         (self.0.0)(locks)
     }
 }
 
-impl fmt::Debug for Diagnosis {
+impl<T> fmt::Debug for Diagnosis<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Diagnosis").finish_non_exhaustive()
     }

@@ -52,12 +52,14 @@ pub struct Finding {
     pub kind: FindingKind,
     /// Replaces the advice of the kind, if that does not fit the client's settings.
     pub(crate) fitted_advice: Option<String>,
+    /// Whether a client starts without mentioning this warning, even in strict mode.
+    pub(crate) is_tolerated: bool,
 }
 
 impl Finding {
     /// A finding about one node, or about all of them together with `None`.
     pub fn new(node: Option<Arc<str>>, kind: FindingKind) -> Self {
-        Self { node, kind, fitted_advice: None }
+        Self { node, kind, fitted_advice: None, is_tolerated: false }
     }
 
     /// How bad it is.
@@ -223,13 +225,14 @@ pub enum FindingKind {
     NoPassword,
     /// Warning: this client sends a password, but the node has none and accepts any.
     UnusedPassword,
-    /// Warning: the node's clock is further from the others than the drift allowance.
+    /// Warning: the node's clock is too far from the others.
     ClockOff {
         /// Its distance from the median of the clocks.
         off: Duration,
         /// Whether it is ahead. Otherwise it is behind.
         ahead: bool,
-        /// The drift allowance for the default TTL.
+        /// The permitted distance: the drift allowance for the default TTL, or half of it if the restart guard
+        /// watches this clock.
         allowance: Duration,
     },
     /// Warning: round trips take a large part of the node timeout.
@@ -414,7 +417,7 @@ impl FindingKind {
             Self::NoPassword => "set requirepass or ACL users there, and log in",
             Self::UnusedPassword => "set requirepass there, or leave the password out here",
             Self::ClockOff { .. } => {
-                "let NTP slew the clocks of all nodes. Before you step a clock, stop its server, and with \
+                "synchronise the clocks: let NTP slew them on all nodes. Before you step a clock, stop its server, and with \
                  trustAof delete its data. Otherwise a lock can get two holders. With the restart guard, this node has no \
                  vote during a client's first maxExpiration. An offset above maxExpiration allows no vote with a \
                  fencing token"

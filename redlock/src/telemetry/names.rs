@@ -56,6 +56,8 @@ metrics! {
         "Whether a node could not vote at its latest check, by node and reason: 0 or 1 for each Locks";
     NODE_UNSAFE = Gauge Count "redlock_node_unsafe"
         "Whether a voting node had a setting that can lose locks at its latest check, by node: 0 or 1 for each Locks";
+    NODE_WARNINGS = Gauge Count "redlock_node_warnings"
+        "Whether a node is heading for an outage unless somebody acts, by node and reason: 0 or 1 for each Locks";
     QUARANTINES = Counter Count "redlock_quarantines_total"
         "Quarantines of a new, restarted or flushed node, by node";
     ADMISSIONS = Counter Count "redlock_admissions_total"

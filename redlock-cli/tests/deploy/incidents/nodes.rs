@@ -16,7 +16,7 @@ fn guarded(fleet: &RedisFleet) -> LocksBuilder {
     patient().nodes(fleet.urls()).max_ttl(10 * SECOND)
 }
 
-fn fleet_with_clocks() -> RedisFleet {
+pub(super) fn fleet_with_clocks() -> RedisFleet {
     RedisFleet::start_with(3, &RedisServer::options().clock_shim(clock_shim())).unwrap()
 }
 

@@ -1,5 +1,7 @@
 //! Opens connections for every kind of server: name lookup, TCP and TLS, each with its own timeout.
 
+#[cfg(feature = "_tls")]
+mod certificates;
 mod moves;
 mod names;
 mod secrets;
@@ -25,7 +27,7 @@ use super::task::{Timed, within};
 use super::tls::Tls;
 use super::tls_files::{TlsProblem, TlsProfile};
 use crate::env::Env;
-use crate::node::{Cause, FindingKind, NodeErrorKind};
+use crate::node::{Cause, Expiring, NodeErrorKind};
 use names::Names;
 use secrets::{Rotation, SecretThreads};
 pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
@@ -76,12 +78,12 @@ impl Dialer {
     }
 
     /// Warnings of certificates that expire soon: this client's, and those that servers have shown.
-    pub(crate) fn expiring_certificates(&self) -> Vec<FindingKind> {
+    pub(crate) fn expiring_certificates(self: &Arc<Self>) -> Expiring {
         #[cfg(feature = "_tls")]
         if let Some(tls) = &self.tls {
-            return tls.current().expiry.warnings(self.env.wall_micros() / 1_000_000);
+            return certificates::expiring(self, tls);
         }
-        Vec::new()
+        Expiring::default()
     }
 
     /// Runs one step of connecting within the connect timeout. `name` follows "no reply during".
@@ -138,8 +140,8 @@ impl Dialer {
             let (stream, peer) = self.open_tcp(addresses).await?;
 
             #[cfg(feature = "_tls")]
-            if let Some(tls) = self.current_tls().await {
-                let handshake = super::tls::handshake(Arc::clone(&tls.config), &server.host, stream);
+            if let Some(config) = self.tls_config(server).await {
+                let handshake = super::tls::handshake(config, &server.host, stream);
                 // A server without TLS takes the handshake for an unfinished command, and waits for its end.
                 let stream =
                     self.step_or(1, "the TLS handshake", handshake, super::handshake::may_lack_tls).await?;

@@ -17,12 +17,13 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::crypto::provider;
+use super::endpoint::Endpoint;
 use super::failure::{Failure, lacks_descriptors};
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
 use super::{handshake, small_file, typos};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
-use expiry::{Expiry, Validity};
+use expiry::{ServerCertificate, Validity};
 use verifier::{Aliases, Verifier};
 
 /// The expected content of the CA file, for errors.
@@ -35,19 +36,46 @@ pub(crate) const KEY: &str = "the private key of the client's certificate";
 /// The first byte of a binary certificate or key.
 const DER_SEQUENCE: u8 = 0x30;
 
+/// Sentinels and Clusters can keep announcing new servers, so only this many are remembered.
+const MAX_SERVERS: usize = 256;
+
 /// The TLS settings of a node, which follow its files.
 pub(crate) struct Tls {
     files: TlsFiles,
     profile: TlsProfile,
     pub(crate) aliases: Arc<Aliases>,
     current: Mutex<Arc<LoadedTls>>,
+    /// The servers that were dialled, with the most recent one last.
+    servers: Mutex<Vec<TlsServer>>,
+}
+
+/// A server with a verifier of its own, because rustls does not tell a verifier which port a certificate came from.
+#[derive(Clone)]
+pub(crate) struct TlsServer {
+    pub(crate) endpoint: Endpoint,
+    pub(crate) certificate: Arc<Mutex<ServerCertificate>>,
+    /// Kept between connections, because rustls only resumes a session with the same verifier.
+    config: Arc<ClientConfig>,
+    /// The version of the files on which `config` is based.
+    files: Arc<LoadedTls>,
+}
+
+impl TlsServer {
+    fn new(endpoint: Endpoint, certificate: Arc<Mutex<ServerCertificate>>, files: Arc<LoadedTls>) -> Self {
+        let verifier = Verifier { shown: Arc::clone(&certificate), ..files.verifier.clone() };
+        let mut config = ClientConfig::clone(&files.config);
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        Self { endpoint, certificate, config: Arc::new(config), files }
+    }
 }
 
 /// One valid version of the files.
 pub(crate) struct LoadedTls {
     pub(crate) pems: TlsPems,
     pub(crate) config: Arc<ClientConfig>,
-    pub(crate) expiry: Arc<Expiry>,
+    /// The dates of the client's own certificate.
+    pub(crate) validity: Option<Validity>,
+    verifier: Verifier,
 }
 
 impl Tls {
@@ -56,7 +84,7 @@ impl Tls {
         let aliases = Arc::new(Aliases::new(profile.aliases.clone()));
         let current = Mutex::new(TlsPems::read(files)?.load(&profile, &aliases)?);
         let [ca, cert, key] = files.paths().map(|path| path.map(small_file::absolute));
-        Ok(Self { files: TlsFiles { ca, cert, key }, profile, aliases, current })
+        Ok(Self { files: TlsFiles { ca, cert, key }, profile, aliases, current, servers: Mutex::default() })
     }
 
     /// Reads the files again; blocks the thread meanwhile. After an error the last valid version stays.
@@ -75,6 +103,31 @@ impl Tls {
 
     pub(crate) fn current(&self) -> Arc<LoadedTls> {
         Arc::clone(&lock(&self.current))
+    }
+
+    /// The current configuration for one server. Its handshakes record that server's certificate.
+    pub(crate) fn config_for(&self, endpoint: &Endpoint) -> Arc<ClientConfig> {
+        let files = self.current();
+        let mut servers = lock(&self.servers);
+        let position = servers.iter().position(|server| server.endpoint == *endpoint);
+        let known = position.map(|position| servers.remove(position));
+
+        let server = match known {
+            Some(known) if Arc::ptr_eq(&known.files, &files) => known,
+            Some(outdated) => TlsServer::new(outdated.endpoint, outdated.certificate, files),
+            None => TlsServer::new(endpoint.clone(), Arc::default(), files),
+        };
+        let config = Arc::clone(&server.config);
+
+        if servers.len() == MAX_SERVERS {
+            servers.remove(0);
+        }
+        servers.push(server);
+        config
+    }
+
+    pub(crate) fn servers(&self) -> Vec<TlsServer> {
+        lock(&self.servers).clone()
     }
 }
 
@@ -135,13 +188,18 @@ impl TlsPems {
     fn load(self, profile: &TlsProfile, aliases: &Arc<Aliases>) -> Result<Arc<LoadedTls>, TlsProblem> {
         let provider = provider().map_err(unusable)?;
         let verifier = self.verifier(&provider, aliases)?;
-        let expiry = Arc::clone(&verifier.expiry);
+        let validity = match &self.identity {
+            Some((cert, _)) => {
+                cert.certificates()?.first().and_then(|leaf| Validity::of(leaf, &verifier.inner))
+            }
+            None => None,
+        };
 
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(verifier));
+            .with_custom_certificate_verifier(Arc::new(verifier.clone()));
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
             Some((cert, key)) => builder
@@ -154,10 +212,10 @@ impl TlsPems {
             config.resumption = Resumption::disabled();
         }
 
-        Ok(Arc::new(LoadedTls { pems: self, config: Arc::new(config), expiry }))
+        Ok(Arc::new(LoadedTls { pems: self, config: Arc::new(config), validity, verifier }))
     }
 
-    /// Builds the verifier of servers. It also keeps the dates of certificates, for warnings.
+    /// Builds the verifier of servers.
     fn verifier(
         &self,
         provider: &Arc<CryptoProvider>,
@@ -168,21 +226,12 @@ impl TlsPems {
             .build()
             .map_err(unusable)?;
 
-        let client_validity = match &self.identity {
-            Some((cert, _)) => cert.certificates()?.first().and_then(|leaf| Validity::of(leaf, &inner)),
-            None => None,
-        };
         let pinned = match &self.ca {
             Some(ca) => ca.certificates()?,
             None => Vec::new(),
         };
 
-        Ok(Verifier {
-            inner,
-            pinned,
-            aliases: Arc::clone(aliases),
-            expiry: Arc::new(Expiry::new(client_validity)),
-        })
+        Ok(Verifier { inner, pinned: pinned.into(), aliases: Arc::clone(aliases), shown: Arc::default() })
     }
 
     /// The authorities to trust: those of the CA file, or else those of the platform.

@@ -17,7 +17,9 @@ use crate::backend::common::task::{sleep, within};
 use crate::backend::common::version_numbers;
 use crate::compact::join_all;
 use crate::id::Instant;
-use crate::node::{Effect, Examination, FindingKind, Identity, NodeErrorKind, Severity, unreachable_advice};
+use crate::node::{
+    Effect, Examination, Expiring, FindingKind, Identity, NodeErrorKind, Severity, unreachable_advice,
+};
 
 /// The oldest version that is accepted.
 const MIN_VERSION: (u32, u32) = (3, 4);
@@ -111,7 +113,8 @@ impl EtcdState {
         let mut examination = Examination {
             absent_members,
             quarantine: self.quarantine.left(),
-            expiring: dialer.expiring_certificates(),
+            // The node rechecks its certificates itself: see `upkeep`.
+            expiring: Expiring { recheck: None, ..dialer.expiring_certificates() },
             address_check: Some(diagnosis::on_io_thread(&self.env, &self, |state, _| {
                 Box::pin(state.check_addresses())
             })),

@@ -9,7 +9,7 @@ use super::keys;
 use super::link::{call, field, number};
 use super::shard::{Session, Shard};
 use crate::backend::common::failure::Failure;
-use crate::node::{Effect, Examination, FindingKind, Severity, is_this_machine};
+use crate::node::{Effect, Examination, FindingKind, Forecast, Hazard, Level, Severity, is_this_machine};
 
 type Stats = [(String, String)];
 
@@ -36,6 +36,7 @@ impl Shard {
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
         examination.expiring = self.dialer.expiring_certificates();
+        examination.forecasts = forecasts(stats, settings);
 
         // A server that evicts is never full, and could evict a lock for the test.
         if field(settings, "evictions") == Some("off") && self.is_full(session).await? {
@@ -139,16 +140,7 @@ fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: 
         ));
     }
 
-    if let Some(used) = number(stats, "bytes")
-        && let Some(limit) = number(settings, "maxbytes")
-        && limit > 0
-        && is_nearly_full(used, limit)
-    {
-        findings.push(warning(
-            format!("its memory is nearly full ({used} of {limit} bytes)"),
-            "give it more memory (-m), or move other data elsewhere",
-        ));
-    }
+    findings.extend(memory_usage(stats, settings).and_then(|forecast| forecast.finding));
 
     if field(settings, "flush_enabled") == Some("yes") {
         let advice = if is_guarded {
@@ -161,12 +153,7 @@ fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: 
 }
 
 fn check_connections(stats: &Stats, settings: &Stats, findings: &mut Vec<FindingKind>) {
-    if let Some(connected) = number(stats, "curr_connections")
-        && let Some(limit) = number(settings, "maxconns")
-        && is_nearly_full(connected, limit)
-    {
-        findings.push(FindingKind::ClientsNearlyFull { connected, limit });
-    }
+    findings.extend(connection_usage(stats, settings).and_then(|forecast| forecast.finding));
 
     if let Some(after) = number(settings, "idle_timeout")
         && after > 0
@@ -191,7 +178,26 @@ fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Ve
     }
 }
 
-/// Whether nine tenths of a limit are in use.
-fn is_nearly_full(used: u64, limit: u64) -> bool {
-    used >= limit / 10 * 9
+/// Rates how close the server is to refusing locks or clients.
+fn forecasts(stats: &Stats, settings: &Stats) -> Vec<Forecast> {
+    let memory = match field(settings, "evictions") {
+        Some("off") => memory_usage(stats, settings),
+        // A cache that evicts is normally full, and keeps granting locks.
+        _ => Some(Forecast::harmless(Hazard::Memory)),
+    };
+    memory.into_iter().chain(connection_usage(stats, settings)).collect()
+}
+
+fn memory_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
+    let used = number(stats, "bytes")?;
+    let limit = number(settings, "maxbytes")?;
+    let finding = warning(
+        format!("its memory is nearly full ({used} of {limit} bytes)"),
+        "give it more memory (-m), move other data elsewhere, or lower fencingRetention if you use many lock names",
+    );
+    Some(Forecast::new(Hazard::Memory, Level::of_usage(used, limit), finding))
+}
+
+fn connection_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
+    Some(Forecast::of_connections(number(stats, "curr_connections")?, number(settings, "maxconns")?))
 }

@@ -274,7 +274,7 @@ impl Obstacle {
         }
     }
 
-    fn is_clock(&self) -> bool {
+    pub(super) fn is_clock(&self) -> bool {
         self.kind.failure() == Some(NodeErrorKind::Clock)
     }
 }

@@ -1,16 +1,18 @@
 //! Checks the readiness of the nodes regularly, and reports it in the log and the metrics.
 //!
 //! Votes alone do not show every fault: an idle client asks for none, and a full Redis still renews locks.
-//! A server can also get an unsafe setting, such as eviction, after it was vetted.
+//! A server can also get an unsafe setting, such as eviction, after it was vetted. The same checks warn of
+//! outages that are still ahead, such as an expiring certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, ObstacleKind};
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
 use crate::node::{FindingKind, MemoryStatus, Node, NodeErrorKind, Severity};
-use crate::telemetry::{NodeFault, NodeStatus};
+use crate::telemetry::{NodeFault, NodeStatus, NodeWarnings};
 
 /// The interval between two checks while all nodes can vote.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -20,6 +22,7 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Starts the task, which ends with the client.
 pub(crate) fn start(driver: &Arc<Driver>, criteria: Criteria) {
     let statuses = driver.nodes().iter().map(|node| NodeStatus::new(node.address())).collect();
+    let warnings = driver.nodes().iter().map(|node| NodeWarnings::new(node.address())).collect();
     let shared = Arc::clone(driver);
     let mut closed = driver.checks.closed.subscribe();
 
@@ -27,17 +30,22 @@ pub(crate) fn start(driver: &Arc<Driver>, criteria: Criteria) {
         tokio::select! {
             biased;
             _ = closed.wait_for(|&closed| closed) => {}
-            () = keep_reporting(&shared, criteria, statuses) => {}
+            () = keep_reporting(&shared, criteria, statuses, warnings) => {}
         }
     });
 }
 
-/// Repeats the preflight checks forever, and updates the status of each node.
-async fn keep_reporting(driver: &Driver, criteria: Criteria, mut statuses: Vec<NodeStatus>) {
+/// Repeats the preflight checks forever, and updates the status and the warnings of each node.
+async fn keep_reporting(
+    driver: &Driver,
+    criteria: Criteria,
+    mut statuses: Vec<NodeStatus>,
+    mut warnings: Vec<NodeWarnings>,
+) {
     let mut pause = INTERVAL;
     loop {
         driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
-        let report = Box::pin(preflight::run_on_driver(driver, criteria)).await;
+        let (report, outlooks) = Box::pin(preflight::run_on_driver(driver, criteria)).await;
         let obstacles = report.readiness().obstacles;
 
         for (index, (node, status)) in driver.nodes().iter().zip(&mut statuses).enumerate() {
@@ -46,6 +54,12 @@ async fn keep_reporting(driver: &Driver, criteria: Criteria, mut statuses: Vec<N
                 report_safety(&report, node.address(), status);
             }
             report_fault(&obstacles, &**node, status);
+        }
+
+        let checked_at = driver.env.now();
+        let forecasts = join_all(outlooks.into_iter().map(|outlook| outlook.confirm(criteria))).await;
+        for (warnings, forecasts) in warnings.iter_mut().zip(forecasts) {
+            warnings.update(&forecasts, checked_at);
         }
 
         pause = if obstacles.is_empty() { INTERVAL } else { SHORT_INTERVAL };

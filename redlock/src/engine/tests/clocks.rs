@@ -80,7 +80,7 @@ fn wrong_own_clock_ends_leases_and_pending_acquisitions() {
         fleet.run(fleet.monitor().inspect());
     });
 
-    assert_fails(&pending, "once the clock was watched");
+    assert_fails(&pending, "its clock or this machine's has recently jumped");
     assert_eq!(guard.state(), LockState::Lost(LostReason::ClockMoved));
     assert_eq!(fleet.monitor().health.loss_since(0), Some(LostReason::ClockMoved));
 }
@@ -195,4 +195,18 @@ fn coarse_clock_that_is_not_watched_hides_no_jump_from_a_query() {
 
     fleet.stores[0].step_clock(JUMP_MICROS);
     assert_eq!(fleet.run(client.look(NAME)).unwrap().occupancy(), Occupancy::Unknown);
+}
+
+#[test]
+fn clock_without_a_vote_is_not_listed_as_passed() {
+    let fleet = Fleet::new(3);
+    for node in 0..3 {
+        fleet.server(node).examination.clock = fleet.stores[node].clock();
+    }
+    fleet.stores[0].step_clock(JUMP_MICROS);
+
+    let report = fleet.run(fleet.locks.preflight());
+    let passed =
+        report.findings().iter().filter(|found| matches!(found.kind, FindingKind::ClockAgrees { .. }));
+    assert_eq!(passed.filter_map(|found| found.node.as_deref()).collect::<Vec<_>>(), ["node1", "node2"]);
 }

@@ -125,6 +125,9 @@ pub(crate) enum Trust {
     /// The clock has not been watched for long enough, and is not close to the others. Contains its distance
     /// from their median in microseconds, or `None` if too few clocks are known.
     Unwatched(Option<i64>),
+    /// The clock agrees with the others, but that does not count yet, because this clock or ours has recently moved.
+    /// Contains its distance from their median in microseconds.
+    Settling(i64),
 }
 
 /// Which clock is wrong.
@@ -184,12 +187,16 @@ impl Clocks {
         // The clock's own history does not rule out a jump. Only its agreement with the other clocks can.
         let Some(distance) = self.distance_from_median(node, now) else { return Trust::Unwatched(None) };
         let agrees = distance.abs() <= self.budget.min_change / 2 || self.agrees_with_all(watch, now);
-        let agreement_counts = watch.agreement_counts_from.is_none_or(|from| now >= from);
-        if agrees && agreement_counts {
-            return Trust::Trusted;
+        if !agrees {
+            return Trust::Unwatched(Some(distance));
         }
 
-        Trust::Unwatched(Some(distance))
+        let agreement_counts = watch.agreement_counts_from.is_none_or(|from| now >= from);
+        if !agreement_counts {
+            return Trust::Settling(distance);
+        }
+
+        Trust::Trusted
     }
 
     /// Whether no reading of any clock certainly differs from the latest one of this clock.

@@ -112,6 +112,8 @@ pub(crate) enum Rejection {
     ClockMoved(i64),
     /// The clock was not watched for long enough. Contains its distance from the others, if that is known.
     ClockUnwatched(Option<i64>),
+    /// This clock or ours has moved, and locks from before that may still be held.
+    ClockSettling,
     /// The clock is too far from the others for fencing tokens.
     ClockTooFar(i64),
     /// The process has not passed the preflight checks.
@@ -138,6 +140,7 @@ impl Rejection {
                 | Self::NewFleet(_)
                 | Self::ClockMoved(_)
                 | Self::ClockUnwatched(_)
+                | Self::ClockSettling
         )
     }
 }
@@ -280,6 +283,9 @@ fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
     if let Trust::Unwatched(distance) = grant.clock {
         return Err(Rejection::ClockUnwatched(distance));
     }
+    if let Trust::Settling(_) = grant.clock {
+        return Err(Rejection::ClockSettling);
+    }
 
     Ok(())
 }
@@ -322,6 +328,11 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
         && ahead > 0
     {
         return Err(Rejection::ClockUnwatched(Some(ahead)));
+    }
+    if let Trust::Settling(ahead) = query.clock
+        && ahead > 0
+    {
+        return Err(Rejection::ClockSettling);
     }
 
     if query.may_have_forgotten {

@@ -1,7 +1,6 @@
 //! Finds certificates that expire soon. The verifier reports their dates in its errors, so no parser is needed.
 
 use std::net::Ipv4Addr;
-use std::sync::Mutex;
 use std::time::Duration;
 
 use rustls::client::WebPkiServerVerifier;
@@ -9,16 +8,21 @@ use rustls::client::danger::ServerCertVerifier as _;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, Error};
 
-use crate::env::lock;
+use crate::id::Instant;
 use crate::node::{FindingKind, Severity};
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
+/// The shortest time between two handshakes that only fetch a server's certificate.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(HOUR);
+/// A warning outlasts two failed handshakes. After that, the server has probably been removed.
+const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(2 * HOUR + 30 * MINUTE);
+
 /// The dates of a certificate, in seconds since 1970. The one that ends first is the smallest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Validity {
+pub(crate) struct Validity {
     end: u64,
     start: u64,
 }
@@ -32,9 +36,30 @@ impl Validity {
         Some(Self { end, start })
     }
 
-    /// The remaining time, if it is short. Short-lived certificates are renewed late, so the limit follows the lifetime.
+    /// The warning about this certificate, if it expires soon. `subject` begins the sentence.
+    pub(crate) fn warning(self, subject: &str, now: u64) -> Option<FindingKind> {
+        let remaining = self.remaining_if_short(now)?;
+        let (what, advice) = if now > self.end {
+            (format!("{subject} has expired"), "renew it; no new connection succeeds until then")
+        } else {
+            (format!("{subject} expires in {remaining}"), "renew it; no new connection succeeds after that")
+        };
+        Some(FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) })
+    }
+
+    /// Whether it should have been renewed by now.
+    pub(crate) fn is_overdue(self, now: u64) -> bool {
+        self.end.saturating_sub(now) <= self.notice()
+    }
+
+    /// How long before its end it is overdue. Short-lived certificates are renewed late, so this follows the lifetime.
+    fn notice(self) -> u64 {
+        (self.end.saturating_sub(self.start) / 5).min(14 * DAY)
+    }
+
+    /// The remaining time, if it is overdue or has only minutes left.
     fn remaining_if_short(self, now: u64) -> Option<String> {
-        let limit = (self.end.saturating_sub(self.start) / 5).clamp(10 * MINUTE, 14 * DAY);
+        let limit = self.notice().max(10 * MINUTE);
         match self.end.saturating_sub(now) {
             left if left > limit => None,
             left if left >= 2 * DAY => Some(format!("{} days", left / DAY)),
@@ -62,50 +87,64 @@ fn violated_date(
     }
 }
 
-/// The dates of a node's certificates.
-#[derive(Debug)]
-pub(crate) struct Expiry {
-    client: Option<Validity>,
-    /// The first to end among those that servers have shown.
-    server: Mutex<Option<Validity>>,
+/// The certificate of one server, as far as this client knows it.
+///
+/// A server can load a new certificate while its connections stay open. So a running client only warns after a
+/// *recheck*, which is a handshake of its own. `date` is always in seconds since 1970.
+#[derive(Debug, Default)]
+pub(crate) struct ServerCertificate {
+    /// The dates from the latest full handshake.
+    pub(crate) validity: Option<Validity>,
+    /// Whether the server has shown a certificate since the latest recheck began.
+    is_fresh: bool,
+    rechecked_at: Option<Instant>,
+    /// When a recheck last found that it expires soon.
+    confirmed_at: Option<Instant>,
 }
 
-impl Expiry {
-    pub(super) fn new(client: Option<Validity>) -> Self {
-        Self { client, server: Mutex::default() }
-    }
+impl ServerCertificate {
+    pub(super) fn record(&mut self, validity: Option<Validity>, date: u64) {
+        self.validity = validity;
+        self.is_fresh = true;
 
-    pub(super) fn record_server(&self, shown: Option<Validity>) {
-        let Some(shown) = shown else { return };
-
-        let mut first = lock(&self.server);
-        if first.is_none_or(|first| shown < first) {
-            *first = Some(shown);
+        if !self.expires_soon(date) {
+            self.confirmed_at = None;
         }
     }
 
-    pub(crate) fn warnings(&self, now: u64) -> Vec<FindingKind> {
-        let server = *lock(&self.server);
-        let mut warnings = Vec::new();
+    pub(crate) fn needs_recheck(&self, date: u64, now: Instant) -> bool {
+        self.expires_soon(date)
+            && self.rechecked_at.is_none_or(|at| now.saturating_since(at) >= RECHECK_INTERVAL)
+    }
 
-        for (whose, validity) in [("the server's", server), ("this client's", self.client)] {
-            let Some(validity) = validity else { continue };
-            let Some(remaining) = validity.remaining_if_short(now) else { continue };
-            warnings.push(FindingKind::Other {
-                severity: Severity::Warning,
-                what: format!("{whose} certificate expires in {remaining}"),
-                advice: Some("renew it; no new connection succeeds after that".to_owned()),
-            });
+    pub(crate) fn begin_recheck(&mut self, now: Instant) {
+        self.rechecked_at = Some(now);
+        self.is_fresh = false;
+    }
+
+    pub(crate) fn end_recheck(&mut self, date: u64, now: Instant) {
+        if self.is_fresh {
+            self.confirmed_at = self.expires_soon(date).then_some(now);
+            return;
         }
 
-        warnings
+        // A server that was removed must not be dialled forever.
+        let has_expired = self.validity.is_some_and(|validity| date > validity.end);
+        if has_expired && self.confirmed(now).is_none() {
+            self.validity = None;
+        }
+    }
+
+    /// The dates, if a recent recheck has found that they end soon.
+    pub(crate) fn confirmed(&self, now: Instant) -> Option<Validity> {
+        let age = now.saturating_since(self.confirmed_at?);
+        if age > MAX_CONFIRMATION_AGE { None } else { self.validity }
+    }
+
+    fn expires_soon(&self, date: u64) -> bool {
+        self.validity.is_some_and(|validity| validity.is_overdue(date))
     }
 }
 
-#[test]
-fn warning_time_follows_the_lifetime() {
-    let rest = |lifetime, left| Validity { start: 0, end: lifetime }.remaining_if_short(lifetime - left);
-    assert_eq!([rest(365 * DAY, 15 * DAY), rest(DAY, 8 * HOUR)], [None, None]);
-    let rests = [rest(365 * DAY, 13 * DAY), rest(DAY, 3 * HOUR), rest(MINUTE, 20)];
-    assert_eq!(rests.map(Option::unwrap), ["13 days", "3 h", "1 min"]);
-}
+#[cfg(test)]
+mod tests;

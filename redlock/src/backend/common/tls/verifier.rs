@@ -8,7 +8,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
 
-use super::expiry::{Expiry, Validity};
+use super::expiry::{ServerCertificate, Validity};
 use crate::env::lock;
 
 /// Host names that a server's certificate may have if only its IP address is known.
@@ -37,13 +37,14 @@ impl Aliases {
 }
 
 /// Verifies as usual, and also accepts pinned certificates and aliases.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Verifier {
     pub(super) inner: Arc<WebPkiServerVerifier>,
     /// The certificates of the CA file. A server that has the key of one needs no issuer and no name.
-    pub(super) pinned: Vec<CertificateDer<'static>>,
+    pub(super) pinned: Arc<[CertificateDer<'static>]>,
     pub(super) aliases: Arc<Aliases>,
-    pub(super) expiry: Arc<Expiry>,
+    /// Receives the dates of each certificate, for warnings.
+    pub(super) shown: Arc<Mutex<ServerCertificate>>,
 }
 
 impl ServerCertVerifier for Verifier {
@@ -55,7 +56,8 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.expiry.record_server(Validity::of(end_entity, &self.inner));
+        let validity = Validity::of(end_entity, &self.inner);
+        lock(&self.shown).record(validity, now.as_secs());
 
         let verify = |name: &ServerName<'_>| {
             self.inner.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)

@@ -150,7 +150,7 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
         trusts_aof: state.config.trust_aof || state.config.expects_config_get,
     };
 
-    let mut examination = Examination::new(judge::judge(&readings, &client));
+    let mut examination = judge::judge(&readings, &client);
     if let Some(field) = session.server.missing_id() {
         examination.findings.extend(judge::without_id(field, &readings.info));
     }

@@ -1,6 +1,8 @@
 //! Reads the configuration of the nodes, and reports what could lose a lock.
 
 mod findings;
+mod offsets;
+mod outlook;
 mod report;
 mod restart;
 
@@ -22,6 +24,7 @@ use crate::node::{
 };
 use crate::protocol::{DriftFactor, Quorum};
 
+pub(crate) use outlook::Outlook;
 pub(crate) use report::OneLine;
 pub use report::Report;
 pub use restart::{RestartCost, RestartEffect};
@@ -58,6 +61,11 @@ impl Criteria {
         }
     }
 
+    fn lock_durations(&self) -> LockDurations {
+        let quarantine = if self.restart_guard { self.max_ttl.get() } else { Duration::ZERO };
+        LockDurations { ttl: self.ttl, quarantine }
+    }
+
     /// The time that a node gets for a probe or an examination.
     pub(crate) fn timeout(&self) -> Duration {
         self.node_timeout.saturating_mul(TIMEOUT_FACTOR).max(MIN_TIMEOUT)
@@ -77,8 +85,15 @@ pub(crate) enum Depth {
 #[derive(Debug)]
 struct ExaminedNode {
     address: Arc<str>,
+    has_settable_clock: bool,
     /// Its identity and configuration, or why it gave none.
     reply: Result<(Identity, Examination), NodeError>,
+}
+
+impl ExaminedNode {
+    fn new(node: &dyn Node, reply: Result<(Identity, Examination), NodeError>) -> Self {
+        Self { address: node.address().into(), has_settable_clock: node.abilities().settable_clock, reply }
+    }
 }
 
 /// Probes all nodes.
@@ -117,7 +132,7 @@ pub(crate) async fn run_on_one(
         let reading = other.clock();
         let clock = if other.abilities().settable_clock { reading } else { None };
         let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
-        examined.push(ExaminedNode { address: other.address().into(), reply });
+        examined.push(ExaminedNode::new(&**other, reply));
     }
 
     report(&examined, costs, criteria).about(nodes[index].address())
@@ -141,7 +156,7 @@ pub(crate) async fn run_for_client(
     for (node, cost) in examined.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
             // These warn of certificates that expire soon. Only operators get them, so that they stop no strict client.
-            examination.findings.append(&mut examination.expiring);
+            examination.findings.append(&mut examination.expiring.findings);
         }
         if cost.effect == RestartEffect::Unusable {
             let detail = cost.reason.clone();
@@ -157,8 +172,7 @@ pub(crate) async fn run_for_client(
 
 /// Adds the findings about a node's addresses and its failover. Returns the passed checks that they put in doubt.
 async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
-    let quarantine = if criteria.restart_guard { criteria.max_ttl.get() } else { Duration::ZERO };
-    let locks = LockDurations { ttl: criteria.ttl, quarantine };
+    let locks = criteria.lock_durations();
 
     let Ok((_, examination)) = &mut node.reply else { return Vec::new() };
     if let Some(check) = examination.address_check.take() {
@@ -184,11 +198,11 @@ fn is_same_check(one: &Finding, other: &Finding) -> bool {
     one.node == other.node && discriminant(&one.kind) == discriminant(&other.kind)
 }
 
-/// Runs the preflight checks for a running client, and adds the known state of the nodes.
-pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, Report> {
+/// Runs the preflight checks for a running client, and adds the known state of the nodes. Also returns each node's outlook.
+pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, (Report, Vec<Outlook>)> {
     Box::pin(async move {
         if driver.is_forked() {
-            return report_fork(driver, criteria);
+            return (report_fork(driver, criteria), Vec::new());
         }
 
         let env = &driver.env;
@@ -196,7 +210,9 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
         probes.sort_unstable_by_key(|&(node, _)| node);
         let identities = probes.into_iter().map(|(_, reply)| reply).collect();
-        let mut report = run_on_probed(env, nodes, identities, criteria).await;
+        let (examined, costs) = examine(env, nodes, identities, criteria).await;
+        let outlooks = examined.iter().map(|node| Outlook::of(node, &examined, criteria)).collect();
+        let mut report = report(&examined, costs, criteria);
 
         // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
         let readiness = report.readiness();
@@ -219,7 +235,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
                 report.add_unfit(&error);
             }
         }
-        report
+        (report, outlooks)
     })
 }
 
@@ -228,7 +244,7 @@ fn report_fork(driver: &Driver, criteria: Criteria) -> Report {
     let mut examined = Vec::new();
     let mut costs = Vec::new();
     for (index, node) in driver.nodes().iter().enumerate() {
-        let result = ExaminedNode { address: node.address().into(), reply: Err(driver.fork_error(index)) };
+        let result = ExaminedNode::new(&**node, Err(driver.fork_error(index)));
         costs.push(restart::cost(&result, node.abilities().durability, MemoryStatus::Unknown, criteria));
         examined.push(result);
     }
@@ -250,7 +266,7 @@ fn examine<'a>(
     Box::pin(async move {
         let examinations = nodes.iter().zip(identities).map(|(node, identity)| async move {
             let reply = examine_one(env, node, identity, criteria).await;
-            ExaminedNode { address: node.address().into(), reply }
+            ExaminedNode::new(&**node, reply)
         });
         let examined = join_all(examinations).await;
 

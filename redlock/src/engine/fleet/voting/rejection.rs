@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use crate::engine::fleet::voting::health::{NodeHealth, Shift};
 use crate::node::{Cause, Effect, Node, NodeError, NodeErrorKind};
@@ -33,6 +34,7 @@ pub(crate) fn error(
     nodes: &[Arc<dyn Node>],
     health: Option<&NodeHealth>,
 ) -> NodeError {
+    let window = health.map(|health| health.guard.quarantine).unwrap_or_default();
     let (kind, detail) = match rejection {
         Rejection::Foreign(mismatch) => (kind_of(mismatch), mismatch.to_string()),
         Rejection::SameServer(first) => (NodeErrorKind::Foreign, same_server(nodes[first].address())),
@@ -47,15 +49,23 @@ pub(crate) fn error(
         Rejection::ClockUnwatched(None) if nodes[node].clock().is_none() => {
             (NodeErrorKind::Clock, NO_CLOCK.to_owned())
         }
-        Rejection::ClockUnwatched(distance) => {
-            let window = health.map(|health| health.guard.quarantine).unwrap_or_default();
-            let state = match distance {
-                Some(distance) => format!("is {}", Shift(distance).relative_to(MEDIAN)),
-                None => "cannot be compared with those of a quorum of nodes yet".to_owned(),
-            };
-            let for_votes = format!("its vote counts once the clock was watched for {window:.1?}");
-            clock_problem(purpose, state, &for_votes)
+        Rejection::ClockUnwatched(None) => clock_problem(
+            purpose,
+            "cannot be compared with those of a quorum of nodes yet".to_owned(),
+            &ignored_by_new_clients(window),
+        ),
+        Rejection::ClockUnwatched(Some(distance)) => {
+            let state = format!("is {}", Shift(distance).relative_to(MEDIAN));
+            let (kind, problem) = clock_problem(purpose, state, &ignored_by_new_clients(window));
+            (kind, format!("{problem}: synchronise the clocks"))
         }
+        Rejection::ClockSettling => clock_problem(
+            purpose,
+            "or this machine's has recently jumped".to_owned(),
+            &format!(
+                "its vote does not count for {window:.1?} after each jump: let NTP slew the clocks instead"
+            ),
+        ),
         Rejection::ClockTooFar(by) => clock_problem(
             purpose,
             format!("is {}, which is more than maxExpiration", Shift(by).relative_to(MEDIAN)),
@@ -94,6 +104,11 @@ pub(crate) fn error(
         Rejection::Unchecked | Rejection::Unjudged => error.with_cause(Cause::Unvetted),
         _ => error,
     }
+}
+
+/// Promises no end, because the wait begins again with each job, and with each check of `redlock wait`.
+fn ignored_by_new_clients(window: Duration) -> String {
+    format!("as long as that lasts, every new client ignores its vote for {window:.1?}")
 }
 
 /// The kind and the detail for an untrusted clock. `for_votes` is the consequence if the reply is a vote.

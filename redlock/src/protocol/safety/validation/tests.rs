@@ -151,6 +151,9 @@ fn moved_clock_has_no_vote_and_hides_keys_only_if_it_is_ahead() {
         (Trust::Moved(clock_move(0, 5_000_000)), [false, false, true]),
         (Trust::Moved(clock_move(5_000_000, 0)), [false, true, true]),
         (Trust::Unwatched(Some(0)), [false, true, true]),
+        (Trust::Settling(1), [false, false, true]),
+        (Trust::Settling(0), [false, true, true]),
+        (Trust::Settling(-1), [false, true, true]),
     ] {
         assert_eq!(
             PURPOSES.map(|purpose| alone(judged(purpose, MEMBER, clock)).is_ok()),
@@ -190,6 +193,7 @@ fn doubt_about_absent_keys_keeps_the_present_ones() {
         (Membership::Member { wait: Duration::MAX, token_floor: 0 }, Trust::Trusted),
         (MEMBER, Trust::Moved(clock_move(0, 5_000_000))),
         (MEMBER, Trust::Unwatched(Some(5))),
+        (MEMBER, Trust::Settling(5)),
     ] {
         let rejection = alone(judged(Purpose::Query, membership, clock)).unwrap_err();
         assert!(rejection.keeps_keys(), "{rejection:?}");

@@ -9,6 +9,7 @@ mod failovers;
 mod holds;
 mod restarts;
 mod settings;
+mod warnings;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -119,6 +120,19 @@ scenarios! {
         a_prefix_has_no_effect,
         cluster_is_unreachable,
         nodes_are_misconfigured,
+    }
+    warnings {
+        renewal_under_an_open_connection_raises_no_warning,
+        #[ignore = "second tier: needs real time"]
+        redis_nears_its_limits,
+        #[ignore = "second tier: needs real time"]
+        memcached_nears_its_limits,
+        #[ignore = "second tier: needs real time"]
+        clock_drifts_away_and_back,
+        #[ignore = "second tier: needs real time"]
+        redis_certificates_expire,
+        #[ignore = "second tier: needs real time"]
+        certificates_of_other_stores_expire,
     }
 }
 

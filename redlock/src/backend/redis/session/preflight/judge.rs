@@ -8,7 +8,10 @@ use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::dropped_commands;
 use crate::id::Readable;
-use crate::node::{Cause, FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
+use crate::node::{
+    Cause, Examination, FindingKind, Forecast, Hazard, Level, NodeErrorKind, Persistence, Severity,
+    is_this_machine,
+};
 
 /// Why something could not be read, in the server's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,8 +69,9 @@ pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unre
     }
 }
 
-pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
-    let mut judgement = Judgement { info: &readings.info, found: Vec::new(), unread: Vec::new() };
+pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Examination {
+    let mut judgement =
+        Judgement { info: &readings.info, found: Vec::new(), forecasts: Vec::new(), unread: Vec::new() };
     judgement.topology();
     judgement.memory();
     judgement.writes(readings.refusal.as_ref());
@@ -81,7 +85,7 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind
     judgement.encryption(client);
     judgement.password(readings, client);
     judgement.unreadable();
-    judgement.found
+    Examination { forecasts: judgement.forecasts, ..Examination::new(judgement.found) }
 }
 
 /// The findings for a server that lacks an id. Such a server is usually a managed cache.
@@ -100,6 +104,7 @@ pub(super) fn without_id(field: &'static str, info: &str) -> Vec<FindingKind> {
 struct Judgement<'a> {
     info: &'a str,
     found: Vec<FindingKind>,
+    forecasts: Vec<Forecast>,
     /// The unknown settings, with the reasons.
     unread: Vec<(String, Unread)>,
 }
@@ -154,13 +159,17 @@ impl Judgement<'_> {
             (_, None) => self.found.push(FindingKind::MayEvict { policy: policy.to_owned() }),
         }
 
-        // A limit of 0 means that there is none.
-        if let Some(maxmemory @ 1..) = maxmemory
-            && let Some(used) = self.number("used_memory")
-            && is_nearly(used, maxmemory)
-        {
-            self.found.push(FindingKind::MemoryNearlyFull { used, maxmemory });
-        }
+        let Some((used, maxmemory)) = self.number("used_memory").zip(maxmemory) else { return };
+        let finding = FindingKind::MemoryNearlyFull { used, maxmemory };
+        let forecast = Forecast::new(Hazard::Memory, Level::of_usage(used, maxmemory), finding);
+        self.found.extend(forecast.finding.clone());
+
+        // A cache that evicts is normally full, and keeps granting locks.
+        self.forecasts.push(if policy == "noeviction" {
+            forecast
+        } else {
+            Forecast::harmless(Hazard::Memory)
+        });
     }
 
     /// Reports whether locks survive a restart.
@@ -288,9 +297,10 @@ impl Judgement<'_> {
         let Some((connected, limit)) = self.number("connected_clients").zip(limit) else {
             return self.not_in_info("connected_clients");
         };
-        if is_nearly(connected, limit) {
-            self.found.push(FindingKind::ClientsNearlyFull { connected, limit });
-        }
+
+        let forecast = Forecast::of_connections(connected, limit);
+        self.found.extend(forecast.finding.clone());
+        self.forecasts.push(forecast);
     }
 
     fn permissions(&mut self, readings: &Readings, client: &Client<'_>) {
@@ -363,11 +373,6 @@ impl Judgement<'_> {
     fn not_in_info(&mut self, name: &str) {
         self.unread.push((name.to_owned(), Unread::new("it is not in the server's INFO")));
     }
-}
-
-/// Whether at least 90 % of the limit is used.
-fn is_nearly(used: u64, limit: u64) -> bool {
-    u128::from(used) * 10 >= u128::from(limit) * 9
 }
 
 /// A missing permission is no such error. It has its own finding.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity};
+use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity, offsets};
 use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
 
 /// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
@@ -15,17 +15,38 @@ pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Findin
     let mut findings = Vec::new();
     for kind in fleet_findings(examined, criteria) {
         let fitted_advice = if let [only] = examined { own_advice(only, &kind) } else { None };
-        findings.push(Finding { node: None, kind, fitted_advice });
+        findings.push(Finding { fitted_advice, ..Finding::new(None, kind) });
     }
 
     let median = MedianClock::of(examined);
     for node in examined {
         for kind in node_findings(node, median.as_ref(), criteria) {
             let fitted_advice = own_advice(node, &kind);
-            findings.push(Finding { node: Some(Arc::clone(&node.address)), kind, fitted_advice });
+            let finding = Finding { fitted_advice, ..Finding::new(Some(Arc::clone(&node.address)), kind) };
+            findings.push(with_limit_of_votes(finding, node, examined, criteria));
         }
     }
     findings
+}
+
+/// Replaces the finding about a clock that costs a new client the node's vote. Votes allow only half of the drift
+/// allowance, but a strict client still starts within the whole of it.
+fn with_limit_of_votes(
+    finding: Finding,
+    node: &ExaminedNode,
+    examined: &[ExaminedNode],
+    criteria: Criteria,
+) -> Finding {
+    let is_tolerated = match finding.kind {
+        FindingKind::ClockAgrees { .. } => true,
+        FindingKind::ClockOff { .. } => false,
+        _ => return finding,
+    };
+
+    match offsets::forecast(node, examined, criteria).and_then(|forecast| forecast.finding) {
+        Some(kind) => Finding { kind, is_tolerated, ..finding },
+        None => finding,
+    }
 }
 
 /// The node's replacement for the general advice on a finding, if it has one.

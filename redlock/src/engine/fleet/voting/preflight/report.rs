@@ -40,7 +40,7 @@ impl Report {
         let mut absent_members = Vec::new();
         let mut obstacles = Vec::new();
         let mut processes = vec![Vec::new(); examined.len()];
-        for (index, ExaminedNode { address, reply }) in examined.iter().enumerate() {
+        for (index, ExaminedNode { address, reply, .. }) in examined.iter().enumerate() {
             let Ok((_, examination)) = reply else { continue };
 
             processes[index].clone_from(&examination.processes);
@@ -104,7 +104,12 @@ impl Report {
     }
 
     /// Adds the obstacles that the nodes' markers and clocks show.
-    pub(crate) fn hindered_by(self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
+    pub(crate) fn hindered_by(mut self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
+        // Votes use other readings than the check. If they distrust a clock, it must not be listed as passed.
+        for obstacle in obstacles.iter().filter(|obstacle| obstacle.is_clock()) {
+            self.findings.retain(|finding| !is_passed_clock(finding, &obstacle.node));
+        }
+
         Self { obstacles: [obstacles, self.obstacles].concat(), snapshot: Some(snapshot), ..self }
     }
 
@@ -165,7 +170,7 @@ impl Report {
 
         let mut refused = Vec::new();
         for finding in severities.iter().flat_map(|&severity| self.of(severity)) {
-            let is_tolerated = !strict && self.is_outvoted(&finding.kind);
+            let is_tolerated = finding.is_tolerated || (!strict && self.is_outvoted(&finding.kind));
             if is_configuration_problem(&finding.kind) && !is_tolerated {
                 refused.push(finding.clone());
             }
@@ -186,7 +191,8 @@ impl Report {
     /// Logs each warning once, with the nodes that it concerns. Also logs errors that did not make the build
     /// fail.
     pub(crate) fn log_warnings(&self) {
-        let problems = self.of(Severity::Error).chain(self.of(Severity::Warning));
+        let problems =
+            self.of(Severity::Error).chain(self.of(Severity::Warning)).filter(|found| !found.is_tolerated);
         let warnings =
             problems.filter(|found| is_configuration_problem(&found.kind) || refuses_writes(&found.kind));
 
@@ -254,6 +260,10 @@ fn measured_time(kind: &FindingKind) -> Option<Duration> {
         FindingKind::ClockAgrees { off: time } | FindingKind::Prompt { median: time } => Some(*time),
         _ => None,
     }
+}
+
+fn is_passed_clock(finding: &Finding, node: &str) -> bool {
+    matches!(finding.kind, FindingKind::ClockAgrees { .. }) && finding.node.as_deref() == Some(node)
 }
 
 fn refuses_writes(kind: &FindingKind) -> bool {

@@ -125,7 +125,7 @@ fn agreement_counts_again_one_window_after_a_move() {
     clocks.forget(0, at(0));
     read(&mut clocks, &[(0, 29_000, 0), (1, 29_000, 0)]);
 
-    assert_eq!(clocks.trust(0, at(29_999)), Trust::Unwatched(Some(0)));
+    assert_eq!(clocks.trust(0, at(29_999)), Trust::Settling(0));
     assert_eq!(clocks.trust(0, at(30_000)), Trust::Trusted);
 }
 

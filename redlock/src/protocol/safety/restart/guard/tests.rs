@@ -127,7 +127,7 @@ fn move_of_our_own_clock_ends_all_locks_and_all_trust() {
     for node in 0..3 {
         clocks.observe(node, 0, 0, now);
     }
-    assert_eq!(clocks.trust(0, now), Trust::Unwatched(Some(0)));
+    assert_eq!(clocks.trust(0, now), Trust::Settling(0));
 }
 
 #[test]

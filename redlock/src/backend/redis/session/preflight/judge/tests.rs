@@ -55,7 +55,7 @@ const HERE: Client<'_> = Client {
 };
 
 fn bad(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
-    let mut kinds = judge(readings, client);
+    let mut kinds = judge(readings, client).findings;
     kinds.retain(|kind| kind.severity() > Severity::Good);
     kinds
 }
@@ -66,7 +66,7 @@ fn denied() -> Unread {
 
 #[test]
 fn healthy_server_passes() {
-    let kinds = judge(&readings(info(&[])), &HERE);
+    let kinds = judge(&readings(info(&[])), &HERE).findings;
     let texts: Vec<String> = kinds.iter().map(ToString::to_string).collect();
     let good = [
         "version 7.0.15",
@@ -91,7 +91,7 @@ fn empty_info_is_only_unknown() {
         open: None,
         may_replay: None,
     };
-    let kinds = judge(&readings, &HERE);
+    let kinds = judge(&readings, &HERE).findings;
     assert!(kinds.iter().all(|kind| kind.severity() == Severity::Unknown), "{kinds:?}");
     let texts = kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     for name in [
@@ -133,6 +133,15 @@ fn memory_is_nearly_full_at_90_percent() {
 }
 
 #[test]
+fn full_cache_is_not_heading_for_an_outage() {
+    for (policy, warns) in [("noeviction", true), ("allkeys-lru", false)] {
+        let full = info(&[("used_memory", "9900"), ("maxmemory", "10000"), ("maxmemory_policy", policy)]);
+        let forecasts = judge(&readings(full), &HERE).forecasts;
+        assert_eq!(forecasts.iter().any(|forecast| forecast.level.is_above()), warns);
+    }
+}
+
+#[test]
 fn connection_limit_falls_back_to_config() {
     let old = |clients| info(&[("connected_clients", clients)]).replace("maxclients:10000\r\n", "");
     assert!(bad(&readings(old("3")), &HERE).is_empty());
@@ -148,7 +157,7 @@ fn connection_limit_falls_back_to_config() {
 fn aof_with_unreadable_settings_is_not_durable() {
     let mut unread = readings(info(&[]));
     unread.settings[0] = Err(denied());
-    let kinds = judge(&unread, &HERE);
+    let kinds = judge(&unread, &HERE).findings;
     assert!(!kinds.iter().any(|kind| matches!(kind, FindingKind::Durable)));
     assert!(
         matches!(&bad(&unread, &HERE)[..], [FindingKind::Unreadable { what, .. }] if what[..] == ["appendfsync"])
@@ -252,7 +261,7 @@ proptest! {
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
         let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
-        let kinds = judge(&readings, &HERE);
+        let kinds = judge(&readings, &HERE).findings;
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");
         prop_assert!(!has(|kind| matches!(kind, FindingKind::Durable)) || is_always);

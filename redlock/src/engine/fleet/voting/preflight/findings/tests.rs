@@ -20,7 +20,11 @@ fn measure(nodes: usize) -> Criteria {
 fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> ExaminedNode {
     let (mut identity, mut examination) = (Identity::default(), Examination::new(vec![FindingKind::Durable]));
     change(&mut identity, &mut examination);
-    ExaminedNode { address: format!("n{number}").into(), reply: Ok((identity, examination)) }
+    ExaminedNode {
+        address: format!("n{number}").into(),
+        has_settable_clock: false,
+        reply: Ok((identity, examination)),
+    }
 }
 
 /// The findings of this severity, as lines.
@@ -139,7 +143,7 @@ fn transient_failure_is_a_warning() {
     ] {
         let error = NodeError::without_effect(&"n0".into(), kind, "its reason");
         assert_eq!(judge_failure(&error).severity(), severity, "{kind:?}");
-        let examined = [ExaminedNode { address: "n0".into(), reply: Err(error) }];
+        let examined = [ExaminedNode { address: "n0".into(), has_settable_clock: false, reply: Err(error) }];
         assert!(found(&examined, severity).iter().any(|text| text.starts_with("n0: its reason")));
     }
 }
@@ -161,7 +165,7 @@ fn control_characters_from_nodes_are_escaped() {
             examination.eviction_policy = Some(evil.clone());
             identity.version = Some(evil.clone());
         }),
-        ExaminedNode { address: "n1".into(), reply: Err(error) },
+        ExaminedNode { address: "n1".into(), has_settable_clock: false, reply: Err(error) },
         node(2, |identity, _| identity.version = Some("7".to_owned())),
     ];
     let report = Report::new(measure(3).quorum, &examined, judge(&examined, measure(3)));

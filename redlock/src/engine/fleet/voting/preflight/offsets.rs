@@ -1,0 +1,82 @@
+//! Finds the clocks that a new client would distrust. Pure code without I/O.
+//!
+//! A vote uses the estimated median of the clocks. This check uses its bounds instead, so that no delay of a reply can
+//! make a correct clock look wrong.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use super::{Criteria, ExaminedNode};
+use crate::node::{ClockReading, FindingKind, Forecast, Hazard, Level};
+
+/// Rates the clock of one of the examined nodes. `None` if votes do not depend on it, or if too few clocks are known.
+pub(super) fn forecast(
+    node: &ExaminedNode,
+    examined: &[ExaminedNode],
+    criteria: Criteria,
+) -> Option<Forecast> {
+    let own = settable_clock(node)?;
+    let clocks: Vec<_> = examined.iter().filter_map(settable_clock).collect();
+    if !criteria.restart_guard || clocks.len() < criteria.quorum.size() {
+        return None;
+    }
+
+    let certain = certain_distance(own, &clocks).saturating_sub(drift_between(&clocks, criteria));
+    let estimate = estimated_lead(own, &clocks);
+    let off = Duration::from_micros(estimate.unsigned_abs());
+
+    // This is the limit of `Clocks::trust`.
+    let allowance = criteria.drift.allowance(criteria.ttl) / 2;
+    let margin = allowance / 4;
+    let level = if certain > allowance + margin {
+        Level::WellAbove
+    } else if certain > allowance {
+        Level::JustAbove
+    } else if off > allowance - margin {
+        Level::JustBelow
+    } else {
+        Level::WellBelow
+    };
+
+    Some(Forecast::new(Hazard::Clock, level, FindingKind::ClockOff { off, ahead: estimate > 0, allowance }))
+}
+
+fn settable_clock(node: &ExaminedNode) -> Option<ClockReading> {
+    let (_, examination) = node.reply.as_ref().ok()?;
+    if node.has_settable_clock { examination.clock } else { None }
+}
+
+/// The smallest distance from the median that the round trips allow.
+fn certain_distance(own: ClockReading, clocks: &[ClockReading]) -> Duration {
+    let [at_most, _] = medians(clocks, |clock| clock.most);
+    let [_, at_least] = medians(clocks, |clock| clock.least);
+
+    let ahead = own.least.saturating_sub(at_most);
+    let behind = at_least.saturating_sub(own.most);
+    Duration::from_micros(ahead.max(behind).max(0).unsigned_abs())
+}
+
+/// The likely distance from the median in microseconds, negative if the clock is behind.
+fn estimated_lead(own: ClockReading, clocks: &[ClockReading]) -> i64 {
+    let [low, high] = medians(clocks, ClockReading::middle);
+    let from_low = own.middle().saturating_sub(low);
+    let from_high = own.middle().saturating_sub(high);
+    std::cmp::max_by_key(from_low, from_high, |lead| lead.unsigned_abs())
+}
+
+/// The two middle values, which are equal for an odd number of clocks. As in a vote, a clock must be close to both.
+fn medians(clocks: &[ClockReading], value: fn(&ClockReading) -> i64) -> [i64; 2] {
+    let mut values: Vec<_> = clocks.iter().map(value).collect();
+    values.sort_unstable();
+    [values[(values.len() - 1) / 2], values[values.len() / 2]]
+}
+
+/// How far our own clock may have drifted between the first reading and the last.
+fn drift_between(clocks: &[ClockReading], criteria: Criteria) -> Duration {
+    let times = clocks.iter().map(|clock| clock.taken);
+    let first = times.clone().min().unwrap_or_default();
+    let last = times.max().unwrap_or_default();
+    last.saturating_since(first).mul_f64(criteria.drift.get())
+}

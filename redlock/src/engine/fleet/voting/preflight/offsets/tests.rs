@@ -1,0 +1,98 @@
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::super::{Report, findings};
+use super::*;
+use crate::engine::settings::{DEFAULT_TTL, Settings};
+use crate::id::Instant;
+use crate::node::{Examination, Identity, Severity};
+use crate::protocol::{Clocks, Quorum, Trust};
+
+/// The permitted offset with the default settings, in microseconds.
+const LIMIT: i64 = 51_000;
+
+fn criteria(nodes: usize) -> Criteria {
+    Criteria::new(Quorum::majority(nodes).unwrap(), &Settings::new(DEFAULT_TTL))
+}
+
+fn node(least: i64, most: i64, taken: Instant) -> ExaminedNode {
+    let examination =
+        Examination { clock: Some(ClockReading { least, most, taken }), ..Examination::default() };
+    ExaminedNode {
+        address: "node".into(),
+        has_settable_clock: true,
+        reply: Ok((Identity::default(), examination)),
+    }
+}
+
+fn exact(offsets: &[i64]) -> Vec<ExaminedNode> {
+    offsets.iter().map(|&offset| node(offset, offset, Instant::default())).collect()
+}
+
+fn first_level(nodes: &[ExaminedNode]) -> Level {
+    forecast(&nodes[0], nodes, criteria(nodes.len())).unwrap().level
+}
+
+proptest! {
+    #[test]
+    fn check_agrees_with_the_votes_of_a_new_client(offsets in vec(-2 * LIMIT..2 * LIMIT, 1..8)) {
+        let Criteria { quorum, max_ttl, ttl, drift, .. } = criteria(offsets.len());
+        let now = Instant::default();
+        let mut clocks = Clocks::new(quorum, max_ttl.get(), ttl, drift);
+        for (node, &offset) in offsets.iter().enumerate() {
+            clocks.observe(node, offset, offset, now);
+        }
+
+        prop_assert_eq!(first_level(&exact(&offsets)).is_above(), clocks.trust(0, now) != Trust::Trusted);
+    }
+
+    #[test]
+    fn no_delay_makes_a_permitted_offset_look_wrong(
+        readings in vec((0..=LIMIT, 0..10 * LIMIT, 0..10 * LIMIT), 1..8)
+    ) {
+        let mut nodes = Vec::new();
+        for (offset, request_delay, reply_delay) in readings {
+            nodes.push(node(offset - reply_delay, offset + request_delay, Instant::default()));
+        }
+
+        prop_assert!(!first_level(&nodes).is_above());
+    }
+}
+
+#[test]
+fn level_follows_the_distance_in_both_directions() {
+    for sign in [1, -1] {
+        let levels =
+            [38_000, LIMIT, LIMIT + 1, 64_000].map(|offset| first_level(&exact(&[sign * offset, 0, 0])));
+        assert_eq!(levels, [Level::WellBelow, Level::JustBelow, Level::JustAbove, Level::WellAbove]);
+    }
+}
+
+#[test]
+fn drift_of_a_starved_client_is_not_held_against_a_node() {
+    let mut nodes = exact(&[0, 0, 0]);
+    nodes[0] = node(100_000, 100_000, Instant::default() + Duration::from_secs(20));
+    assert!(!first_level(&nodes).is_above());
+}
+
+#[test]
+fn clock_is_rated_only_if_votes_compare_it() {
+    let mut nodes = exact(&[10 * LIMIT, 0, 0]);
+    assert!(forecast(&nodes[0], &nodes, Criteria { restart_guard: false, ..criteria(3) }).is_none());
+    assert!(forecast(&nodes[0], &nodes, criteria(7)).is_none());
+
+    nodes[0].has_settable_clock = false;
+    assert!(forecast(&nodes[0], &nodes, criteria(3)).is_none());
+}
+
+#[test]
+fn strict_client_starts_within_the_whole_drift_allowance() {
+    for (offset, starts) in [(2 * LIMIT, true), (2 * LIMIT + 1, false)] {
+        let nodes = exact(&[offset, 0, 0]);
+        let report = Report::new(criteria(3).quorum, &nodes, findings::judge(&nodes, criteria(3)));
+
+        let warning = report.of(Severity::Warning).next().unwrap().to_string();
+        assert!(warning.contains("51.0ms are allowed") && warning.contains("synchronise"), "{warning}");
+        assert_eq!(report.refused(true).is_empty(), starts);
+    }
+}

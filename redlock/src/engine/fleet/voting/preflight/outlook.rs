@@ -1,0 +1,34 @@
+//! Collects what a check says about the future of a node.
+
+use super::{Criteria, ExaminedNode, offsets};
+use crate::node::{Expiring, Forecast};
+
+/// The basis of the warnings about one node. It is empty if the node has not replied.
+#[derive(Debug, Default)]
+pub(crate) struct Outlook {
+    forecasts: Vec<Forecast>,
+    certificates: Expiring,
+}
+
+impl Outlook {
+    pub(super) fn of(node: &ExaminedNode, examined: &[ExaminedNode], criteria: Criteria) -> Self {
+        let Ok((_, examination)) = &node.reply else { return Self::default() };
+
+        // The server that has not replied may be the full one, so the others cannot end a warning.
+        let mut forecasts = examination.forecasts.clone();
+        if !examination.absent_members.is_empty() {
+            forecasts.retain(|forecast| forecast.level.is_above());
+        }
+
+        forecasts.extend(offsets::forecast(node, examined, criteria));
+        Self { forecasts, certificates: examination.expiring.clone() }
+    }
+
+    /// Returns all forecasts. It only contacts a server whose certificate seems to expire soon.
+    pub(crate) async fn confirm(mut self, criteria: Criteria) -> Vec<Forecast> {
+        if let Some(recheck) = self.certificates.recheck {
+            self.forecasts.extend(recheck.run(criteria.lock_durations()).await);
+        }
+        self.forecasts
+    }
+}

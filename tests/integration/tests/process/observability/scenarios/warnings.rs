@@ -1,0 +1,185 @@
+//! Outages that a running client foresees. Each warning ends when its advice is followed.
+
+use std::fs;
+use std::net::TcpStream;
+use std::time::Duration;
+
+use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
+use redlock_testkit::clock_shim;
+use redlock_testkit::moved_env::MovedEnv;
+use redlock_testkit::support::{Certificates, LIMIT, eventually, patient, poll, redis_config};
+
+use super::Stage;
+
+const BEGINS: &str = "node needs attention";
+const ENDS: &str = "warning about node has ended";
+const HOUR: Duration = Duration::from_secs(3_600);
+const CERTIFICATES: [(&str, &str); 2] = [("certificate", "renew it"), ("client_certificate", "renew it")];
+
+/// Waits until the gauge has this value, and returns the advice of the only such event.
+fn await_change(stage: &Stage, node: &str, reason: &str, value: f64, text: &str) -> String {
+    let gauge = || stage.recorder.value("redlock_node_warnings", &[("node", node), ("reason", reason)]);
+    assert_eq!(poll(3 * LIMIT, gauge, |&read| read == value), value, "{reason} of {node}");
+
+    let events =
+        || stage.events(text, "node", node).into_iter().filter(|line| line.field("reason") == reason);
+    eventually(text, || events().count() == 1);
+    events().next().unwrap().field("advice").to_owned()
+}
+
+/// Expects these warnings, each with a part of its advice, until `remedy` has run.
+fn assert_episodes(stage: &Stage, nodes: &[&str], warnings: &[(&str, &str)], remedy: impl FnOnce()) {
+    for node in nodes {
+        for (reason, expected) in warnings {
+            let advice = await_change(stage, node, reason, 1.0, BEGINS);
+            assert!(advice.contains(expected), "{advice}");
+        }
+    }
+    assert_eq!(stage.recorder.value("redlock_node_warnings", &[]), (nodes.len() * warnings.len()) as f64);
+
+    remedy();
+    for node in nodes {
+        for (reason, _) in warnings {
+            await_change(stage, node, reason, 0.0, ENDS);
+        }
+        assert_eq!(stage.said(BEGINS, "node", node), warnings.len());
+    }
+}
+
+fn set(server: &RedisServer, name: &str, value: &str) {
+    server.command(&["CONFIG", "SET", name, value]).unwrap();
+}
+
+fn open_connections(address: &str, count: usize) -> Vec<TcpStream> {
+    (0..count).map(|_| TcpStream::connect(address).unwrap()).collect()
+}
+
+fn expiring() -> Certificates {
+    Certificates::expiring_in(84 * HOUR)
+}
+
+fn renew(files: &Certificates) {
+    let new = Certificates::new();
+    for name in ["ca.crt", "server.crt", "server.key", "client.crt", "client.key"] {
+        fs::copy(new.path(name), files.path(name)).unwrap();
+    }
+}
+
+/// Redis keeps its connections when it loads a certificate in this way.
+fn renew_in_place(server: &RedisServer, files: &Certificates) {
+    renew(files);
+    set(server, "tls-cert-file", &files.text("server.crt"));
+}
+
+pub(super) fn redis_nears_its_limits(stage: &Stage) {
+    let server = RedisServer::start().unwrap();
+    let node = server.address();
+    let _locks = stage.init(patient().nodes([server.url()]));
+
+    let _others = open_connections(&node, 45);
+    set(&server, "maxclients", "49");
+    server.command(&["SETRANGE", "filler", &((64 << 20) - 100).to_string(), "x"]).unwrap();
+    set(&server, "maxmemory", "68mb");
+
+    assert_episodes(
+        stage,
+        &[&node],
+        &[("memory", "fencingRetention"), ("connections", "raise maxclients")],
+        || {
+            set(&server, "maxmemory", "128mb");
+            set(&server, "maxclients", "100");
+        },
+    );
+}
+
+pub(super) fn memcached_nears_its_limits(stage: &Stage) {
+    let server = MemcachedServer::options().args(["-M", "-m", "64", "-c", "400", "-t", "1"]).start().unwrap();
+    let locks = stage.init(patient().nodes([server.url()]));
+
+    // Two such items fill a page of 1 MiB.
+    let value = "x".repeat(524_000);
+    for number in 0..120 {
+        server.talk(&format!("set filler{number} 0 0 {}\r\n{value}\r\n", value.len()), "STORED\r\n").unwrap();
+    }
+    let others = open_connections(&server.address(), 374);
+
+    let warnings = [("memory", "more memory"), ("connections", "find the clients")];
+    assert_episodes(stage, &[locks.nodes()[0].address()], &warnings, || {
+        drop(others);
+        server.talk("cache_memlimit 128\r\n", "OK\r\n").unwrap();
+    });
+}
+
+pub(super) fn clock_drifts_away_and_back(stage: &Stage) {
+    let fleet = RedisFleet::start_with(3, &RedisServer::options().clock_shim(clock_shim())).unwrap();
+    let _locks = stage.init(patient().nodes(fleet.urls()));
+    let server = fleet.server(0);
+
+    // This moves the clock by 90 ms, which is within the drift allowance.
+    let slew = |rate_ppm| {
+        server.slew_clock(rate_ppm).unwrap();
+        std::thread::sleep(Duration::from_secs(10));
+        server.slew_clock(0).unwrap();
+    };
+    slew(9_000);
+    assert_episodes(stage, &[&server.address()], &[("clock", "synchronise the clocks")], || slew(-9_000));
+    assert_eq!(stage.recorder.value("redlock_clock_jumps_total", &[]), 0.0);
+}
+
+pub(super) fn redis_certificates_expire(stage: &Stage) {
+    let files = expiring();
+    let server = RedisServer::options().tls(files.server(true)).start().unwrap();
+    let env = MovedEnv::new();
+    let builder = patient().nodes(server.tls_url()).tls(files.mutual()).restart_guard(false);
+    let locks = stage.init(builder.env(env.clone()));
+    let node = locks.nodes()[0].address();
+
+    assert_episodes(stage, &[node], &CERTIFICATES, || {
+        renew_in_place(&server, &files);
+        env.pass(HOUR);
+    });
+}
+
+/// The servers restart for their new certificates, which ends the warnings without the hourly handshake.
+pub(super) fn certificates_of_other_stores_expire(stage: &Stage) {
+    let files = expiring();
+    let memcached = MemcachedServer::options().tls(files.server(true)).start().unwrap();
+    #[cfg(feature = "etcd")]
+    let etcd = redlock::testing::servers::EtcdEnsemble::options().tls(files.server(true)).start(1).unwrap();
+
+    let urls = [
+        memcached.url(),
+        #[cfg(feature = "etcd")]
+        etcd.url(),
+    ];
+    let clients = urls.map(|url| stage.init(patient().nodes([url]).tls(files.mutual())));
+    let nodes = clients.each_ref().map(|locks| locks.nodes()[0].address());
+
+    assert_episodes(stage, &nodes, &CERTIFICATES, || {
+        renew(&files);
+        memcached.restart().unwrap();
+        #[cfg(feature = "etcd")]
+        etcd.member(0).restart().unwrap();
+    });
+}
+
+/// The last node keeps its old certificates. Its warnings show that the first one has been checked too.
+pub(super) fn renewal_under_an_open_connection_raises_no_warning(stage: &Stage) {
+    let files = [expiring(), expiring()];
+    let servers =
+        files.each_ref().map(|files| RedisServer::options().tls(files.server(true)).start().unwrap());
+    let mut builder = patient();
+    for (server, files) in servers.iter().zip(&files) {
+        builder = builder.redis(redis_config(&server.tls_url().unwrap()).tls(files.mutual()));
+    }
+    let locks = stage.init(builder);
+    let [renewed, forgotten] = [0, 1].map(|index| locks.nodes()[index].address());
+
+    renew_in_place(&servers[0], &files[0]);
+    for (reason, _) in CERTIFICATES {
+        await_change(stage, forgotten, reason, 1.0, BEGINS);
+    }
+
+    assert_eq!(stage.said(BEGINS, "node", renewed), 0);
+    assert_eq!(stage.said("node is down", "node", renewed), 0);
+}
