@@ -26,6 +26,7 @@ mod state;
 mod tests;
 mod twins;
 mod txn;
+mod upkeep;
 mod url;
 mod wake;
 
@@ -151,7 +152,7 @@ pub struct EtcdNode {
     wakeups: Arc<Wakeups>,
     /// Whether the next examination delays the start of a client.
     is_starting: AtomicBool,
-    _loss_check: Option<Task>,
+    _upkeep: Option<Task>,
 }
 
 impl EtcdNode {
@@ -177,10 +178,8 @@ impl EtcdNode {
         let shared = EtcdState::new(ensemble, quarantine, config.prefix, timeout, protections, env);
         let wakeups = Arc::new(Wakeups::new(&shared));
         let is_starting = AtomicBool::new(config.takes_locks);
-        let loss_check =
-            config.takes_locks.then(|| Task::start(&*shared.env, Arc::clone(&shared).check_for_loss()));
-        let node =
-            Arc::new(Self { address, shared, dispatch, wakeups, is_starting, _loss_check: loss_check });
+        let upkeep = config.takes_locks.then(|| upkeep::start(&shared, &address));
+        let node = Arc::new(Self { address, shared, dispatch, wakeups, is_starting, _upkeep: upkeep });
 
         // This only opens a connection for the first request.
         let probe = Arc::clone(&node).probe();
