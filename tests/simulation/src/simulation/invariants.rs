@@ -16,6 +16,7 @@
 //! | wait limit | No call outlasts its wait limit by more than one node timeout |
 //! | backlog drains | The requests of a burst stop soon after its end |
 //! | true results | "Not held" and "ended" are never said of a lock that was valid during the whole call. "Held" needs an owner that a quorum stored during the call |
+//! | true warnings | No check of the nodes blames a clock while all clocks are right, whatever the delays |
 //! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |

@@ -145,6 +145,14 @@ impl Scene {
         self.clock_errors[node].is_zero()
     }
 
+    /// Whether all nodes have always shown the same time, and this client's clock has never stopped.
+    pub(crate) fn are_clocks_right(&self, client: usize) -> bool {
+        self.clock_error().is_zero()
+            && self.setting.node_rates.is_empty()
+            && self.setting.other_fleet_lag.is_zero()
+            && self.stopped[client].is_none()
+    }
+
     /// The most by which two readings of the nodes' clocks can be wrong together.
     pub(crate) fn clock_error(&self) -> Duration {
         self.clock_errors.iter().sum()

@@ -28,6 +28,8 @@ const ALL: &[&str] = &[
     "restore",
     "refused behind an earlier waiter",
     "clock of a node moved",
+    "a clock passes its check",
+    "a wrong clock is reported",
     "admission with a floor from others",
     "admission while others are away",
     "floor raised",

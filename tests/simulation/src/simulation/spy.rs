@@ -275,7 +275,14 @@ impl NodeWrapper for Spy {
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
-            let examination = self.address.send(|node| node.examine()).await?;
+            let sent = self.address.env.now();
+            let mut examination = self.address.send(|node| node.examine()).await?;
+
+            // A client only knows that the node has read its clock at some moment of the round trip.
+            let received = self.address.env.now();
+            examination.clock =
+                examination.clock.map(|exact| ClockReading::new(exact.at(exact.taken), sent, received));
+
             if let Some(process) = self.process.filter(|_| self.group == Group::Main) {
                 let (node, scene) = (self.address.binding().node, &mut self.ledger.now().scene);
                 scene.processes[process].examined.entry(node).or_insert(scene.now);

@@ -140,11 +140,13 @@ impl NodeWrapper for Watched {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let evicts = || FindingKind::Evicts { policy: "volatile-lru".to_owned(), maxmemory: 1 << 22 };
-            Ok(if self.ledger.now().scene.evicts(self.index) {
+            let mut examination = if self.ledger.now().scene.evicts(self.index) {
                 Examination::new(vec![evicts()])
             } else {
                 Examination::default()
-            })
+            };
+            examination.clock = self.inner.clock();
+            Ok(examination)
         })
     }
 

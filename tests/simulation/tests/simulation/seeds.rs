@@ -93,6 +93,13 @@ fn rushes_for_permits_keep_all_invariants() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
+fn checks_blame_only_wrong_clocks() {
+    assert_seeds_pass_and_reach(&["Readiness", "Distances"], "a clock passes its check");
+    assert_seeds_pass_and_reach(&["Readiness", "WrongClock"], "a wrong clock is reported");
+}
+
+#[test]
 fn floods_keep_all_invariants() {
     assert_seeds_pass_and_reach(&["Floods", "WaitQueue"], "a late caller passed");
 }

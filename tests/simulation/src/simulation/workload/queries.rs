@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use redlock::node::Inspection;
+use redlock::node::{FindingKind, Inspection};
 use redlock::{
-    BuildError, Disconnected, Leader, LeaderError, ListError, LockName, LockView, Observation, Obstacle,
-    Readiness,
+    BuildError, Disconnected, DriftFactor, Leader, LeaderError, ListError, LockName, LockView, Observation,
+    Obstacle, Readiness, Ttl,
 };
 
 use super::locking::MAX_PERMITS;
@@ -66,10 +66,36 @@ impl Process {
     /// Returns `None` if the caller cancels.
     pub(crate) async fn readiness(&self) -> Option<Readiness> {
         let caller = self.begin(Action::Readiness);
-        let readiness = caller.drive(Box::pin(self.locks.readiness())).await?;
+        let readiness = caller.drive(Box::pin(self.check_nodes())).await?;
         caller.promise(readiness.ready_in().filter(|_| !readiness.is_ready()));
         caller.end(&result_of_readiness(&readiness));
         Some(readiness)
+    }
+
+    /// Runs the check that a client repeats periodically. A warning needs the same finding in several checks, which
+    /// would outlast most runs. So not even one check may blame a correct clock.
+    async fn check_nodes(&self) -> Readiness {
+        let report = self.locks.preflight().await;
+        let ledger = &self.world.ledger;
+        let are_clocks_right = ledger.now().scene.are_clocks_right(self.client);
+
+        let profile = self.profile();
+        let drift = DriftFactor::new(profile.drift_factor).expect("a valid factor");
+        let whole_allowance = drift.allowance(Ttl::new(profile.usual_ttl).expect("a valid TTL"));
+
+        for finding in report.findings() {
+            match finding.kind {
+                // This is the limit of strict mode, which ignores the client's own drift and begins no warning.
+                FindingKind::ClockOff { allowance, .. } if allowance == whole_allowance => {}
+                FindingKind::ClockOff { .. } if are_clocks_right => {
+                    ledger.violate("true warnings", finding.to_string())
+                }
+                FindingKind::ClockOff { .. } => ledger.count("a wrong clock is reported"),
+                FindingKind::ClockAgrees { .. } => ledger.count("a clock passes its check"),
+                _ => {}
+            }
+        }
+        report.readiness()
     }
 
     /// The nodes whose votes this process does not count.
