@@ -22,6 +22,8 @@ pub(crate) enum Figure {
     CautiousStopped,
     LocksLost,
     FailedCalls,
+    /// The findings that blame a clock. NaN if no clocks were compared.
+    ClockWarnings,
     /// The longest time from a call for a free lock to the next grant on its shard, in seconds.
     GrantsResume,
     /// The longest time between two grants of the contended lock, in seconds.
@@ -57,13 +59,14 @@ impl Figure {
     /// A single round decides these figures.
     pub(crate) const SAFETY: [Self; 2] = [Self::TwoHolders, Self::StaleTokens];
 
-    pub(crate) const ALL: [Self; 20] = [
+    pub(crate) const ALL: [Self; 21] = [
         Self::TwoHolders,
         Self::StaleTokens,
         Self::LeadersStopped,
         Self::CautiousStopped,
         Self::LocksLost,
         Self::FailedCalls,
+        Self::ClockWarnings,
         Self::GrantsResume,
         Self::ContendedGap,
         Self::NewClient,
@@ -88,6 +91,7 @@ impl Figure {
             Self::CautiousStopped => "cautious stopped",
             Self::LocksLost => "locks lost",
             Self::FailedCalls => "failed calls",
+            Self::ClockWarnings => "clock warnings",
             Self::GrantsResume => "grants resume",
             Self::ContendedGap => "contended gap",
             Self::NewClient => "new client",
@@ -115,6 +119,7 @@ impl Figure {
             | Self::LocksLost
             | Self::FailedCalls
             | Self::WaitersMissing
+            | Self::ClockWarnings
             | Self::LocksStuck
             | Self::FailedJobs
             | Self::Connections
@@ -156,6 +161,7 @@ impl Figures {
         figures[Figure::CautiousStopped] = times(&entries, "cautious-stopped").count() as f64;
         figures[Figure::LocksLost] = lost_locks(&entries) as f64;
         figures[Figure::FailedCalls] = times(&entries, "failed").count() as f64;
+        figures[Figure::ClockWarnings] = clock_warnings(&entries);
         figures[Figure::GrantsResume] = longest_wait(entries.iter(), end);
         figures[Figure::ContendedGap] = longest_gap(&entries, end);
         figures[Figure::NewClient] = joined.unwrap_or(end) - joining;
@@ -226,6 +232,12 @@ impl<'a> Entry<'a> {
 
 fn times(entries: &[Entry<'_>], kind: &str) -> impl Iterator<Item = f64> {
     entries.iter().filter(move |entry| entry.kind == kind).map(|entry| entry.at)
+}
+
+fn clock_warnings(entries: &[Entry<'_>]) -> f64 {
+    let warnings = times(entries, "clock-warning").count();
+    let passed = times(entries, "clock-passed").count();
+    if warnings + passed == 0 { f64::NAN } else { warnings as f64 }
 }
 
 fn connections(entries: &[Entry<'_>]) -> f64 {
@@ -360,6 +372,12 @@ mod tests {
             Some(Sessions { requested: 9, open: 3 }),
         );
         assert_eq!(measured(figures), [0.0, 4.0, 8.0, 6.0, 2.0]);
+    }
+
+    #[test]
+    fn only_blamed_clocks_count_as_warnings() {
+        let figures = Figures::from_log("1 clock-passed a\n1 clock-warning b\n5 joining\n9 end").unwrap();
+        assert_eq!(figures[Figure::ClockWarnings], 1.0);
     }
 
     #[test]

@@ -27,6 +27,7 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
     }
 
     match figure {
+        Figure::ClockWarnings => Some(0.0),
         Figure::LeadersStopped if serves_again_soon(cell) => Some(0.0),
         // Only further sessions make this ensemble too slow for a renewal.
         Figure::LeadersStopped if cell.matches("zookeeper/slow-disk") => Some(0.0),

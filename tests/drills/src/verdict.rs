@@ -148,7 +148,7 @@ fn limit(figure: Figure, baseline: f64) -> f64 {
         Figure::TwoHolders | Figure::StaleTokens => 2.0,
         Figure::LeadersStopped | Figure::CautiousStopped | Figure::LocksLost => 2.0,
         Figure::FailedCalls => 3.0,
-        Figure::WaitersMissing => 0.0,
+        Figure::WaitersMissing | Figure::ClockWarnings => 0.0,
         Figure::GrantsResume => 0.7,
         // By chance, an unconfirmed release blocks the lock for its TTL.
         Figure::ContendedGap => 3.0,

@@ -3,6 +3,7 @@
 //! It is built against each version of the library, so it may use only the API that they all have.
 //! Each line on stdin starts its next phase. It reports on stdout, and the runner computes the figures.
 
+mod clocks;
 mod connections;
 mod holders;
 mod job;
@@ -80,6 +81,7 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
 
     await_phase("call").await?;
     load.report("begin");
+    tokio::spawn(clocks::keep_checking(rival.clone(), load.clone()));
     tokio::spawn(load.clone().take_free_locks(locks.clone()));
     tokio::spawn(load.clone().contend(locks));
     tokio::spawn(load.clone().contend(rival.clone()));
