@@ -1,4 +1,4 @@
-//! A lock on a ZooKeeper ensemble: contenders wait in line, and one member fails meanwhile.
+//! A lock on a ZooKeeper ensemble: contenders take turns, and one member fails meanwhile.
 //!
 //! The ensemble is one node with one vote, because its members agree among themselves. The example starts
 //! three members.
