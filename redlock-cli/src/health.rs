@@ -124,15 +124,17 @@ impl Report {
             State::Stopping => Ok("stopping"),
             State::Stalled(why) => return Err(why.clone()),
             State::Overdue => Err("the leadership was lost, and the command has not ended"),
-            State::Refused => Err("the nodes refuse the login or the settings of the candidate"),
-            State::Wedged => Err("the leadership is not renewed any more"),
+            State::Refused => Err("the nodes reject the candidate's login or settings"),
+            State::Wedged => Err("the leadership is no longer being renewed"),
             State::Ended => return Err("the candidate has ended".to_owned()),
         };
 
         // A failed check and the end stay true. Any other state counts only while the report is valid.
         if now >= self.until {
             let ago = now.saturating_since(self.until);
-            return Err(format!("the candidate has not written it in time; it expired {ago:.0?} ago"));
+            return Err(format!(
+                "the candidate has not updated the health file in time; it expired {ago:.0?} ago"
+            ));
         }
         if self.until > now.saturating_add(MAX_VALIDITY) {
             return Err("it was written before this machine restarted, or on another machine".to_owned());

@@ -64,7 +64,7 @@ fn describe_fleet(config: NodeSetConfig) -> String {
         (0, Stage::Settled) => String::new(),
         (_, Stage::Settled) => format!("node set {epoch}, "),
         (_, Stage::Open { .. }) => {
-            format!("node set {epoch}, open to clients of {} too, ", epoch.saturating_sub(1))
+            format!("node set {epoch}, also open to clients of set {}, ", epoch.saturating_sub(1))
         }
         (_, Stage::Closed) => format!("node set {epoch}, not settled yet, "),
     };
@@ -118,7 +118,10 @@ mod tests {
         for (config, set) in [
             (second, "node set 2, 3 nodes"),
             (second.at(Stage::Closed), "node set 2, not settled yet, 3 nodes"),
-            (second.at(Stage::Open { nodes: 4, quorum: 3 }), "node set 2, open to clients of 1 too, 3 nodes"),
+            (
+                second.at(Stage::Open { nodes: 4, quorum: 3 }),
+                "node set 2, also open to clients of set 1, 3 nodes",
+            ),
         ] {
             assert!(describe_fleet(config).contains(set), "{} instead of {set}", describe_fleet(config));
         }

@@ -10,7 +10,7 @@ pub(crate) fn confirm(yes: bool, question: &str, advice: &str) -> Result<(), Cli
         return Ok(());
     }
     if !io::stdin().is_terminal() {
-        let refused = format!("nothing was changed: there is no terminal to ask on; {advice}");
+        let refused = format!("nothing was changed: there is no terminal to ask for confirmation; {advice}");
         return Err(CliError::Usage(refused));
     }
 

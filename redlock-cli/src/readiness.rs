@@ -35,7 +35,8 @@ fn outage_advice(readiness: &Readiness) -> &'static str {
             return " Start a client, or run `redlock wait`.";
         }
         if has_foreign_node {
-            return " Only the quarantine ends by itself, while a client or `redlock wait` runs.";
+            return " The quarantine ends by itself while a client or `redlock wait` runs, but the other \
+                problems need fixing.";
         }
         return " This ends by itself while a client or `redlock wait` runs.";
     }
@@ -51,7 +52,7 @@ fn outage_advice(readiness: &Readiness) -> &'static str {
         return " Waiting clients continue when this is fixed.";
     }
     if obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Unmarked { .. })) {
-        return " `redlock wait` starts the quarantine, and ends it.";
+        return " Run `redlock wait` to start the quarantine and wait it out.";
     }
     ""
 }

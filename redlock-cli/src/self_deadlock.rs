@@ -19,8 +19,8 @@ pub(crate) async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_rea
     let Ok(view) = locks.look(name).await else { return };
     let Some(pid) = blocking_ancestor(&view, is_reader) else { return };
     log::info(format_args!(
-        "waits for itself: it runs under {name} already, which `redlock run` (pid {pid}) holds until this ends; \
-         {advice}"
+        "this command waits for itself: an outer `redlock run` (pid {pid}) holds {name} until this command \
+         ends; {advice}"
     ));
 }
 

@@ -216,8 +216,8 @@ impl LockSource {
         } else {
             // There is no default. Two machines that are not configured would otherwise both believe that they hold the lock.
             self.source.configured()?.ok_or_else(|| {
-                let nothing = "nothing is configured: give --nodes or --config, or set REDLOCK_CONFIG or REDLOCK_NODES; \
-                               --local locks between the processes of this machine alone";
+                let nothing = "nothing is configured: give --nodes or --config, or set REDLOCK_CONFIG or \
+                               REDLOCK_NODES; to lock on this machine only, use --local";
                 CliError::Misconfigured(nothing.to_owned())
             })?
         };

@@ -86,8 +86,8 @@ impl TelemetryArgs {
         match timeout(WRITE_TIMEOUT, thread.run(move || lock(&shared).write_first())).await {
             Ok(Ok(written)) => written.map_err(refused)?,
             _ => log::warn(format_args!(
-                "--metrics-file: {}: not written within {WRITE_TIMEOUT:?}; going on. Check that it is a regular file, \
-                 and that no other process locks its directory",
+                "--metrics-file: {}: not written within {WRITE_TIMEOUT:?}; continuing. Check that it is a \
+                 regular file, and that no other process locks its directory",
                 path.display()
             )),
         }
@@ -157,7 +157,7 @@ fn is_wrong_path(error: &io::Error, path: &Path) -> bool {
 
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "; make room there",
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "; free up disk space",
         ErrorKind::ReadOnlyFilesystem => "; under systemd, add its directory to ReadWritePaths",
         _ => "",
     }

@@ -198,7 +198,7 @@ fn choose<'t>(
     let Some((backend, table)) = tables.pop() else {
         return Err(lock.error(
             ConfigErrorKind::NoBackend,
-            format!("there is no table of a backend; expected one of {}", unknown::tables()),
+            format!("there is no backend table; expected one of {}", unknown::tables()),
         ));
     };
     if !tables.is_empty() {
@@ -214,7 +214,7 @@ fn choose<'t>(
 /// The message for a `default` that names none of the `present` tables.
 fn describe_missing_table(name: &str, present: &[String]) -> String {
     if Backend::from_name(name).is_none() {
-        return format!("there is no such table; known are {}", unknown::tables());
+        return format!("there is no such table; expected one of {}", unknown::tables());
     }
     if present.is_empty() {
         return format!("there is no table [lock.{name}]");

@@ -114,7 +114,7 @@ impl Args {
             signal = signals.next() => {
                 let number = signal.as_raw();
                 screen.remove_view();
-                screen.line(format_args!("Stopped by signal {number}, and with it all workers and servers."));
+                screen.line(format_args!("Stopped by signal {number}. All workers and servers were stopped too."));
                 return Ok(exit::signal_code(number).into());
             }
         }

@@ -117,7 +117,7 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
     findings.extend(nodes.iter().filter_map(|node| files::finding(node.address())));
     findings.extend(nodes.iter().filter_map(|node| space::finding(node.address())));
     if has_none_to_spare(&readiness) {
-        let advice = "bring the other nodes back, and restart none until `redlock wait` ends";
+        let advice = "bring the other nodes back, and do not restart any until `redlock wait` returns";
         findings.push(warning(format!("no node to spare: {readiness}"), advice));
     }
 

@@ -315,8 +315,8 @@ impl Args {
         let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
         if is_forgotten && !outcome.was_stop_requested {
             front.warn(
-                "after a restart, --priority puts this failed candidate before healthy ones again; \
-                 give --health-file or --restart",
+                "after a restart, --priority will put this failed candidate ahead of healthy ones again; \
+                 use --health-file or --restart",
             );
         }
     }

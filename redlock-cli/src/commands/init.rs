@@ -70,13 +70,13 @@ impl Args {
         check_guarded(&nodes)?;
         check_reached(&nodes).await?;
 
-        output::line("To be admitted at once, as one fleet:");
+        output::line("These nodes will be admitted immediately, as one fleet:");
         listing::print(&nodes);
         let mut traces = Traces::find(&builder, &nodes).await?;
         traces.report(&nodes).await;
 
         let refused = "give --yes if no client holds a lock on these nodes";
-        confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
+        confirm(self.yes, "Are you sure that no client holds a lock on these nodes?", refused)?;
         if !self.yes {
             // A client may have acquired a lock while the question was open.
             traces = Traces::find(&builder, &nodes).await?;
@@ -86,7 +86,7 @@ impl Args {
         if !self.force {
             let fleet = await_holders(&builder, &nodes, traces).await?;
             if fleet == Fleet::InUse {
-                output::line("Admitted already, so nothing was changed.");
+                output::line("The nodes are already admitted, so nothing was changed.");
                 return Ok(ExitCode::SUCCESS);
             }
         }
@@ -127,8 +127,9 @@ async fn await_holders<'a>(
 
         if is_last_search {
             let message = format!(
-                "nothing was changed: {obstacle}. `redlock wait` admits new and restarted nodes while clients run. \
-                 To change a setting, stop all clients first. --force goes on, at the risk of a second holder"
+                "nothing was changed: {obstacle}. `redlock wait` admits new and restarted nodes while \
+                 clients run. To change a setting, stop all clients first. --force continues anyway, at the \
+                 risk of a second holder"
             );
             let is_held = traces.held().is_some();
             return Err(if is_held { CliError::Other(message) } else { CliError::Unavailable(message) });
@@ -175,7 +176,7 @@ fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
     let why = if nodes.iter().all(|node| node.address().starts_with("file://")) {
         "a directory needs no init"
     } else if nodes.iter().all(|node| node.abilities().durability == Durability::Durable) {
-        "etcd and ZooKeeper keep their locks over a restart, and need no init"
+        "etcd and ZooKeeper keep their locks across restarts, and need no init"
     } else {
         "these nodes have no restart guard (restartGuard = false, a Redis Cluster, or a sharded memcached)"
     };
@@ -194,7 +195,7 @@ async fn check_reached(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
         return Ok(());
     }
     let reasons: Vec<String> = unreached.iter().map(ToString::to_string).collect();
-    let why = format!("nothing was changed: init needs every node: {}", reasons.join("; "));
+    let why = format!("nothing was changed: init must reach every node: {}", reasons.join("; "));
     if unreached.iter().all(|error| error.kind.is_transient()) {
         return Err(CliError::Unavailable(format!("{why}. Start the servers, or correct their addresses")));
     }

@@ -72,7 +72,7 @@ impl Args {
 
         match locks.revoke(&name).await {
             Ok(Some(_)) if holding.is_some_and(|holding| holding.readers > 0) => {
-                output::line("revoked: these readers have ended, and new ones may have joined");
+                output::line("revoked: these readers no longer hold the lock, but new ones may have joined");
             }
             Ok(Some(_)) => output::line("revoked: the lock has ended"),
             Ok(None) if self.slot.is_some() => output::line(format_args!(
@@ -85,7 +85,7 @@ impl Args {
             }
             Err(error @ RevokeError::TooLong { remaining, .. }) => {
                 log::warn(format_args!(
-                    "{error}; to wait for its end, add --ttl {}",
+                    "{error}; to wait until it expires, add --ttl {}",
                     whole_seconds(remaining)
                 ));
                 return Ok(exit::TRY_LATER.into());

@@ -36,7 +36,8 @@ pub(crate) fn refuse_switch_values(words: &[OsString]) -> Result<(), CliError> {
 
         let value = normalized(&pair[1]);
         let message = format!(
-            "{switch} takes no value: give it alone, or leave it out. If \"{value}\" is the lock or the command, write -- before it"
+            "{switch} takes no value: use it on its own, or leave it out. If \"{value}\" is the lock or the \
+             command, write -- before it"
         );
         if value == "true" || value == "false" {
             return Err(CliError::Usage(message));

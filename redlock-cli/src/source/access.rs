@@ -104,14 +104,22 @@ impl Source {
 
         let mut unused = Vec::new();
         if has_other_password {
-            unused.extend(ignored_if_set(PASSWORD_FILE, "beside another password", "unset one of them"));
+            unused.extend(ignored_if_set(
+                PASSWORD_FILE,
+                "when another password is given",
+                "unset one of them",
+            ));
         }
         if !has_password || !list.as_deref().is_some_and(has_no_login) {
-            let condition = "without a password and a list of URLs that have no login";
-            unused.extend(ignored_if_set(USERNAME, condition, "correct them, or unset it"));
+            let condition = "unless a password is set and the node URLs have no login of their own";
+            unused.extend(ignored_if_set(
+                USERNAME,
+                condition,
+                "correct those settings, or unset the variable",
+            ));
         }
         if !list.as_deref().is_some_and(has_only_tls) {
-            let condition = "without a list of URLs that all have TLS";
+            let condition = "unless the nodes are given as URLs that all use TLS";
             unused.extend(ignored_if_set(CA_FILE, condition, "write rediss:// for each node, or unset it"));
         }
         unused

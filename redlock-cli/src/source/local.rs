@@ -89,7 +89,7 @@ fn ensure_private(directory: &PathBuf, user: u32) -> Result<(), String> {
         return Err(format!("it belongs to user {}, not to {user}", found.uid()));
     }
     if found.mode() & 0o077 != 0 {
-        return Err("other users may use it; chmod 700".to_owned());
+        return Err("other users can access it; restrict it with chmod 700".to_owned());
     }
     Ok(())
 }

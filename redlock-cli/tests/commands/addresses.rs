@@ -68,7 +68,7 @@ fn doctor_finds_a_balancer_before_two_servers() {
     let report = finish(doctor(&address)).exits(1);
     report
         .prints(&format!("connections to {address} {DIFFERENT} Redis servers"))
-        .prints("by its own address")
+        .prints("each server's own address")
         .prints("Not fit for locks");
 
     assert_finds_one_store(doctor(&one.address()));

@@ -154,7 +154,7 @@ fn init_shows_holders_on_nodes_without_markers() {
     finish(on(&fleet, &["run", "-w", "20", "--at-least", "30s", "nightly", "true"])).exits(0);
     delete_markers(&fleet);
     let ran = as_admin(&fleet, &["init"]).exits(64).prints("Held now:\n  nightly  ").prints(" pid ");
-    let ran = ran.prints("Only locks with the prefix of this configuration");
+    let ran = ran.prints("Only locks with the configured prefix");
     ran.reports("the lock nightly is held").reports("lets a second client take them");
 }
 

@@ -68,5 +68,5 @@ fn errors_are_wrapped() {
     fleet.iter().take(2).for_each(RedisServer::kill);
     let ran = run(&fleet.urls(), &["doctor", "--try"]).exits(69).prints("is new, and grants no locks yet");
     assert_wrapped(&ran);
-    assert!(!ran.stdout.contains("The other nodes are a quorum"), "{ran}");
+    assert!(!ran.stdout.contains("The other nodes still form a quorum"), "{ran}");
 }

@@ -17,7 +17,7 @@ fn doctor(urls: &[String], options: &[&str]) -> Finished {
 
 #[track_caller]
 fn assert_failed(urls: &[String], features: &str) -> Finished {
-    let ran = doctor(urls, &[]).exits(1).prints(&format!("but these have failed: {features}.\n"));
+    let ran = doctor(urls, &[]).exits(1).prints(&format!("but these features failed: {features}.\n"));
     assert!(!ran.stdout.contains("Locks work"), "{ran}");
     ran
 }

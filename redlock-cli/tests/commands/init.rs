@@ -36,7 +36,7 @@ fn states(ran: &Finished, fleet: &RedisFleet, section: usize) -> Vec<String> {
 #[test]
 fn new_nodes_are_listed_and_admitted_at_once() {
     let fleet = RedisFleet::start(3).unwrap();
-    let ran = init(&fleet).exits(0).prints("To be admitted at once").prints("Admitted:");
+    let ran = init(&fleet).exits(0).prints("will be admitted immediately").prints("Admitted:");
     assert_eq!(states(&ran, &fleet, 0), ["new"; 3]);
     for state in states(&ran, &fleet, 1) {
         assert!(state.starts_with("admitted in fleet ") && state.ends_with("(3 nodes, maxExpiration 30s)"));
@@ -68,7 +68,8 @@ fn terminal_prompt_accepts_only_yes() {
         finish(on(&fleet, &["init"]).stdin(terminal.stdio()))
     };
     for no in ["\n", "n\n", "no\n", "yellow\n", "\u{4}"] {
-        let ran = answer(no).exits(1).reports("No client holds a lock on these nodes? [y/N]");
+        let ran =
+            answer(no).exits(1).reports("Are you sure that no client holds a lock on these nodes? [y/N]");
         ran.reports("nothing was changed");
         assert!(is_untouched(&fleet), "{no:?}");
     }

@@ -10,7 +10,7 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
     let fleet = fleet(3);
     let list = |arguments: &[&str]| finish(on(&fleet, &[&["list"], arguments].concat()));
     // The usual user may not look for keys.
-    list(&[]).exits(78).reports("a list of locks needs the ACL permission +scan");
+    list(&[]).exits(78).reports("listing locks needs the ACL permission +scan");
     for server in &fleet {
         server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap();
     }
@@ -34,7 +34,7 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
     assert_eq!((&shown["semaphore"], &shown["slot"]), (&"import".into(), &permit.slot().into()));
 
     fleet.iter().take(2).for_each(|server| server.kill());
-    list(&[]).exits(69).reports("it needs the locks of 2 nodes, and has those of 1");
+    list(&[]).exits(69).reports("2 nodes must be listed, but only 1 could be");
 }
 
 #[test]

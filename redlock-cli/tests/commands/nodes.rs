@@ -127,7 +127,7 @@ fn a_period_outlives_every_node_that_stored_it() {
     run(&fleet, &[0], 0, &add).exits(75);
     run(&fleet, &[0], 0, &add).exits(0).prints("If you use --once-per").prints("+scan");
     fleet.iter().for_each(|server| drop(server.command(&["ACL", "SETUSER", "locker", "+scan"]).unwrap()));
-    run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 job");
+    run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
     let remove = ["remove", &fleet.server(0).address(), "--yes"];
     run(&fleet, &[0, 1], 1, &remove).exits(75);
     fleet.server(0).kill();
@@ -175,7 +175,7 @@ fn invalid_change_is_refused_without_effect() {
     let unguarded = format!("file://{}", directory.path().display());
     for (nodes, number, words, code, message) in [
         (&[0, 1, 2][..], 0, &["remove", &first][..], 64, "--yes"),
-        (&[0, 1, 2], 0, &["add", &first, "--yes"], 78, "is one of the nodes already"),
+        (&[0, 1, 2], 0, &["add", &first, "--yes"], 78, "is already one of the nodes"),
         (
             &[0, 1, 2],
             0,

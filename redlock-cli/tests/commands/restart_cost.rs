@@ -163,7 +163,7 @@ fn lost_periods_are_predicted() {
         setup.run(&["init", "--yes"]).exits(0);
         !setup.run(&["status", "--json", "job"]).json()["periods"][0].is_object()
     };
-    setup.run(&["doctor"]).prints("Jobs of --once-per can run again").prints("with `appendonly yes`");
+    setup.run(&["doctor"]).prints("--once-per jobs can run again").prints("with `appendonly yes`");
     assert!(repeats_job(&setup));
     setup.follow("`appendonly yes`");
     assert!(!setup.run(&["doctor"]).stdout.contains("--once-per"));
@@ -183,8 +183,7 @@ fn fleet_gets_its_own_figures() {
     let ran = finish(on(&fleet, &["doctor", "--fail-on", "error"])).exits(0);
     let ran =
         ran.prints("restart  each of the 3 nodes\n         grants no new locks for 30.3 s after a restart");
-    ran.prints("2 restarts without a pause stop all new locks for up to 30.3 s")
-        .prints("at least 1 min 30 s");
+    ran.prints("2 back-to-back restarts stop all new locks for up to 30.3 s").prints("at least 1 min 30 s");
     let restart = finish(on(&fleet, &["doctor", "--json"])).json()["restart"].clone();
     assert!(restart["outage_ms"] == 30_302 && restart["paced_ms"] == 90_906, "{restart}");
     fleet.server(0).kill();

@@ -43,7 +43,7 @@ fn failed_revocation_is_reported() {
     fleet.iter().take(2).for_each(|server| server.kill());
     finish(on(&fleet, &["revoke", "a"]))
         .exits(69)
-        .reports("a was not revoked: 2 of the nodes must take part, and too few can");
+        .reports("a was not revoked: 2 of the nodes must take part, but too few can");
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     finish(at(&[ensemble.url()], &["revoke", "a"])).exits(78).reports("cannot revoke locks");
 }

@@ -91,7 +91,7 @@ fn foreign_holders_and_split_locks_are_shown() {
     }
     let ran = status(&fleet, &["split", "theirs"])
         .exits(0)
-        .prints("split: held by nobody: 2 of 3 nodes have an owner, and no owner has 2\n")
+        .prints("split: not held: 2 of 3 nodes have an owner, but no owner has a quorum of 2\n")
         .prints("theirs: held by an unidentified client\n  ");
     assert!(!ran.stdout.contains('\u{1b}'), "{ran}");
     assert_eq!(status(&fleet, &["--json", "split"]).json()["locks"][0]["state"], "undecided");

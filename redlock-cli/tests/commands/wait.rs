@@ -159,7 +159,7 @@ fn edited_address_never_becomes_ready() {
 fn wrong_node_list_ends_the_wait() {
     let (ours, theirs) = (fleet(3), fleet(3));
     let (stranger, duplicate) = (theirs.server(0), ours.server(0));
-    for (late, reason) in [(stranger, "another set of nodes"), (duplicate, "same server")] {
+    for (late, reason) in [(stranger, "a different set of nodes"), (duplicate, "same server")] {
         let mut nodes = ours.admin_urls();
         nodes[2] = format!("redis://late:pw@localhost:{}", late.port());
         let waiting = Process::start(at(&nodes, &["wait", "--timeout", "1h"]));
@@ -178,7 +178,7 @@ fn restart_during_a_change_of_nodes_ends() {
     fleet.server(1).restart().unwrap();
     let nodes = &fleet.urls()[..2];
     let ran = finish(quick(nodes, &["wait", "--node-set", "1"])).exits(0);
-    ran.reports("a change of the node set is open");
+    ran.reports("a node set change is in progress");
     finish(quick(nodes, &["run", "-w", "20", "--node-set", "1", "job", "true"])).exits(0);
 }
 

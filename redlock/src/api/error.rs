@@ -21,8 +21,9 @@ use crate::protocol::LostReason;
 use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 
 /// Advice for a TTL that is meant to cover the work, as other libraries need it.
-pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so its TTL need not cover the work: keep the default \
-    TTL, and limit the work with renew_at_most (run --max-time), or its rate with once_per (run --once-per)";
+pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so the work can take longer than the TTL: keep \
+    the default TTL, and limit the work with renew_at_most (run --max-time), or its frequency with once_per \
+    (run --once-per)";
 
 /// Explains that a client has the list of nodes from before a change, and what to do about it.
 pub(crate) struct OutdatedNodeSet {
@@ -54,8 +55,8 @@ impl fmt::Display for UnavailableCause<'_> {
         // No node is at fault. Without any vote, the call has waited for capacity until its limit.
         let Some(first) = nodes.first() else {
             return f.write_str(
-                "this client is overloaded: its tasks ask for more locks than it can acquire in time; ask for fewer at \
-                 once, or wait longer",
+                "this client is overloaded: its tasks request more locks than it can acquire in time; \
+                 request fewer at once, or wait longer",
             );
         };
 
@@ -67,7 +68,7 @@ impl fmt::Display for UnavailableCause<'_> {
         if grants >= first.quorum.size() {
             return write!(
                 f,
-                "the grants had too little time left when this task read them ({})",
+                "the lock was granted, but had too little time left when this task read the replies ({})",
                 Nodes(nodes)
             );
         }
@@ -147,11 +148,14 @@ struct BusyDetails<'a>(&'a [NodeReport], Option<&'a Holding>);
 impl fmt::Display for BusyDetails<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self([], Some(holding)) if holding.is_own => {
-                f.write_str("this process held it throughout: another task, or the caller, since locks are not re-entrant")
-            }
+            Self([], Some(holding)) if holding.is_own => f.write_str(
+                "this process held it throughout, in another task or in the caller itself \
+                    (locks are not re-entrant)",
+            ),
             // A holder that has waited keeps its entry, so such a refusal is no sign of a waiter.
-            Self(nodes, Some(holding)) if holding.readers == 0 && !nodes.is_empty() => write_behind_holder(f, nodes),
+            Self(nodes, Some(holding)) if holding.readers == 0 && !nodes.is_empty() => {
+                write_behind_holder(f, nodes)
+            }
             Self(nodes, _) => Nodes(nodes).fmt(f),
         }
     }
@@ -180,9 +184,12 @@ impl fmt::Display for TakenPermits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { permits, holders } = *self;
         if holders == 0 {
-            f.write_str("other callers were first, and no holder was seen afterwards")
+            f.write_str("other callers got there first, and no holder was seen afterwards")
         } else if holders < permits as usize {
-            write!(f, "other callers were first, and a holder was seen for {holders} of {permits} permits")
+            write!(
+                f,
+                "other callers got there first, and a holder was seen for {holders} of {permits} permits"
+            )
         } else if permits == 1 {
             f.write_str("the only permit is taken")
         } else {
@@ -241,9 +248,10 @@ pub enum AcquireError {
     InvalidTtl(#[from] InvalidTtl),
     /// The TTL and the [takeover delay](crate::Lock::takeover_delay) together are longer than this `Locks` allows.
     #[error(
-        "the TTL plus any takeover_delay is {ttl:?}, but maxExpiration is {max:?}; shorten them by {:?}, or stop \
-         all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`; in Rust: `.init()`, once). \
-         A held lock is renewed, so neither needs to cover the work: limit that with renew_at_most (run --max-time), or its rate with once_per",
+        "the TTL plus any takeover_delay is {ttl:?}, but maxExpiration is {max:?}; shorten them by {:?}, or \
+         stop all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`; in Rust: `.init()`, \
+         once). A held lock is renewed, so the work can take longer than that. Limit its duration with \
+         renew_at_most (run --max-time), or its frequency with once_per",
         ttl.saturating_sub(*max)
     )]
     TtlAboveMax {
@@ -276,7 +284,8 @@ pub enum AcquireError {
     },
     /// A node cannot keep [shared](crate::Lock::shared) locks.
     #[error(
-        "{node} cannot keep shared locks; use only Redis, Valkey or memory nodes, or take the lock exclusively"
+        "{node} does not support shared locks; use only Redis, Valkey or memory nodes, or take the lock \
+         exclusively"
     )]
     SharingUnsupported {
         /// The address of the node.
@@ -397,8 +406,8 @@ pub enum AcquireError {
     PeriodNotExclusive,
     /// A node lacks [period records](crate::node::Node::has_periods) or fencing counters.
     #[error(
-        "{node} cannot keep the record of a period; Redis, Valkey, memcached, etcd, ZooKeeper, a directory \
-         and memory can"
+        "{node} cannot store period records; use Redis, Valkey, memcached, etcd, ZooKeeper, a directory or \
+         memory"
     )]
     PeriodUnsupported {
         /// The address of the node.

@@ -232,7 +232,7 @@ impl FileNode {
 
     fn busy_error(&self, directory: &OpenDirectory, key: &Key) -> NodeError {
         let problem = format!(
-            "{} was locked by another process all the time; is one of them stopped?",
+            "{} stayed locked by another process; check whether that process is suspended",
             directory.path(key).display()
         );
         NodeError::not_applied(&self.address, NodeErrorKind::Timeout, problem)

@@ -314,7 +314,7 @@ impl Node for ZooKeeperNode {
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
         if self.shared.config.for_reader {
-            let detail = "a reader takes no place in the queue of waiters".to_owned();
+            let detail = "a reader cannot join the wait queue".to_owned();
             return Box::pin(std::future::ready(Err(self.shared.error(NodeErrorKind::Unsupported, detail))));
         }
         Box::pin(async move { queue::watch(Arc::clone(&self.shared), name).await })

@@ -191,7 +191,7 @@ impl<'a> Entry<'a> {
 
     pub(super) fn integer(&self) -> Result<i64, ConfigError> {
         let Value::Integer(integer) = self.value else { return Err(self.wrong_type("an integer")) };
-        integer.value.ok_or_else(|| self.invalid("expected an integer of 64 bits"))
+        integer.value.ok_or_else(|| self.invalid("expected a 64-bit integer"))
     }
 
     /// A number, written as a float or an integer.

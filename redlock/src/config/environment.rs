@@ -131,7 +131,8 @@ fn load_node_list(
 
     if let Some(number) = lookup(NODE_SET) {
         let number = trimmed(&number).parse().ok();
-        config.settings.node_set = number.ok_or_else(|| error(NODE_SET, "expected a number from 0 up"))?;
+        config.settings.node_set =
+            number.ok_or_else(|| error(NODE_SET, "expected a number, 0 or greater"))?;
     }
 
     access::set_username(&lookup, &mut config, text, reader);
@@ -164,8 +165,8 @@ fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<No
     let mut defaults = RedisConfig::new("localhost");
     defaults.access.login.password = password.cloned();
     redis::nodes::parse(urls, &defaults, password).map_err(|refused| {
-        let torn = "a user or password has a blank or a comma, which separate nodes: write %20 or %2C for it, or give \
-                    the password by itself";
+        let torn = "a user or password has a space or a comma, which separate nodes: write %20 or %2C for \
+                    it, or give the password separately";
         ConfigError::new(refused.kind, origin, if is_torn { torn.to_owned() } else { refused.problem })
     })
 }

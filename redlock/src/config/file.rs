@@ -9,8 +9,7 @@ use crate::backend::file::FileConfig;
 /// A relative directory starts in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<FileConfig, ConfigError> {
     let Some((_, directory)) = table.non_empty("directory")? else {
-        let problem =
-            "there is no directory; expected directory = \"/run/lock/NAME\", one on a disk of this machine";
+        let problem = "there is no directory; expected directory = \"/run/lock/NAME\" on a local disk";
         return Err(match table.get("directory") {
             Some(entry) => entry.error(ConfigErrorKind::Incomplete, problem),
             None => table.error(ConfigErrorKind::Incomplete, problem),

@@ -171,8 +171,8 @@ fn read_common(table: &Table<'_>, prefix: &str, folder: &Path) -> Result<RedisCo
     {
         return Err(entry.error(
             ConfigErrorKind::Incomplete,
-            "there is a username but no password, so that nobody would be logged in; give both \
-             (a user without a password, nopass, accepts any)",
+            "there is a username but no password, so the client would not log in; give both (a nopass user \
+             accepts any password)",
         ));
     }
 

@@ -90,14 +90,14 @@ fn read_waiting_and_holding(table: &Table<'_>, settings: &mut Settings) -> Resul
         settings.max_retries = retry_limit(&entry)?;
     }
     if let Some(entry) = table.get("acquireTimeout") {
-        settings.wait_limit = Some(at_least_1ms(&entry, "; without the key there is no limit")?);
+        settings.wait_limit = Some(at_least_1ms(&entry, "; omit the key for no limit")?);
     }
 
     if let Some(entry) = table.get("renewLimit") {
-        settings.renew_limit = Some(at_least_1ms(&entry, "; without the key there is no limit")?);
+        settings.renew_limit = Some(at_least_1ms(&entry, "; omit the key for no limit")?);
     }
     if let Some(entry) = table.get("takeoverDelay") {
-        settings.takeover_delay = at_least_1ms(&entry, "; without the key there is no delay")?;
+        settings.takeover_delay = at_least_1ms(&entry, "; omit the key for no delay")?;
     }
 
     if let Some(entry) = table.get("handoff") {

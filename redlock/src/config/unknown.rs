@@ -24,8 +24,10 @@ pub(super) fn key(entry: &Entry<'_>, known: &[&str]) -> ConfigError {
 
 pub(super) fn table(entry: &Entry<'_>) -> ConfigError {
     let problem = match closest(entry.key, &Backend::ALL.map(Backend::name)) {
-        Some(close) => format!("there is no such table; did you mean [lock.{close}]? Known are {}", tables()),
-        None => format!("there is no such table; known are {}", tables()),
+        Some(close) => {
+            format!("there is no such table; did you mean [lock.{close}]? Expected one of {}", tables())
+        }
+        None => format!("there is no such table; expected one of {}", tables()),
     };
     entry.error(ConfigErrorKind::UnknownBackend, problem)
 }

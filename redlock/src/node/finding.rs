@@ -368,7 +368,7 @@ impl FindingKind {
     pub fn advice(&self) -> Option<String> {
         let advice = match self {
             Self::Other { advice, .. } => return advice.clone(),
-            Self::VersionsDiffer { .. } => "no harm; upgrade one node at a time",
+            Self::VersionsDiffer { .. } => "this is harmless; upgrade one node at a time",
             Self::PoliciesDiffer { .. } => "set all of them to noeviction",
             Self::NotExamined => "check by hand that it neither forgets nor evicts locks",
             Self::Unreadable { .. } => "allow this client to read it, or check it by hand",
@@ -405,8 +405,8 @@ impl FindingKind {
                 "safe with the restart guard, but costs a quarantine; without it, set appendonly yes and \
                  appendfsync always, or start the server again only after maxExpiration"
             }
-            Self::DiskFails { .. } => "make room on its disk; its log has the reason",
-            Self::Loading => "wait until it has loaded: `redlock wait` ends then",
+            Self::DiskFails { .. } => "free up disk space; see its log for the reason",
+            Self::Loading => "run `redlock wait`, which returns once it has loaded",
             Self::ClientsNearlyFull { .. } => {
                 "raise maxclients (memcached: -c), or find the clients that open so many connections"
             }
@@ -419,16 +419,16 @@ impl FindingKind {
             Self::ClockOff { .. } => {
                 "synchronise the clocks: let NTP slew them on all nodes. Before you step a clock, stop its server, and with \
                  trustAof delete its data. Otherwise a lock can get two holders. With the restart guard, this node has no \
-                 vote during a client's first maxExpiration. An offset above maxExpiration allows no vote with a \
-                 fencing token"
+                 vote during a client's first maxExpiration. With fencing on, it cannot vote while its offset exceeds \
+                 maxExpiration"
             }
-            Self::Slow { .. } => "raise the node timeout with the TTL, or use nodes that are nearer",
+            Self::Slow { .. } => "raise the node timeout and the TTL, or use closer nodes",
             Self::SameServer { .. } => {
                 "every node must be a separate server, and the members of one ensemble share one URL: etcd://A,B,C or \
                  zookeeper://A,B,C/PATH"
             }
             Self::NoQuorum { .. } => "no lock can be acquired until more of them are usable",
-            Self::SingleNode => "give three servers to tolerate one failure, five to tolerate two",
+            Self::SingleNode => "use three servers to tolerate one failure, five to tolerate two",
             Self::EvenNodes { .. } => "add one node or leave one out, unless a node is being replaced",
             Self::SameHost { .. } => "run every node on a machine of its own",
             Self::SameHostLocal { .. } => {
@@ -462,7 +462,7 @@ pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
             "check whether the server is frozen or overloaded, and check its address and the network"
         }
         _ if cause.doubts_scheme() => SCHEME_ADVICE,
-        _ => "remove that cause if it lasts; `redlock wait` ends when the node serves again",
+        _ => "if this persists, fix the cause; `redlock wait` returns when the node is serving again",
     }
 }
 

@@ -17,7 +17,7 @@ pub enum LostReason {
     /// The clocks of a quorum of nodes have moved relative to ours by more than the allowed drift. Either our
     /// clock stood still, as in a paused virtual machine, or theirs were set. The lock may therefore have
     /// expired on the nodes although it was still valid by our clock.
-    #[error("the clocks of a quorum of nodes have moved against this machine's")]
+    #[error("the clocks of a quorum of nodes have jumped relative to this machine's")]
     ClockMoved,
     /// Renewal ended at the limit of [`Lock::renew_at_most`](crate::Lock::renew_at_most) (`renewLimit`), and
     /// then the validity ended.
@@ -40,13 +40,13 @@ pub enum LostReason {
     /// Renewal ended because a leader sent no heartbeat within
     /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), or because its [work
     /// token](crate::Term::working) has outlasted the grace.
-    #[error("its work sent no heartbeat in time, or has outlasted its grace")]
+    #[error("its work sent no heartbeat in time, or has outlasted its grace period")]
     Stalled,
     /// Nodes belong to a different fleet from the one that granted the lock, so somebody else may hold it
     /// there. `init` has run, the addresses lead to other servers, or the list of nodes mixes two fleets.
     #[error(
-        "nodes belong to another fleet than the one that granted it: `redlock init` has run, addresses have moved, or \
-         the list of nodes is wrong"
+        "nodes belong to a different fleet from the one that granted it: `redlock init` has run, addresses \
+         have moved, or the list of nodes is wrong"
     )]
     OtherFleet,
 }

@@ -11,5 +11,5 @@ pub fn by_table(refusal: impl Fn(&str) -> String) -> Vec<(String, Vec<String>)> 
         let keys = listed(&format!("{table}\nno_such_key_at_all = 1"), "expected one of ");
         (table, keys)
     };
-    listed("[lock.no_such_table_at_all]", "known are ").into_iter().map(with_keys).collect()
+    listed("[lock.no_such_table_at_all]", "expected one of ").into_iter().map(with_keys).collect()
 }

@@ -144,7 +144,7 @@ async fn busy_is_409_and_an_outage_is_503() -> Result<()> {
     servers.iter().for_each(RedisServer::kill);
     assert_eq!(request("free").await.0, 503);
     locks.shutdown(Duration::ZERO).await;
-    assert_eq!(request("free").await, (503, Some(1), "this program takes no locks any more"));
+    assert_eq!(request("free").await, (503, Some(1), "this program no longer acquires locks"));
     Ok(())
 }
 

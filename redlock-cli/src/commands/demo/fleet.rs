@@ -73,7 +73,7 @@ impl Started {
 
     pub(super) fn in_process(nodes: usize, clients: usize) -> Result<Self, FleetError> {
         let fleet = Fleet::InProcess(InProcess::start(nodes, clients)?);
-        Ok(Self { fleet, fallback_reason: Some("asked for with --in-process".to_owned()) })
+        Ok(Self { fleet, fallback_reason: Some("requested with --in-process".to_owned()) })
     }
 }
 

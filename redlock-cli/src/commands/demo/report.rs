@@ -44,7 +44,7 @@ impl Report {
         let faults = self.faults();
         if faults.is_empty() {
             let summary = format!(
-                "OK: the counter is exact, no two holders overlapped, tokens rose, {} of {} {} on the way",
+                "OK: the counter is exact, no two holders overlapped, tokens rose, {} of {} {} during the run",
                 self.contest.killed,
                 count(self.addresses.len(), "node"),
                 self.killed_state
@@ -117,7 +117,7 @@ impl Report {
         screen.line(format_args!("time     {time}, {rate:.1} cycles per second"));
         screen.line(format_args!("holds    {}, {overlaps} of them overlapping", self.contest.holds.len()));
         let order = match repeats {
-            0 => "rising in the order of the holds".to_owned(),
+            0 => "rising with each holder".to_owned(),
             repeats => format!("{repeats} of them did not rise"),
         };
         screen.line(format_args!("tokens   {order}"));
@@ -129,7 +129,7 @@ impl Report {
         let heading = format!("node  {:width$}  granted  refused   failed  state", "address");
         screen.line("");
         let whose = if self.contest.has_all_votes() { "" } else { ", from the clients that finished" };
-        screen.line(format_args!("Votes on requests to acquire{whose}; a process hands the lock on to its own contenders without them:"));
+        screen.line(format_args!("Votes on lock requests{whose}; handoffs within a process need no vote:"));
         screen.line(screen.paint(Tone::Heading, heading));
         for (index, (address, votes)) in self.addresses.iter().zip(&self.contest.votes).enumerate() {
             let Votes { granted, refused, failed } = votes;

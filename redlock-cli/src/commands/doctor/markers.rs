@@ -37,13 +37,13 @@ fn brief(status: MemoryStatus, has_markers: bool) -> Option<&'static str> {
 
 /// The severity and the advice. A node without a marker is normal only in a fleet that was never used.
 fn judge(status: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
-    const WAIT: &str = "keep the other nodes up until `redlock wait` ends, and find out whether this one \
+    const WAIT: &str = "keep the other nodes up until `redlock wait` returns, and find out whether this one \
          was restarted, flushed or promoted";
     Some(match status {
         MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),
         MemoryStatus::Unmarked(None) if !has_markers => (
             Severity::Note,
-            Some("run `redlock wait`, or the first client waits for maxExpiration (30 s by default)"),
+            Some("run `redlock wait`, or the first client will wait for maxExpiration (30 s by default)"),
         ),
         MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => (Severity::Warning, Some(WAIT)),
         // The node keeps no marker, or another finding says what is wrong with it.

@@ -39,7 +39,7 @@ pub(super) fn text(report: &Report) -> String {
 
     if forgets_periods(report) {
         text +=
-            "restart  Jobs of --once-per can run again after all nodes have restarted, even one at a time.\n";
+            "restart  --once-per jobs can run again after all nodes have restarted, even one at a time.\n";
         text += "         -> use servers with `appendonly yes`\n";
     }
     text
@@ -134,14 +134,14 @@ impl Quarantines {
     fn sentence(&self, report: &Report) -> String {
         let each = readable(self.each);
         let sum = readable(self.sum);
-        let pace = format!("Run `redlock wait` after each restart: all of them take at least {sum}.");
+        let pace = format!("Run `redlock wait` after each restart; expect at least {sum} in total.");
         match spare(report) {
             0 => format!(
-                "Each such restart stops all new locks for {each}. `redlock wait` ends when they work again."
+                "Each such restart stops all new locks for {each}. Run `redlock wait` after each one."
             ),
-            _ if self.outage(report).is_zero() => format!("The other nodes are a quorum meanwhile. {pace}"),
+            _ if self.outage(report).is_zero() => format!("The other nodes still form a quorum. {pace}"),
             spare => format!(
-                "{} restarts without a pause stop all new locks for up to {each}, or {} while a node is down. {pace}",
+                "{} back-to-back restarts stop all new locks for up to {each}, or {} while a node is down. {pace}",
                 spare + 1,
                 readable(self.at_most)
             ),

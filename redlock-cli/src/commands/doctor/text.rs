@@ -108,7 +108,7 @@ fn verdict(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) ->
         return (Tone::Bad, readiness::sentence(readiness));
     }
     if worst == Severity::Warning && readiness.is_new() {
-        return (Tone::Warning, "Ready for `redlock wait`; see the warnings.".to_owned());
+        return (Tone::Warning, "Run `redlock wait` next; see the warnings.".to_owned());
     }
     if worst == Severity::Warning && space::is_reported(report) {
         return (Tone::Bad, "A directory is full, so locks can fail: see the warnings.".to_owned());
@@ -120,7 +120,7 @@ fn verdict(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) ->
     let failed = attempt.map(Attempt::failed).unwrap_or_default();
     if !failed.is_empty() {
         let text =
-            format!("A plain lock can be acquired, but these have failed: {}.", attempt::names(&failed));
+            format!("A plain lock can be acquired, but these features failed: {}.", attempt::names(&failed));
         return (Tone::Bad, text);
     }
 

@@ -77,7 +77,7 @@ impl Outcome {
                 (Severity::Error, "a renewal failed, so holders can lose their locks", "replace the node")
             }
             Feature::Wakeups => {
-                (Severity::Warning, "wake-ups failed, so waiters poll", "accept slower handovers in no order")
+                (Severity::Warning, "wake-ups failed, so waiters poll", "accept slower, unordered handovers")
             }
             Feature::Queue => (
                 Severity::Warning,
@@ -85,11 +85,11 @@ impl Outcome {
                 "set waitQueue = false and ignore this warning",
             ),
             Feature::Shared => {
-                (Severity::Error, "a shared lock failed, so readers can lose theirs", "use no shared locks")
+                (Severity::Error, "a shared lock failed, so readers can lose theirs", "avoid shared locks")
             }
         };
         let advice =
-            format!("check the user's permissions, the server and any proxy before it, or {otherwise}");
+            format!("check the user's permissions, the server and any proxy in front of it, or {otherwise}");
         let kind = FindingKind::Other { severity, what: format!("{effect}: {why}"), advice: Some(advice) };
         Some(Finding::new(Some(Arc::clone(&self.node)), kind))
     }

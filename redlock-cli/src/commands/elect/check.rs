@@ -121,7 +121,7 @@ fn count_stall(_: &Term) {}
 fn parse_positive(text: &str) -> Result<Duration, String> {
     let time = duration::parse(text)?;
     if time.is_zero() {
-        return Err("it must be more than 0".to_owned());
+        return Err("it must be greater than 0".to_owned());
     }
     Ok(time)
 }

@@ -68,16 +68,14 @@ impl<'a> Traces<'a> {
             let nodes = self.unlisted.iter().map(|error| &*error.node).collect::<Vec<_>>().join(", ");
             output::line(format_args!("Locks could not be listed on {nodes}; some may be held there."));
         }
-        output::line(
-            "Only locks with the prefix of this configuration were looked for; init affects all prefixes.",
-        );
+        output::line("Only locks with the configured prefix were checked, but init affects all prefixes.");
         if let Some(held) = self.held() {
             output::line("Held now:");
             for (name, node) in self.held.iter().take(MAX_NAMED_LOCKS) {
                 output::line(format_args!("  {}  {}", readable_name(name), holder(node, name).await));
             }
             log::info(format_args!(
-                "warning: {held}. init changes no node beside a held lock, unless --force is given"
+                "warning: {held}. init will not modify nodes while a lock is held, unless --force is given"
             ));
         }
         warn_of_forgotten_locks(nodes, !self.held.is_empty());

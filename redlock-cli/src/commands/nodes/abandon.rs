@@ -11,9 +11,10 @@ use crate::prompt::confirm;
 /// Deletes any plan for the set that `change` leads to. `yes` answers the question.
 pub(super) async fn run(change: &NodeSetChange, yes: bool) -> Result<ExitCode, CliError> {
     let number = change.number();
-    let question =
-        format!("Delete the plan for node set {number}? No other redlock nodes command may run meanwhile.");
-    confirm(yes, &question, "give --yes when no other redlock nodes command runs")?;
+    let question = format!(
+        "Delete the plan for node set {number}? Make sure that no other `redlock nodes` command is running."
+    );
+    confirm(yes, &question, "give --yes if no other `redlock nodes` command is running")?;
     let was_planned = change.abandon().await.map_err(|error| match error {
         NodeSetError::TooFew { .. } => CliError::Unavailable(format!(
             "{error}; start each node and try again, or declare it permanently gone (--gone HOST:PORT)"

@@ -28,7 +28,7 @@ impl Replacement {
         let mut removal = builder.change_nodes(NodeChange::Remove(old.to_owned())).await?;
         let mut addition = removal.after().change_nodes(NodeChange::Add(new.to_owned())).await?;
         if removal.was_given_the_old_list() && !addition.was_given_the_old_list() {
-            return Err(CliError::Usage("OLD and NEW are both among the nodes".to_owned()));
+            return Err(CliError::Usage("OLD and NEW are both in the node list already".to_owned()));
         }
 
         // A mistyped OLD must not pass for a removal that is finished.

@@ -34,7 +34,7 @@ impl Args {
         if reached <= nodes.len() / 2 {
             let s = if nodes.len() == 1 { "" } else { "s" };
             let why =
-                format!("the node set in force is unknown: {reached} of {} node{s} reached", nodes.len());
+                format!("the current node set is unknown: {reached} of {} node{s} reached", nodes.len());
             return Err(CliError::Unavailable(why));
         }
         output::line(summary(&configs, nodes.len()));
@@ -69,20 +69,22 @@ fn summary(configs: &[NodeSetConfig], listed: usize) -> String {
     match stage {
         // An added node may be open too, without being listed.
         Stage::Open { .. } if alike + (nodes as usize).saturating_sub(listed) < quorum as usize => format!(
-            "Node set {epoch} ({nodes} node{s}) is being made, but only {alike} of the nodes here confirmed that, and its \
-             clients need {quorum}. Bring missing nodes back, and run the command that began the change again."
+            "Node set {epoch} ({nodes} node{s}) is being rolled out, but only {alike} of the listed nodes \
+             confirmed that, and its clients need {quorum}. Bring missing nodes back, and run the command \
+             that began the change again."
         ),
         Stage::Open { .. } => format!(
-            "Node set {epoch} ({nodes} node{s}) is being made: clients of node sets {before} and {epoch} work. Restart all clients \
-             with node set {epoch}; then run the command that began the change again."
+            "Node set {epoch} ({nodes} node{s}) is being rolled out: clients of node sets {before} and \
+             {epoch} work. Restart all clients with node set {epoch}; then run the command that began the \
+             change again."
         ),
         Stage::Settled if alike < quorum as usize && configs.len() == alike => format!(
             "Node set {epoch} ({nodes} node{s}) is the latest one found, but only {alike} of its nodes can confirm it."
         ),
         // Without a quorum the new set is not in force yet.
         _ if alike < quorum as usize || stage == Stage::Closed => format!(
-            "Clients of node set {before} are being shut out: run the command that began the change to node set {epoch} \
-             ({nodes} node{s}) again, to its end."
+            "Clients of node set {before} are being shut out: run the command that began the change to node \
+             set {epoch} ({nodes} node{s}) again, and let it finish."
         ),
         _ => format!("Node set {epoch} ({nodes} node{s}) is in force: clients have nodeSet = {epoch}."),
     }

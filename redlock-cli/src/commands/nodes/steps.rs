@@ -47,7 +47,9 @@ impl Position {
     /// The error for a step that must wait for the step `next`.
     fn too_early(&self, step: u8, next: u8) -> CliError {
         let why = match self.progress {
-            Progress::Opening => ", because too few of the new set's nodes reply and are open",
+            Progress::Opening => {
+                ", because too few of the new set's nodes are reachable and accept its clients"
+            }
             _ => "",
         };
 
@@ -123,7 +125,7 @@ impl Position {
         let number = change.number();
 
         if self.progress == Progress::Open {
-            let hint = format!("--step {} prints its list", self.opening_step);
+            let hint = format!("--step {} prints its node list", self.opening_step);
             let question = format!("Have all clients been restarted with node set {number} ({hint})?");
             let advice =
                 format!("give --yes when all clients have been restarted with node set {number} ({hint})");
@@ -150,12 +152,13 @@ impl Position {
         copy_periods(change).await;
 
         output::line(
-            "Stop every client that still has an earlier list, permanently. If nodes of that list restart empty, it can \
-             hold locks beside all other clients.",
+            "Permanently stop every client that still has an old node list. If the nodes on that list \
+             restart empty, that client can acquire locks that others already hold.",
         );
         for node in removed_nodes(change) {
             output::line(format_args!(
-                "Shut {} down permanently. If it restarts empty, it can serve forgotten clients again.",
+                "Shut {} down permanently. If it restarts empty, it can grant locks to clients that still \
+                 have the old list.",
                 node.address()
             ));
         }
@@ -174,15 +177,16 @@ async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
     ));
     if let Some(node) = needed_as_gone(change) {
         output::line(format_args!(
-            "{node} cannot be reached, and the other nodes are no majority. Shut it down permanently now, before you go \
-             on: if it is only cut off, another change can run on it, and locks get two holders."
+            "{node} cannot be reached, and the remaining nodes do not form a majority. Shut it down \
+             permanently now, before you continue: if it is only cut off, another change can run on it, and \
+             a lock can get two holders."
         ));
     }
     confirm(yes, "Open the nodes to clients of the new set?", "give --yes to begin")?;
 
     if !takes.is_zero() {
         output::line(format_args!(
-            "Clients of node set {number} need the new node, which grants nothing at first. Waiting for {} s ...",
+            "Clients of node set {number} need the new node, which cannot grant locks yet. Waiting for {} s ...",
             whole_seconds(takes)
         ));
     }
@@ -195,12 +199,12 @@ async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
 async fn copy_periods(change: &NodeSetChange) {
     match change.copy_periods().await {
         Ok(0) => {}
-        Ok(1) => output::line("Its nodes have the record of 1 job of --once-per."),
-        Ok(jobs) => output::line(format_args!("Its nodes have the records of {jobs} jobs of --once-per.")),
+        Ok(1) => output::line("Its nodes now have the record of 1 --once-per job."),
+        Ok(jobs) => output::line(format_args!("Its nodes now have the records of {jobs} --once-per jobs.")),
         Err(error) => output::line(format_args!(
-            "If you use --once-per with any prefix on these nodes, start each job once with node set {}, \
-             before you stop or remove a server: a skipped run copies its record. This command could not copy \
-             them all: {error}",
+            "Not all --once-per records could be copied: {error}. If you use --once-per with any prefix on \
+             these nodes, start each job once with node set {} before you stop or remove a server. Even a \
+             skipped run copies its record.",
             change.number()
         )),
     }

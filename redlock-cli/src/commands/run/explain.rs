@@ -22,7 +22,8 @@ impl Args {
     ) -> Result<Option<LockGuard>, AcquireError> {
         let waits = limit.is_some() || self.waits_forever();
         if waits && self.slots.is_none() {
-            warn_of_self_deadlock(locks, name, self.shared, "give one of the two another name").await;
+            warn_of_self_deadlock(locks, name, self.shared, "use a different lock name for one of the two")
+                .await;
         }
 
         let mut acquired = Box::pin(self.acquire(locks, name, limit));

@@ -34,12 +34,17 @@ impl RetryArgs {
         }
         if outcome.as_ref().is_ok_and(|outcome| outcome.has_survivors) {
             // The lock is lost, so only the period keeps a second run out.
-            front.warn(format!("{} keeps its period, because the command still runs", held.name()));
+            front.warn(format!(
+                "{} is not due for a retry, because the command is still running",
+                held.name()
+            ));
             return;
         }
 
         match held.give_back_period().await {
-            Ok(()) if verbose => front.info(format!("the period of {} was given back", held.name())),
+            Ok(()) if verbose => {
+                front.info(format!("the period of {} was reset, so the job is due again", held.name()))
+            }
             Ok(()) => {}
             Err(error) => front.warn(format!(
                 "{error}; check with `redlock status`, and use `redlock reset` if the job is not due"

@@ -164,9 +164,9 @@ fn summary(lock: &LockView, all: &[LockView]) -> String {
     // No owner has a quorum, and a new one could not get one either.
     let held = lock.nodes.iter().filter(|node| matches!(&node.answer, Ok(reply) if reply.held)).count();
     match held {
-        0 => format!("{name}: held by nobody, and too few nodes may grant it now\n"),
+        0 => format!("{name}: not held, but too few nodes can grant it now\n"),
         _ => format!(
-            "{name}: held by nobody: {held} of {nodes} nodes {} an owner, and no owner has {}\n",
+            "{name}: not held: {held} of {nodes} nodes {} an owner, but no owner has a quorum of {}\n",
             if held == 1 { "has" } else { "have" },
             lock.quorum.size()
         ),

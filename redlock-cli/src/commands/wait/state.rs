@@ -67,10 +67,13 @@ impl FleetState {
 
         let mut warnings = Vec::new();
         if is_changing {
-            warnings.push("a change of the node set is open (`redlock nodes status`); only the nodes of this list are checked");
+            warnings.push("a node set change is in progress (`redlock nodes status`); only the listed nodes are checked");
         }
         if report.restart_costs().iter().any(|cost| cost.effect == RestartEffect::LostLocks) {
-            warnings.push("without a restart guard, a restarted node grants at once, even locks that are still held (`redlock doctor`)");
+            warnings.push(
+                "without a restart guard, a restarted node grants locks immediately, even those \
+                that are still held (`redlock doctor`)",
+            );
         }
 
         let same_server =
@@ -156,9 +159,10 @@ fn problem(
 
     match node.standing() {
         // During a node change, a counter floor stays provisional until the change ends.
-        MemoryStatus::Marked(marker) if marker.provisional && !is_changing => {
-            Some((Phase::Provisional, format!("{address} needs the fencing counters of more nodes")))
-        }
+        MemoryStatus::Marked(marker) if marker.provisional && !is_changing => Some((
+            Phase::Provisional,
+            format!("{address} is waiting for more nodes to confirm its fencing counters"),
+        )),
         MemoryStatus::Marked(marker) if marker.floor.is_some() => None,
         MemoryStatus::Unguarded => None,
         _ => Some((Phase::Starting, format!("{address} has changed during the check"))),
@@ -175,8 +179,8 @@ fn describe(obstacle: &Obstacle) -> (Phase, String) {
             _ => Phase::Unusable,
         },
         ObstacleKind::Quarantined { left: Duration::ZERO, .. } => {
-            let why =
-                "is at the end of its quarantine; its admission needs enough other nodes and a trusted clock";
+            let why = "is at the end of its quarantine, and will be admitted once enough other nodes reply and \
+                 its clock is trusted";
             return (Phase::Quarantined, format!("{} {why}", obstacle.node));
         }
         ObstacleKind::Quarantined { .. } => Phase::Quarantined,

@@ -12,8 +12,8 @@ use crate::exit::CliError;
 use crate::readiness::is_foreign;
 use crate::{source, start};
 
-const STALE_NAME: &str = "two nodes lead to one server; after a restart, a host name can be stale for up to a minute, \
-    so change nothing yet";
+const STALE_NAME: &str = "two nodes point to the same server; after a restart, a host name can be stale for \
+    up to a minute, so do not change anything yet";
 
 pub(super) struct Watcher {
     builder: LocksBuilder,

@@ -90,11 +90,12 @@ impl Supervisor<'_> {
         // An interrupted service may still exit with 0, so it needs a warning.
         match scope {
             Scope::All(Limit { length, option, .. }) if !names.is_empty() => self.front.warn(format!(
-                "the command has used most of its {length:.1?} to stop ({option}); sending SIGTERM to {names}"
+                "the command has used most of the {length:.1?} that it has to stop ({option}); sending \
+                 SIGTERM to {names}"
             )),
             Scope::Orphans if !names.is_empty() => self.front.warn(format!(
-                "the command has ended, and left running: {names}. Stopping these processes, \
-                 because they may rely on the lock; `redlock run --close` leaves them running"
+                "the command has ended, but left processes running: {names}. Stopping them, because they \
+                 may rely on the lock; `redlock run --close` leaves them running"
             )),
             _ => {}
         }

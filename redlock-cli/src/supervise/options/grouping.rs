@@ -50,7 +50,8 @@ impl Grouping {
         }
         if self.must_be_inherited() && workload == Workload::Service {
             return Err(refusal(
-                "the caller's process group lies outside of this PID namespace, so a second term could not join it",
+                "the caller's process group lies outside of this PID namespace, so a restarted command \
+                 could not join it",
             ));
         }
         Ok(())

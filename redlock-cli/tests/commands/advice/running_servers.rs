@@ -92,5 +92,5 @@ fn cluster_member_without_slots_needs_no_start() {
     member.command(&["CLUSTER", "FLUSHSLOTS"]).unwrap();
 
     let ran = finish(at(&[member.admin_url()], &["doctor", "--cluster"])).exits(69);
-    ran.prints("it knows no slots").prints("-> remove that cause");
+    ran.prints("it knows no slots").prints("-> if this persists, fix the cause");
 }

@@ -37,7 +37,7 @@ fn second_fleet_is_reported_and_flushed() {
     for (nodes, number) in [(&[0][..], 0), (&[0, 1], 1)] {
         let add = ["add", &fleet.server(nodes.len()).url(), "--yes"];
         run(&fleet, nodes, number, &add).exits(75);
-        run(&fleet, nodes, number, &add).exits(0).prints("Stop every client that still has an earlier list");
+        run(&fleet, nodes, number, &add).exits(0).prints("stop every client that still has an old node list");
     }
     let current = client(&fleet, 0..3, 2).build_blocking().unwrap();
     let ask = |words: &[&str]| ask(&fleet, &[0, 1, 2], 2, words);

@@ -49,7 +49,7 @@ fn periods_of_all_prefixes_are_copied() {
     }
     let add = ["add", &fleet.server(1).url(), "--yes"];
     run(&fleet, &[0], 0, &add).exits(75);
-    run(&fleet, &[0], 0, &add).exits(0).prints("the records of 8 jobs");
+    run(&fleet, &[0], 0, &add).exits(0).prints("the records of 8 --once-per jobs");
     let remove = ["remove", &fleet.server(0).address(), "--yes"];
     run(&fleet, &[0, 1], 1, &remove).exits(75);
     run(&fleet, &[0, 1], 1, &remove).exits(0);
@@ -66,7 +66,7 @@ fn period_is_given_back_during_a_change() {
     let [early, late] =
         ["early", "late"].map(|name| old.lock(name).once_per(Duration::from_secs(3_600)).acquire().unwrap());
     let add = ["add", &fleet.server(1).url(), "--yes"];
-    run(&fleet, &[0], 0, &add).exits(75).prints("the records of 2 jobs");
+    run(&fleet, &[0], 0, &add).exits(75).prints("the records of 2 --once-per jobs");
     early.give_back_period().unwrap();
     early.finish();
     run(&fleet, &[0], 0, &add).exits(0);
@@ -121,7 +121,7 @@ fn dead_node_of_two_causes_no_warning() {
     fleet.server(1).kill();
     let remove = ["remove", &fleet.server(1).address(), "--yes"];
     for code in [75, 0] {
-        run(&fleet, &[0, 1], 0, &remove).exits(code).prints("the record of 1 job");
+        run(&fleet, &[0, 1], 0, &remove).exits(code).prints("the record of 1 --once-per job");
     }
 }
 
@@ -133,7 +133,7 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
     assert!(runs(admin(fleet.server(0).admin_url(), 0), "billing", "a job"));
     let add = ["add", &memcached.url(), "--yes"];
     run(&fleet, &[0], 0, &add).exits(75);
-    run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 job");
+    run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
     let change = |nodes: &[String], number: &str, words: &[&str]| {
         finish(quick(nodes, &["nodes"]).args(words).args(["--yes", "--node-set", number]))
     };

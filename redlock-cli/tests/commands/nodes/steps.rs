@@ -51,7 +51,7 @@ fn retried_step_of_add_or_remove_never_advances() {
         for _ in 0..2 {
             step("1").exits(75).prints("with --step 2.");
         }
-        run(&fleet, nodes, number, &[action, &url]).exits(64).reports("--step 1 prints its list");
+        run(&fleet, nodes, number, &[action, &url]).exits(64).reports("--step 1 prints its node list");
         assert_eq!(summary(&step("2").exits(0)), (vec![], vec![]));
     }
 }
@@ -106,7 +106,7 @@ fn replace_validates_the_new_node_first() {
     let before = markers(&fleet);
     fleet.server(5).kill();
     for (new, code, message) in [
-        (fleet.server(1).url(), 64, "both among the nodes"),
+        (fleet.server(1).url(), 64, "both in the node list"),
         (fleet.server(4).url(), 78, "is in use as a node of another set"),
         (fleet.server(5).url(), 69, "the new node cannot be used"),
         (format!("file://{}", directory.path().display()), 78, "has no restart guard"),

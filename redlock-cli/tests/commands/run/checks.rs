@@ -137,8 +137,8 @@ fn a_wrong_check_is_reported() {
     sandbox.write("text", "");
     for (check, why) in [
         (r#"["/no/such"]"#, "/no/such is not an executable file"),
-        (r#"["CMD", "true"]"#, "CMD is not an executable file on PATH; remove this word"),
-        (r#"["CMD-SHELL", "true"]"#, "give only the text"),
+        (r#"["CMD", "true"]"#, "CMD is not an executable file on PATH; remove this Compose keyword"),
+        (r#"["CMD-SHELL", "true"]"#, "pass only the command"),
         ("no-such -f localhost || exit 1", "no-such is not an executable file on PATH"),
         ("./text", "./text is not an executable file"),
         ("./script", "needs the interpreter \"/no/shell\""),

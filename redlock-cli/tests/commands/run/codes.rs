@@ -127,7 +127,7 @@ fn shell_command_uses_the_shell_of_the_user() {
 fn nested_run_on_the_same_lock_is_reported() {
     let sandbox = Sandbox::new();
     let inner = format!("{} run -w 0.5 a true", env!("CARGO_BIN_EXE_redlock"));
-    finish(sandbox.run(&["a", "-c", &inner])).exits(1).reports("waits for itself: it runs under a already");
+    finish(sandbox.run(&["a", "-c", &inner])).exits(1).reports("waits for itself").reports("holds a until");
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn probe_detects_a_hung_candidate() {
     standby.signal(Signal::TERM);
     standby.finish().exits(143);
     sandbox.write("old", "1 leading\n");
-    probe("old").exits(1).reports("has not written it");
+    probe("old").exits(1).reports("has not updated the health file");
     finish(with_health("no/such/place", &["a", "true"])).exits(78);
 }
 

@@ -102,7 +102,7 @@ fn success_after_a_loss_exits_75() {
     // The next renewal is far away, so the release finds the loss.
     steal(&fleet);
     holder.close_stdin();
-    holder.finish().exits(75).reports("a was not held any more");
+    holder.finish().exits(75).reports("a was no longer held");
 }
 
 #[test]
@@ -143,5 +143,7 @@ fn assert_unkillable_is_named(lose_lock: fn(&RedisFleet)) {
     assert!(is_alive(pid));
     send(pid, Signal::KILL);
     let ran = ran.exits(75).reports(&format!("keeps running without the lock: sleep (pid {pid})"));
-    assert!(!ran.reports("sudo redlock run").reports("a keeps its period").stderr.contains("was killed"));
+    assert!(
+        !ran.reports("sudo redlock run").reports("a is not due for a retry").stderr.contains("was killed")
+    );
 }

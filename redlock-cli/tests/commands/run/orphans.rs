@@ -20,7 +20,12 @@ fn remaining_processes_are_named_and_ended_before_the_release() {
     let daemon = command.number();
     assert_eq!(command.line(), "ready");
     command.say("go");
-    command.finish().exits(137).prints("told\n").reports("left running: bash (pid ").reports("--close");
+    command
+        .finish()
+        .exits(137)
+        .prints("told\n")
+        .reports("left processes running: bash (pid ")
+        .reports("--close");
     assert!(!is_alive(daemon));
     assert!(sandbox.is_free("a"));
 }

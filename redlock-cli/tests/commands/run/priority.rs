@@ -108,7 +108,7 @@ fn crashed_leader_queues_behind_the_waiters() {
     eventually("the second one leads", || replicas.leaders().len() == 2);
     replicas.settle(2);
     second.say("go");
-    second.finish().exits(3).reports("give --health-file or --restart");
+    second.finish().exits(3).reports("use --health-file or --restart");
     eventually("the third one leads", || replicas.leaders().len() == 3);
     assert_eq!(replicas.leaders(), ["broken", "second", "healthy"]);
 }

@@ -18,7 +18,9 @@ fn each_failure_gives_the_period_back() {
     let sandbox = Sandbox::new();
     let job = |words: &[&str]| sandbox.run(&[RETRY, words].concat());
     sandbox.write("text", "");
-    finish(job(&["-v", "a", "sh", "-c", "exit 7"])).exits(7).reports("was given back\nredlock: released");
+    finish(job(&["-v", "a", "sh", "-c", "exit 7"]))
+        .exits(7)
+        .reports("the job is due again\nredlock: released");
     finish(job(&["a", "sh", "-c", "kill -9 $$"])).exits(137);
     finish(job(&["a", "./missing"])).exits(127);
     finish(job(&["a", "./text"])).exits(126);
@@ -69,7 +71,7 @@ fn outage_leaves_the_result_unknown() {
     first
         .finish()
         .exits(7)
-        .reports("it is unknown whether the period of a was given back")
+        .reports("it is unknown whether the period of a was reset")
         .reports(&fleet.server(0).address())
         .reports("`redlock reset`");
 }

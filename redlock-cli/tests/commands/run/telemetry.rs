@@ -109,7 +109,8 @@ fn broken_disk_of_metrics_stops_no_job_in_pid_namespace() {
         );
         finish(wrapped(&["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", &script, "sh"], &run))
     };
-    let ran = after("cat /dev/zero >disk/log 2>/dev/null").exits(0).prints("ran").reports("make room");
+    let ran =
+        after("cat /dev/zero >disk/log 2>/dev/null").exits(0).prints("ran").reports("free up disk space");
     assert_eq!(ran.stderr.lines().count(), 1, "{ran}");
     after("mount -o remount,bind,ro disk").exits(0).prints("ran").reports("metrics were not written");
     after("rm disk/*; mount -o remount,bind,ro disk").exits(78).reports("ReadWritePaths");

@@ -191,10 +191,18 @@ impl LocksBuilder {
         let CommonAccess { login: Login { username, password }, tls, .. } = &self.access;
         let advice = "remove it from the builder, or from the URLs and configurations of the nodes";
         if username.is_some() && used.iter().all(|access| access.login.username != *username) {
-            events::setting_ignored("username", "each node has its own login, or no password", advice);
+            events::setting_ignored(
+                "username",
+                "every node either has its own login or has no password",
+                advice,
+            );
         }
         if password.is_some() && used.iter().all(|access| access.login.password != *password) {
-            events::setting_ignored("password", "each node has its own password, or no user", advice);
+            events::setting_ignored(
+                "password",
+                "every node either has its own password or has no user",
+                advice,
+            );
         }
         if tls.is_some() && used.iter().all(|access| access.tls != *tls) {
             events::setting_ignored("tls", "each node has its own TLS files, or is local", advice);
@@ -208,7 +216,7 @@ impl LocksBuilder {
 fn warn_of_other_prefix(source: &Source, prefix: &str) {
     let reason = match source {
         Source::Url(_) => return,
-        Source::Ready(node) => format!("{} keeps the keys that it was started with", node.address()),
+        Source::Ready(node) => format!("{} keeps the key prefix that it was started with", node.address()),
         Source::Config(config) => {
             let Some(own) = config.key_prefix() else { return };
             if own == prefix {

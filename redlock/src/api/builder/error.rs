@@ -33,11 +33,11 @@ pub enum BuildError {
     Ttl(#[from] InvalidTtl),
     /// The default TTL is longer than the longest one allowed.
     #[error(
-        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; use a TTL of at most {max:?}. A held lock is \
-         renewed, so its TTL need not cover the work: limit that with renew_at_most (run --max-time), or its rate \
-         with once_per (run --once-per). Or raise maxExpiration on every client (max_ttl, --max-ttl, \
-         REDLOCK_MAX_EXPIRATION). Redis and memcached store the value: stop all clients, and run \
-         `redlock init --max-ttl={ttl:?}` first (in Rust: `.init()`, once)"
+        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; use a TTL of at most {max:?}. A held \
+         lock is renewed, so the work can take longer than the TTL. Limit its duration with renew_at_most \
+         (run --max-time), or its frequency with once_per (run --once-per). Or raise maxExpiration on every \
+         client (max_ttl, --max-ttl, REDLOCK_MAX_EXPIRATION). Redis and memcached store the value: stop all \
+         clients, and run `redlock init --max-ttl={ttl:?}` first (in Rust: `.init()`, once)"
     )]
     TtlAboveMax {
         /// The TTL.

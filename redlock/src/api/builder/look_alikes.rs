@@ -12,8 +12,8 @@ impl LocksBuilder {
         problems.sort_unstable();
         problems.dedup();
         for what in problems {
-            let advice = "a client without that character uses other locks, and is not excluded; stop the \
-                          clients that have it, and retype the setting";
+            let advice = "clients with and without that character use different locks, and do not exclude \
+                          each other; stop the clients that have it, and retype the setting";
             let kind =
                 FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) };
             report.add(Finding::new(None, kind));

@@ -56,7 +56,7 @@ impl LocksBuilder {
             if node.scheme() == Some("redis") {
                 let what = "is configured without TLS, although other nodes of the list have it".to_owned();
                 let advice =
-                    format!("give every server TLS, and repeat the scheme: {scheme}://A,{scheme}://B");
+                    format!("enable TLS on every server, and repeat the scheme: {scheme}://A,{scheme}://B");
                 let kind = FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice) };
                 report.add(Finding::new(Some(node.address().into()), kind));
             }
@@ -106,7 +106,7 @@ impl NodeConfig {
 
         Err(format!(
             "it would use database 0, but the first node has database {db}; write a URL for each node: \
-             redis://A/{db},redis://B/{db}, or redis://B/0 if that is meant"
+             redis://A/{db},redis://B/{db}, or redis://B/0 if that is intended"
         ))
     }
 

@@ -26,7 +26,7 @@ impl LocksBuilder {
             let mut result = self.connect(WaitFor::Quorum).await;
             let Some(names) = self.stale_names(&result) else { return result };
 
-            let advice = format!("a host name may be stale, so the start waits for up to {MAX_WAIT:?}");
+            let advice = format!("a host name may be stale, so startup waits for up to {MAX_WAIT:?}");
             events::stale_name(&format!("{names} are the same server"), &advice);
 
             let env = self.environment()?;

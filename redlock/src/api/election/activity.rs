@@ -32,15 +32,15 @@ impl Interruption {
 impl fmt::Display for Interruption {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Panicked(Some(message)) => write!(f, "the work of the leader has panicked: {message}"),
-            Self::Panicked(None) => f.write_str("the work of the leader has panicked"),
+            Self::Panicked(Some(message)) => write!(f, "the leader's work panicked: {message}"),
+            Self::Panicked(None) => f.write_str("the leader's work panicked"),
             Self::Cancelled => f.write_str(
                 "the future of `run` or `keep_running` was dropped; run the election again, \
                  or call `retire` to leave it",
             ),
             Self::Finished => f.write_str(
-                "nobody campaigns, because `run` has ended with `Break`; use `keep_running` for work that can \
-                 fail, or call `retire` to leave the election",
+                "this candidate stopped campaigning, because `run` ended with `Break`; use `keep_running` \
+                 for work that can fail, or call `retire` to leave the election",
             ),
         }
     }

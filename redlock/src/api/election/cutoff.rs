@@ -27,7 +27,7 @@ impl Cutoff {
 
     fn explain(self, term: &Term) -> (String, &'static str) {
         if let LeadershipState::Lost(reason) = term.state() {
-            let advice = "no setting gives time after a loss, so let the next leader clean up";
+            let advice = "there is no time to clean up after a loss, so leave that to the next leader";
             return (format!("the leadership is lost: {reason}"), advice);
         }
         if term.has_stalled() {
@@ -35,17 +35,18 @@ impl Cutoff {
             return ("the work has stalled, and has not returned in time".to_owned(), advice);
         }
         if let Self::Grace(grace) = self {
-            let advice = "set grace to 1.5 times the clean-up, and give shutdown a longer timeout than that";
-            return (format!("the grace of {grace:?} has passed"), advice);
+            let advice =
+                "set grace to 1.5 times the clean-up time, and give shutdown a longer timeout than that";
+            return (format!("the grace period of {grace:?} has passed"), advice);
         }
 
         // A shutdown stops the renewals when its timeout has passed.
         if *term.shutdown.borrow() && term.renewal_error().is_none() {
-            let advice = "give shutdown a longer timeout than the clean-up";
+            let advice = "give shutdown a timeout that is longer than the clean-up takes";
             return ("the validity ran out during a shutdown".to_owned(), advice);
         }
 
-        let advice = "set stop_margin to 1.5 times the clean-up, and ttl to 4 times";
+        let advice = "set stop_margin to 1.5 times the clean-up time, and ttl to 4 times the clean-up time";
         (format!("three quarters of the stop_margin of {:?} have passed", term.stop_margin), advice)
     }
 }

@@ -72,7 +72,7 @@ impl CampaignError {
         match self {
             Self::Acquire(error) => error.public_text(),
             Self::NoFencing => "this program is not set up for elections",
-            Self::Retired => "this program does not stand for election any more",
+            Self::Retired => "this program is no longer a candidate",
         }
     }
 

@@ -169,7 +169,8 @@ impl Election {
         }
         if self.shared.has_overdue_token() {
             return Some(
-                "the work of a lost leadership still runs: its work token was not dropped".to_owned(),
+                "the leadership was lost, but its work is still running: its work token was not dropped"
+                    .to_owned(),
             );
         }
         if self.tokens_stuck_since(self.locks.env().now()).is_some() {

@@ -80,7 +80,7 @@ impl AcquireError {
             Self::NodeSetChanged { .. } => "this program must be restarted before it gets a lock",
             Self::Forked => "this process must reconnect before it gets a lock",
             Self::Random(_) => "no lock can be requested at the moment",
-            Self::ShutDown => "this program takes no locks any more",
+            Self::ShutDown => "this program no longer acquires locks",
             Self::NoDefault => "this program is not set up for locks",
         }
     }

@@ -46,7 +46,7 @@ pub enum GroupsError {
         name: String,
     },
     /// One of the two sets of groups is itself a transition.
-    #[error("these groups are changing already; finish that change first")]
+    #[error("these groups are already being changed; finish that change first")]
     AlreadyChanging,
 }
 

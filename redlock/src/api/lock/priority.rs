@@ -36,7 +36,7 @@ impl Lock {
 
         if self.max_retries.is_some() {
             return Some(IgnoredPriority {
-                reason: "a candidate with a limit of retries has no place of its own in the queue".into(),
+                reason: "a candidate with a retry limit does not get its own place in the queue".into(),
                 advice: "remove acquireMaxRetries, or set no priority",
             });
         }

@@ -20,7 +20,7 @@ pub enum NodeSetError {
     )]
     NotMajority,
     /// The node to be added is already in the list, and the last change did not add it.
-    #[error("{node} is one of the nodes already")]
+    #[error("{node} is already one of the nodes")]
     AlreadyIn {
         /// The node.
         node: String,
@@ -72,8 +72,8 @@ pub enum NodeSetError {
     Unused,
     /// The nodes belong to a node set that is neither the start nor the end of this change.
     #[error(
-        "the nodes have node set {found}, and this change leads from set {from} to set {to}; \
-             give the list of nodes and the number (nodeSet) that clients have now"
+        "the nodes have node set {found}, but this change goes from set {from} to set {to}; give the list \
+             of nodes and the number (nodeSet) that clients have now"
     )]
     OtherSet {
         /// The number of the set in force.
@@ -90,14 +90,12 @@ pub enum NodeSetError {
         number: u64,
     },
     /// The set is not open to its new clients yet, so the old ones cannot be shut out.
-    #[error(
-        "the new node set is not open, or too many of its nodes have forgotten that it is; open it first"
-    )]
+    #[error("the new node set is not open, or too many of its nodes have lost that state; open it first")]
     NotOpen,
     /// Unreachable nodes would continue to serve clients of the old set.
     #[error(
-        "clients of node set {number} must be refused by each of its nodes, and {} cannot be reached: \
-         start each and try again, or declare it gone for good (--gone HOST:PORT)", nodes.join(", ")
+        "every node of node set {number} must be told to refuse that set's clients, but {} cannot be \
+         reached: start each and try again, or declare it permanently gone (--gone HOST:PORT)", nodes.join(", ")
     )]
     StillServing {
         /// The nodes.
@@ -117,7 +115,8 @@ pub enum NodeSetError {
     },
     /// Another change was begun, and no node is open for it yet.
     #[error(
-        "another change plans node set {number}{}; repeat that change, or delete its plan with --abandon",
+        "another change has already planned node set {number}{}; repeat that change, or delete its plan \
+         with --abandon",
         in_parentheses(nodes)
     )]
     OtherPlan {
@@ -128,7 +127,8 @@ pub enum NodeSetError {
     },
     /// Another change has opened a set with this number.
     #[error(
-        "another change has opened node set {number}{}; finish that change if it is still open, and begin this one with its list",
+        "another change has opened node set {number}{}; finish that change if it is still open, then start \
+         this one from the resulting node list",
         in_parentheses(nodes)
     )]
     OtherChange {
@@ -151,7 +151,8 @@ pub enum NodeSetError {
     },
     /// Two addresses lead to one server.
     #[error(
-        "{second} is the same server as {first}; name a member as the list does, and add only other servers"
+        "{second} is the same server as {first}; refer to a member by its address in the node list, and \
+         only add servers that are not members yet"
     )]
     SameServer {
         /// One address.
@@ -161,7 +162,7 @@ pub enum NodeSetError {
     },
     /// The change cannot be abandoned, because clients may have its list.
     #[error(
-        "node set {number} is open, so clients may use it; finish that change, and undo it with the next one"
+        "node set {number} is open, so clients may use it; finish that change, then undo it with another change"
     )]
     AlreadyOpen {
         /// The number of the new set.
@@ -224,7 +225,7 @@ fn list(nodes: &[NodeError]) -> String {
             .to_owned(),
         nodes => {
             let errors: Vec<_> = nodes.iter().map(ToString::to_string).collect();
-            format!("{}; bring each back, if need be as an empty server at its address", errors.join("; "))
+            format!("{}; bring each back, if necessary as an empty server at its address", errors.join("; "))
         }
     }
 }

@@ -57,10 +57,13 @@ impl Access {
             format!("if this port has TLS, write {scheme}:// or set caFile")
         } else if is_ensemble(scheme) {
             format!(
-                "if this is a member of the ensemble, name all in one URL, without spaces: {scheme}://A,B,C"
+                "if this is a member of the ensemble, list all members in one URL, without spaces: \
+                 {scheme}://A,B,C"
             )
         } else {
-            format!("if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B")
+            format!(
+                "if this is not a plain Redis server, repeat the scheme for each node: {scheme}://A,{scheme}://B"
+            )
         };
 
         failure.detail += &format!(" (no password was sent; {advice})");

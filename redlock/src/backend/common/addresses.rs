@@ -185,11 +185,10 @@ fn unchecked(address: &Endpoint, replies: usize) -> FindingKind {
     FindingKind::Other {
         severity: Severity::Unknown,
         what: format!(
-            "{address} has identified its store on {replies} of {CONNECTIONS} connections, so it may also lead to another"
+            "{address} identified its store on only {replies} of {CONNECTIONS} connections, so there may be \
+             several stores behind it"
         ),
-        advice: Some(
-            "check its load, its limit of connections and any load balancer, and try again".to_owned(),
-        ),
+        advice: Some("check its load, its connection limit and any load balancer, and try again".to_owned()),
     }
 }
 
@@ -197,7 +196,7 @@ fn shared_address(wording: &Wording, address: &Endpoint) -> FindingKind {
     let stores = wording.stores;
     error(
         format!("connections to {address} lead to different {stores}, which can each grant the same lock"),
-        "name each server by its own address, and not by a load balancer or a host name of several servers",
+        "use each server's own address, not a load balancer or a host name that several servers share",
     )
 }
 

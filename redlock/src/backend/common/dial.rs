@@ -217,7 +217,7 @@ impl Dialer {
         };
         let connecting =
             async { tokio::net::UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
-        self.step("the connect to the socket", connecting).await
+        self.step("the connection to the socket", connecting).await
     }
 }
 

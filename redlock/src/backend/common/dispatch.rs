@@ -119,7 +119,7 @@ impl Dispatch {
         let mut queues = lock(&self.queues);
         if queues.waiting >= MAX_WAITING_REQUESTS {
             let detail =
-                format!("{MAX_WAITING_REQUESTS} requests are waiting for this node's replies already");
+                format!("{MAX_WAITING_REQUESTS} requests are already waiting for this node's replies");
             return Err(NodeError::not_applied(&self.node, NodeErrorKind::Overloaded, detail));
         }
 

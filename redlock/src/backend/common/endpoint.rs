@@ -94,7 +94,7 @@ fn split_ipv6_host(text: &str) -> Result<(String, &str), &'static str> {
         return Ok((host.to_string(), ""));
     }
 
-    let port = rest.strip_prefix(':').ok_or("something follows the bracket")?;
+    let port = rest.strip_prefix(':').ok_or("unexpected text after the bracket")?;
     Ok((host.to_string(), port))
 }
 

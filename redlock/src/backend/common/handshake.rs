@@ -22,11 +22,13 @@ const MEANINGS: &[(&[&str], &str)] = &[
     (
         // `BadSignature` comes from an authority with the name of a trusted one.
         &["UnknownIssuer", "BadSignature"],
-        "an authority that is not trusted here has issued the server's certificate; name that authority's file (caFile, REDLOCK_CA_FILE)",
+        "the server's certificate was issued by an authority that is not trusted here; configure that \
+         authority's certificate (caFile, REDLOCK_CA_FILE)",
     ),
     (
         &["CaUsedAsEndEntity"],
-        "the server shows a self-signed certificate, or that of an authority; add it to caFile, or issue one for the server",
+        "the server presented a self-signed certificate or a CA certificate; add it to caFile, or \
+         issue one for the server",
     ),
     (&["UnsupportedCertVersion"], "a certificate has X.509 version 1; issue it again as version 3"),
     (&["NotValidYet", "not valid yet"], "the server's certificate is not valid yet; compare the clocks"),

@@ -133,7 +133,7 @@ impl Tls {
 
 pub(crate) fn server_name(host: &str) -> Result<ServerName<'static>, TlsProblem> {
     ServerName::try_from(host.to_owned())
-        .map_err(|_| unusable("the host is neither an IP address nor a name that a certificate could have"))
+        .map_err(|_| unusable("the host is neither an IP address nor a valid name for a certificate"))
 }
 
 pub(crate) async fn handshake(

@@ -51,7 +51,7 @@ pub(crate) fn quotation_marks(text: &str) -> Option<String> {
         return None;
     }
 
-    Some("it has a quotation mark around it, which only a shell takes away: leave it out".to_owned())
+    Some("it includes a quotation mark, which only a shell would strip; remove it".to_owned())
 }
 
 /// Whether a URL with this scheme names all members of an ensemble.
@@ -73,7 +73,7 @@ pub(crate) fn torn_ensemble(earlier: &[&str], item: &str) -> Option<String> {
         return None;
     }
 
-    Some(format!("it is no host:port; {}", ensemble(scheme)))
+    Some(format!("expected host:port; {}", ensemble(scheme)))
 }
 
 /// Whether the address B in `etcd://A, B` is a member. Otherwise it is a Redis node.
@@ -87,7 +87,8 @@ pub(crate) fn is_next_member(url: &str, address: &str) -> Result<bool, String> {
         Some(2181 | 2379) => Ok(true),
         Some(own) if port(members) == Some(own) => Ok(true),
         _ => Err(format!(
-            "an address after a comma and a space can be a member or a Redis; {}, and a Redis needs redis://",
+            "an address after a comma and a space could be either an ensemble member or a Redis server; {}, \
+             and a Redis server needs redis://",
             ensemble(scheme)
         )),
     }
@@ -107,7 +108,7 @@ fn foreign_scheme(scheme: &str) -> Option<String> {
         "memcache" => "memcached://A,memcached://B,memcached://C",
         _ => return None,
     };
-    Some(format!("its scheme is that of another library; write {spelling}"))
+    Some(format!("its scheme belongs to another library; write {spelling}"))
 }
 
 /// Names a common mistake in a URL that could not be read. The text repeats no part of the URL, which may
@@ -144,8 +145,8 @@ pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
     let (login, _) = rest.rsplit_once('@')?;
     let mark = login.chars().find(|c| matches!(c, '#' | '?' | '/' | '@'))?;
     Some(format!(
-        "its user or password has the character {mark:?}, which means something else in a URL: write %{:02X} for it, or give the \
-         password by itself",
+        "its user or password has the character {mark:?}, which means something else in a URL: write \
+         %{:02X} for it, or give the password separately",
         u32::from(mark)
     ))
 }
@@ -160,8 +161,8 @@ mod tests {
             ("redis://:pa#ss@h", "write %23 for it"),
             ("redis://u:pa/ss@h:1/2", "write %2F for it"),
             ("redis://u:p@ss@h", "write %40 for it"),
-            ("\"redis://h", "quotation mark around it"),
-            ("redis://h'", "quotation mark around it"),
+            ("\"redis://h", "includes a quotation mark"),
+            ("redis://h'", "includes a quotation mark"),
             ("redis://\u{201c}h", "U+201C only looks like the quotation mark \""),
             ("redis://h\u{200b}", "U+200B only looks like nothing"),
         ] {

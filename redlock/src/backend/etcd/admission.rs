@@ -189,7 +189,7 @@ impl Admission {
     }
 
     fn changed_cluster(&self, index: usize) -> Failure {
-        let detail = format!("{} has changed its cluster during the request", self.endpoints[index]);
+        let detail = format!("{} switched to another cluster during the request", self.endpoints[index]);
         Failure::unreachable(NodeErrorKind::NotReady, detail)
     }
 

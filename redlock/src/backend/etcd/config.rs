@@ -184,13 +184,13 @@ pub enum EtcdConfigError {
         number: usize,
     },
     /// An endpoint is listed twice.
-    #[error("endpoint {number} was given before; expected each member once")]
+    #[error("endpoint {number} is a duplicate; list each member once")]
     Duplicate {
         /// Which one, from 1.
         number: usize,
     },
     /// A user without a password, or the other way round.
-    #[error("user and password belong together; give both, or none")]
+    #[error("user and password must be set together; give both or neither")]
     LoginIncomplete,
     /// The prefix is longer than [`EtcdConfig::MAX_PREFIX`].
     #[error("the prefix has {len} bytes; at most {} are allowed", EtcdConfig::MAX_PREFIX)]
@@ -199,7 +199,7 @@ pub enum EtcdConfigError {
         len: usize,
     },
     /// The connect timeout is zero.
-    #[error("a connect timeout of zero lets no connection succeed; give at least some milliseconds")]
+    #[error("the connect timeout is zero, so no connection could succeed; set at least a few milliseconds")]
     ZeroConnectTimeout,
     /// TLS was requested, but this build does not support it.
     #[error(

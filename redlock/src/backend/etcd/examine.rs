@@ -95,7 +95,7 @@ impl EtcdState {
                 reason: "this etcd shows its status to the root role only; locks do not need it".to_owned(),
             },
         };
-        let durability = "a majority of the members has a lock on disk before it is granted";
+        let durability = "a majority of the members writes each lock to disk before it is granted";
         let mut findings = vec![version, other(Severity::Good, durability.to_owned(), None)];
 
         let members = self.check_members(until, is_start, &mut findings);
@@ -301,7 +301,7 @@ fn member_count_finding(members: usize, given: usize) -> FindingKind {
     let advice = if members == 1 {
         Some("no lock can be acquired while it is down; run three or five members")
     } else if members.is_multiple_of(2) {
-        Some("an odd number survives as many failures with one member less")
+        Some("use an odd number: one member fewer tolerates just as many failures")
     } else if given < members {
         Some("name all members, so that clients can fail over")
     } else {

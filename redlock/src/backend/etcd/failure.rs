@@ -152,7 +152,7 @@ fn of_server(message: &str) -> Failure {
         return refusal(
             Denied,
             message,
-            "grant the user's role readwrite on the prefixes of EtcdNode's documentation",
+            "grant the user's role readwrite on the prefixes listed in EtcdNode's documentation",
         );
     }
     if contains_any(message, &["user name is empty", "user name not found"]) {

@@ -32,8 +32,8 @@ pub(super) fn link(path: &Path) -> Failure {
 /// A user's symbolic link on the path to the directory.
 pub(super) fn foreign_link(path: &Path, user: u32) -> Failure {
     let detail = format!(
-        "{} leads through a symbolic link of user {user} to a folder of another owner, so root does not use it; \
-         run this as that user, or give the real path",
+        "{} leads through a symbolic link of user {user} to a folder that someone else owns, so root will \
+         not use it; run this as that user, or give the real path",
         path.display()
     );
     Failure::new(NodeErrorKind::Denied, detail)
@@ -74,14 +74,14 @@ fn classify(errno: Errno) -> (NodeErrorKind, &'static str) {
              chmod 2770 before its first use; `redlock doctor` names files that need another owner",
         ),
         Errno::NOSPC | Errno::DQUOT => {
-            (NodeErrorKind::ReadOnly, "; make room there, but keep the files of locks: they may be held")
+            (NodeErrorKind::ReadOnly, "; free up disk space, but keep the lock files: they may be held")
         }
         Errno::ROFS => (NodeErrorKind::ReadOnly, "; it must be writable"),
         Errno::MFILE | Errno::NFILE | Errno::NOMEM => {
             (NodeErrorKind::Overloaded, "; the process or the machine has too many open files (ulimit -n)")
         }
         Errno::NOTDIR | Errno::LOOP | Errno::NAMETOOLONG | Errno::ISDIR => {
-            (NodeErrorKind::Unsupported, "; expected a directory for locks alone")
+            (NodeErrorKind::Unsupported, "; expected a directory that is used only for locks")
         }
         Errno::NOENT => (NodeErrorKind::Unreachable, "; it was removed while it was in use"),
         _ => (NodeErrorKind::Unreachable, ""),

@@ -97,7 +97,9 @@ impl FileSystem {
         if let Some(why) = cleared_at_logout(path, user, has_logind) {
             return FindingKind::Other {
                 severity: Severity::Warning,
-                what: format!("its locks are removed when user {user} logs out, whoever holds them ({why})"),
+                what: format!(
+                    "its locks are removed when user {user} logs out, even if they are held ({why})"
+                ),
                 advice: Some("choose a directory below /run/lock or /var/lib".to_owned()),
             };
         }
@@ -127,7 +129,7 @@ fn cleared_at_logout(path: &Path, user: u32, has_logind: bool) -> Option<&'stati
         return Some("RemoveIPC=yes in logind.conf, the default");
     }
     if path.starts_with("/run/user") {
-        return Some("it belongs to the login");
+        return Some("it belongs to the login session");
     }
     None
 }

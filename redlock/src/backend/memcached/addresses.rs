@@ -14,10 +14,8 @@ use crate::compact::join_all;
 use crate::node::FindingKind;
 use crate::protocol::safety::addresses::StoreIdentity;
 
-const WORDING: Wording = Wording {
-    stores: "memcached servers",
-    remedy: "name each server by its own address, and not by a load balancer",
-};
+const WORDING: Wording =
+    Wording { stores: "memcached servers", remedy: "use each server's own address, not a load balancer" };
 
 impl StoreIdentity for ServerId {
     fn is_same_store(&self, other: &Self) -> bool {

@@ -305,7 +305,7 @@ impl Decoder {
             }
             "STAT" => {
                 if self.stats.len() >= MAX_STATS_LINES {
-                    return Err(ProtocolError("its statistics have no end"));
+                    return Err(ProtocolError("its statistics are not terminated"));
                 }
                 let (name, value) = rest.split_once(' ').unwrap_or((rest, ""));
                 self.stats.push((name.to_owned(), value.to_owned()));

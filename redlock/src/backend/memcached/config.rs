@@ -258,7 +258,8 @@ pub enum MemcachedConfigError {
     ZeroConnectTimeout,
     /// The user or password is not valid for memcached.
     #[error(
-        "the {part} is empty, or has a character that memcached's file of users cannot have (a blank or a control character, and in the user a colon)"
+        "the {part} is empty, or has a character that memcached's authentication file does not allow (a \
+         space, a control character, or a colon in the user name)"
     )]
     Login {
         /// `user` or `password`.

@@ -106,14 +106,14 @@ fn check_eviction_settings(settings: &Stats, findings: &mut Vec<FindingKind>) {
             findings.push(FindingKind::NeverEvicts);
             if field(settings, "slab_reassign") == Some("yes") {
                 findings.push(note(
-                    "moves memory between sizes of items (slab_reassign yes), and may drop items for that when it is full",
+                    "moves memory between item sizes (slab_reassign yes), and may drop items to do so when it is full",
                     "start it with -o no_slab_reassign, or give it far more memory than it uses",
                 ));
             }
         }
         Some(_) => findings.push(warning(
             "evicts items when its memory is full, locks among them",
-            "start it with -M, which refuses new items instead, and use it for locks alone",
+            "start it with -M, which refuses new items instead, and use it only for locks",
         )),
         None => findings.push(FindingKind::Unreadable {
             what: vec!["evictions".to_owned()],
@@ -127,7 +127,7 @@ fn check_data_loss(stats: &Stats, settings: &Stats, is_guarded: bool, findings: 
     if field(settings, "proxy_enabled") == Some("yes") {
         findings.push(warning(
             "is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it",
-            "name those servers instead",
+            "connect to those servers directly",
         ));
     }
 
@@ -174,7 +174,8 @@ fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Ve
     }
 
     if field(settings, "auth_enabled_ascii") == Some("no") && !is_this_machine(host) {
-        findings.push(warning("requires no login", "start it with -Y and a file of users, and log in"));
+        findings
+            .push(warning("requires no login", "start it with -Y and an authentication file, and log in"));
     }
 }
 

@@ -27,8 +27,9 @@ pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
 
     let detail = format!("the server closed the connection before it answered anything ({why})");
     Failure::new(NodeErrorKind::Unreachable, detail).with_tls_question(
-        "is it restarting, or a proxy that has no server or, like twemproxy, lacks commands? Otherwise, is it \
-         memcached 1.6 or later (memcached://, or memcacheds:// for TLS), and do both sides agree on TLS?",
+        "is it restarting, or is it a proxy with no backend or with missing commands (such as twemproxy)? \
+         Otherwise, is it memcached 1.6 or later (memcached://, or memcacheds:// for TLS), and do both \
+         sides agree on TLS?",
     )
 }
 

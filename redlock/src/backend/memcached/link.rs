@@ -211,8 +211,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     let ServerInfo { process, version, quirks, shown } = validate_server(stats, settings)?;
     if shard.config.is_guarded() && field(settings, "proxy_enabled") == Some("yes") {
         let detail = "this is memcached's built-in proxy, which hides restarts of the servers behind it; \
-             name those servers instead, or do without the restart guard where a lost lock does no \
-             harm";
+             connect to those servers directly, or turn the restart guard off if a lost lock does no harm";
         return Err(Failure::new(NodeErrorKind::Unsupported, detail).into());
     }
 
@@ -269,7 +268,7 @@ fn update_clock(
             return Err(End::NewProcess(process));
         }
         let detail =
-            format!("it took {round_trip:.1?} to report its time, which must be known to half a second");
+            format!("it took {round_trip:.1?} to report its time, which must be accurate to half a second");
         return Err(Failure::new(NodeErrorKind::Unreachable, detail).into());
     }
 
@@ -299,14 +298,15 @@ struct ServerInfo {
 /// Checks that the server can be a node.
 fn validate_server(stats: &[(String, String)], settings: &[(String, String)]) -> Result<ServerInfo, Failure> {
     let unsupported = |detail: &str| Err(Failure::new(NodeErrorKind::Unsupported, detail));
-    let version = field(stats, "version").ok_or_else(|| protocol_error("it states no version"))?;
+    let version = field(stats, "version").ok_or_else(|| protocol_error("it does not report its version"))?;
     let Some(numbers) = version::numbers(version).filter(|&numbers| numbers >= (1, 6, 0)) else {
         let version: String = version.chars().take(40).collect();
         return unsupported(&format!("the server is version {version:?}; memcached 1.6 or later is needed"));
     };
 
-    let required =
-        |name| number(stats, name).ok_or_else(|| protocol_error("it states no pid, time or uptime"));
+    let required = |name| {
+        number(stats, name).ok_or_else(|| protocol_error("it does not report its pid, time or uptime"))
+    };
     let pid = required("pid")?;
     let shown = required("time")?;
     let uptime = required("uptime")?;

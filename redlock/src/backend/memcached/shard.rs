@@ -174,7 +174,8 @@ impl Shard {
     /// The server's memory is full: it changes nothing.
     pub(super) fn full(&self, effect: Effect) -> NodeError {
         let detail =
-            "the server has no memory left for another item, and evicts none; give it more (-m)".to_owned();
+            "the server has no memory left for another item, and eviction is off; give it more memory (-m)"
+                .to_owned();
         NodeError::new(&self.node, NodeErrorKind::ReadOnly, effect, detail)
     }
 

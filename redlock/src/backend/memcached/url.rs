@@ -18,7 +18,7 @@ pub(super) fn parse(text: &str) -> Result<MemcachedConfig, MemcachedConfigError>
 
     let server = Endpoint::parse(url.endpoints, MemcachedConfig::DEFAULT_PORT).map_err(bad)?;
     if !matches!(url.path, "" | "/") || url.trailing.is_some() {
-        return Err(bad("something follows the host and the port"));
+        return Err(bad("unexpected text after the host and port"));
     }
 
     let (user, password) = url.login.unwrap_or_default();
@@ -33,7 +33,7 @@ fn parse_login(user: &str, password: &str) -> Result<Login, &'static str> {
         return Ok(Login::default());
     }
     if user.is_empty() || password.is_empty() {
-        return Err("a user needs a password, and a password a user");
+        return Err("user and password must be given together");
     }
 
     match (decode(user), decode(password)) {

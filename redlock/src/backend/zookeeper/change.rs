@@ -458,8 +458,8 @@ pub(super) fn too_many_conflicts(shared: &ZooKeeperState) -> NodeError {
 
 pub(super) fn wrong_type(shared: &ZooKeeperState, paths: &NamePaths) -> NodeError {
     let detail = format!(
-        "{} holds something that no lock has written, such as a name of another prefix; set another prefix, give the lock \
-         another name, or remove it",
+        "{} contains data that this lock did not write, such as a lock with another prefix; set another \
+         prefix, give the lock another name, or remove it",
         paths.lock
     );
     shared.error(NodeErrorKind::WrongType, detail)

@@ -55,5 +55,5 @@ pub(super) async fn check_folders(shared: &ZooKeeperState, client: &Client) -> R
 }
 
 fn explain(path: &str) -> String {
-    format!("{path} is the place of another prefix's lock; set another prefix, or give the lock another name")
+    format!("{path} is used by another prefix's lock; set another prefix, or give the lock another name")
 }

@@ -54,7 +54,7 @@ pub enum ZooKeeperConfigError {
         reason: &'static str,
     },
     /// The URL contains an unsupported component.
-    #[error("the URL has a {part}, which has no meaning here")]
+    #[error("the URL has a {part}, which is not supported")]
     Trailing {
         /// Which part.
         part: &'static str,

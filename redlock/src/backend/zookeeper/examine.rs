@@ -106,7 +106,7 @@ fn check_security(shared: &ZooKeeperState, findings: &mut Vec<FindingKind>) {
     if !shared.config.access.login.is_set() && !is_local {
         findings.push(FindingKind::Other {
             severity: Severity::Warning,
-            what: "anybody who reaches it may change the locks".into(),
+            what: "anybody who can connect to it can change the locks".into(),
             advice: Some("give a user and a password: the znodes then belong to that user alone".into()),
         });
     }

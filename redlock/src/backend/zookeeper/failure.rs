@@ -14,8 +14,8 @@ impl From<Error> for Failure {
             Error::NoAuth => (
                 Kind::Denied,
                 Effect::None,
-                "the server denies it: the znodes below the prefix belong to another user; give the user \
-                 and password that created them, or another prefix",
+                "the server denied access: the znodes below the prefix belong to another user; give the \
+                 user and password that created them, or another prefix",
             ),
             Error::AuthFailed => (
                 Kind::Denied,
@@ -25,10 +25,10 @@ impl From<Error> for Failure {
             Error::InvalidAcl => (
                 Kind::Denied,
                 Effect::None,
-                "the server takes no ACL for this user; it must allow the scheme `digest`",
+                "the server does not accept an ACL for this user; it must allow the scheme `digest`",
             ),
             Error::NotReadOnly => {
-                (Kind::ReadOnly, Effect::None, "the server is cut off from its leader and only reads")
+                (Kind::ReadOnly, Effect::None, "the server is cut off from its leader and is read-only")
             }
             Error::QuotaExceeded => {
                 (Kind::ReadOnly, Effect::None, "the quota of the path is used up; raise it")
@@ -46,7 +46,7 @@ impl From<Error> for Failure {
             Error::SessionExpired => (Kind::Disconnected, Effect::Unknown, "the session has ended"),
             Error::ClientClosed => (Kind::Disconnected, Effect::Unknown, "the session was closed"),
             Error::ConnectionLoss | Error::Custom(_) => {
-                (Kind::Disconnected, Effect::Unknown, "the connection broke while the reply was awaited")
+                (Kind::Disconnected, Effect::Unknown, "the connection broke before the reply arrived")
             }
             error => {
                 let detail = format!("unexpected reply: {error}");

@@ -187,11 +187,11 @@ async fn until_disconnected(session: &Session) -> End {
     };
 
     let reason = match state {
-        SessionState::Expired => "the session has ended: it was without a connection for too long",
+        SessionState::Expired => "the session has ended: it was disconnected for too long",
         SessionState::AuthFailed => "the server refuses the credentials",
         SessionState::Closed => "the session was closed",
         _ => {
-            let reason = "the connection broke; another member is tried";
+            let reason = "the connection broke; trying another member";
             return End::Broken(Failure::new(NodeErrorKind::Unreachable, reason));
         }
     };

@@ -122,7 +122,7 @@ async fn until_cut_off(
         sleep(env, REPLY_GRACE).await;
         if is_granted && !has_ended() {
             let detail = format!(
-                "the member {} seems cut off from its ensemble; another one is tried",
+                "the member {} seems cut off from its ensemble; trying another one",
                 session.target.member
             );
             return Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent);

@@ -18,7 +18,7 @@ use crate::node::NodeErrorKind;
 /// library takes for granted. Sets the default provider of the process if there is none.
 pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKeeperConfigError> {
     if let Some(index) = members.iter().position(|member| ServerName::try_from(&*member.host).is_err()) {
-        let reason = "no certificate can be made out for such a host";
+        let reason = "the host is not a valid name for a certificate";
         return Err(ZooKeeperConfigError::Member { position: index + 1, reason });
     }
 

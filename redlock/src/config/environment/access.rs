@@ -52,7 +52,7 @@ pub(super) fn set_username(
         return events::setting_ignored(
             USERNAME,
             "it needs a password, and URLs without a login",
-            "correct them, or unset it",
+            "correct those settings, or unset the variable",
         );
     }
     for server in config.nodes.iter_mut().filter_map(NodeConfig::access_mut) {

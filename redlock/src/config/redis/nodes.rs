@@ -15,8 +15,8 @@ pub(super) const ADDRESS_EXPECTED: &str =
 /// `common` contains the settings that the table has for all Redis nodes.
 pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeConfig>, ConfigError> {
     let Some(entry) = table.get("nodes") else {
-        let problem = "there are no nodes; expected nodes = [\"redis://host:port\", ...], five of them tolerate \
-                       two failures";
+        let problem = "there are no nodes; expected nodes = [\"redis://host:port\", ...] (five nodes \
+                       tolerate two failures)";
         return Err(table.error(ConfigErrorKind::Incomplete, problem).at_key("nodes"));
     };
     let texts = entry.texts()?;
@@ -65,7 +65,8 @@ pub(in crate::config) fn parse<'a>(
         if let Some(earlier) = nodes.iter().position(|earlier| earlier.address() == address) {
             let first = earlier + 1;
             let second = index + 1;
-            let problem = format!("nodes {first} and {second} are both {address}; one server has one vote");
+            let problem =
+                format!("nodes {first} and {second} are both {address}; list each server only once");
             return Err(InvalidNodes { kind: ConfigErrorKind::DuplicateNodes, index, problem });
         }
 

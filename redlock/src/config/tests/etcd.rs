@@ -38,7 +38,7 @@ fn errors_name_key_and_line_but_no_password() {
             "addrs = []",
             "etc.toml:2: [lock.etcd] addrs: there is no endpoint; expected at least one host[:port]",
         ),
-        ("addrs = ['a',\n'A:2379']", "etc.toml:3: [lock.etcd] addrs: endpoint 2 was given before"),
+        ("addrs = ['a',\n'A:2379']", "etc.toml:3: [lock.etcd] addrs: endpoint 2 is a duplicate"),
         ("addrs = ['http://a']", "etc.toml:2: [lock.etcd] addrs: endpoint 1 is invalid"),
         ("username = 'u'", "etc.toml:2: [lock.etcd] username: username is set but password is not"),
         ("password = 'hunter2'", "etc.toml:2: [lock.etcd] password: password is set but username is not"),

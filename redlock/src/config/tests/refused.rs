@@ -48,14 +48,14 @@ fn a_setting_out_of_range_is_refused() {
         ("nodeTimeout = 0", "it must be at least 1ms"),
         ("nodeTimeout = '999us'", "it must be at least 1ms"),
         ("acquireInterval = '0s'", "it must be at least 1ms"),
-        ("acquireTimeout = '0s'", "it must be at least 1ms; without the key there is no limit"),
-        ("renewLimit = '0s'", "it must be at least 1ms; without the key there is no limit"),
+        ("acquireTimeout = '0s'", "it must be at least 1ms; omit the key for no limit"),
+        ("renewLimit = '0s'", "it must be at least 1ms; omit the key for no limit"),
         ("fencingRetention = 0", "it must be at least 1ms"),
         ("driftFactor = 0.51", "a drift factor of 0.51 is out of range; it must be between 0 and 0.5"),
         ("driftFactor = -1", "a drift factor of -1 is out of range; it must be between 0 and 0.5"),
         ("driftFactor = nan", "a drift factor of NaN is out of range; it must be between 0 and 0.5"),
         ("acquireMaxRetries = 4294967296", "expected at most 4294967295, or 0 for no limit"),
-        ("acquireMaxRetries = 99999999999999999999", "expected an integer of 64 bits"),
+        ("acquireMaxRetries = 99999999999999999999", "expected a 64-bit integer"),
         ("handoff = -1", "expected 0 to 256, 0 for none"),
         ("handoff = 257", "expected 0 to 256, 0 for none"),
         ("handoff = 4294967297", "expected 0 to 256, 0 for none"),
@@ -156,8 +156,8 @@ fn control_characters_in_a_key_are_escaped() {
 fn unknown_backend_lists_the_known_ones() {
     let known = unknown::tables();
     for (name, hint) in [
-        ("paper", format!("known are {known}")),
-        ("reddis", format!("did you mean [lock.redis]? Known are {known}")),
+        ("paper", format!("expected one of {known}")),
+        ("reddis", format!("did you mean [lock.redis]? Expected one of {known}")),
     ] {
         let shown = format!("etc.toml:3: [lock] {name}: there is no such table; {hint}");
         check(&format!("[lock.redis]\n\n[lock.{name}]"), ConfigErrorKind::UnknownBackend, &shown);
@@ -170,7 +170,7 @@ fn without_a_table_nothing_is_configured() {
     let message = format!("etc.toml: there is no table [lock]; expected one of {known}");
     check("", ConfigErrorKind::NoBackend, &message);
     check("[log]\nlevel = 1", ConfigErrorKind::NoBackend, &message);
-    let message = format!("etc.toml: [lock]: there is no table of a backend; expected one of {known}");
+    let message = format!("etc.toml: [lock]: there is no backend table; expected one of {known}");
     check("[lock]", ConfigErrorKind::NoBackend, &message);
 }
 
@@ -195,7 +195,7 @@ fn several_tables_need_a_default_that_exists() {
     check(
         &format!("lock.default = 'paper'\n{two}"),
         ConfigErrorKind::InvalidValue,
-        "etc.toml:1: [lock] default = \"paper\": there is no such table; known are [lock.redlock], [lock.redis], \
+        "etc.toml:1: [lock] default = \"paper\": there is no such table; expected one of [lock.redlock], [lock.redis], \
          [lock.memcache], [lock.etcd], [lock.zookeeper], [lock.file], [lock.memory]",
     );
 }
@@ -273,12 +273,12 @@ fn the_same_node_twice_is_refused_with_both_positions() {
     check(
         "[lock.redlock]\nnodes = [\n'redis://u:p@Redis-1:6379/0',\n'redis://b',\n'redis-1']",
         ConfigErrorKind::DuplicateNodes,
-        "etc.toml:5: [lock.redlock] nodes: nodes 1 and 3 are both redis-1:6379; one server has one vote",
+        "etc.toml:5: [lock.redlock] nodes: nodes 1 and 3 are both redis-1:6379; list each server only once",
     );
     check(
         "[lock.redlock]\ndb = 2\nnodes = ['a', 'redis://a/2']",
         ConfigErrorKind::DuplicateNodes,
-        "etc.toml:3: [lock.redlock] nodes: nodes 1 and 2 are both a:6379/2; one server has one vote",
+        "etc.toml:3: [lock.redlock] nodes: nodes 1 and 2 are both a:6379/2; list each server only once",
     );
 }
 
@@ -415,7 +415,7 @@ fn an_environment_that_contradicts_itself_or_is_empty_is_refused() {
             None,
             Some("redis://u:p@a redis://A:6379"),
             ConfigErrorKind::DuplicateNodes,
-            "REDLOCK_NODES: nodes 1 and 2 are both a:6379; one server has one vote",
+            "REDLOCK_NODES: nodes 1 and 2 are both a:6379; list each server only once",
         ),
     ] {
         let lookup = |name: &str| match name {

@@ -103,7 +103,7 @@ impl Driver {
                 request = next;
             }
 
-            let detail = format!("its list has not ended after {MAX_PAGES} pages");
+            let detail = format!("its listing was still incomplete after {MAX_PAGES} pages");
             Err(NodeError::not_applied(address, NodeErrorKind::Protocol, detail))
         })
     }

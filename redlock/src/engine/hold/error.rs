@@ -34,7 +34,7 @@ debug_as_message!(ExtendError);
 #[non_exhaustive]
 pub enum ReleaseError {
     /// The lock was lost before the release. Recent work under it may have overlapped with another holder.
-    #[error("{name} was not held any more when it was released{}", reason_suffix(*reason))]
+    #[error("{name} was no longer held when it was released{}", reason_suffix(*reason))]
     NotHeld {
         /// The lock.
         name: LockName,
@@ -43,7 +43,7 @@ pub enum ReleaseError {
     },
     /// Too few nodes replied, so it is not certain that the lock was held to the end.
     #[error(
-        "the release of {name} is not confirmed by a quorum yet; it goes on in the background ({})",
+        "the release of {name} is not confirmed by a quorum yet; it continues in the background ({})",
         Nodes(nodes)
     )]
     Unconfirmed {

@@ -53,7 +53,7 @@ pub enum PeriodError {
     /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may or may not
     /// have ended.
     #[error(
-        "it is unknown whether the period of {name} was given back: no quorum has confirmed it ({})",
+        "it is unknown whether the period of {name} was reset: no quorum has confirmed it ({})",
         Nodes(nodes)
     )]
     Unconfirmed {

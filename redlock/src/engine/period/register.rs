@@ -262,7 +262,7 @@ impl Register {
 
         match written {
             Some(written) if written == stored => "stored".to_owned(),
-            Some(_) => "keeps another record".to_owned(),
+            Some(_) => "has a different record".to_owned(),
             None if remaining.is_zero() => "due".to_owned(),
             None => format!("due in {:?}", rounded(remaining)),
         }

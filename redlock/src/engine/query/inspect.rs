@@ -318,8 +318,9 @@ fn may_hold_in_another_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
 }
 
 fn of_another_set(node: &NodeView) -> NodeError {
-    let detail = "it has the key of an owner that may hold the lock with one node more or less, as during a change of \
-                  the node set; ask with the other list of nodes, or when the change is finished";
+    let detail = "it has a key whose owner may hold the lock under a list with one node more or less, as \
+                  happens during a change of the node set; try again with the other list of nodes, or when \
+                  the change is finished";
     NodeError::not_applied(&node.address, NodeErrorKind::NotReady, detail)
 }
 

@@ -36,10 +36,7 @@ fn new_fleet_proves_nothing_while_old_locks_may_be_valid() {
     move_addresses(&fleet);
 
     assert_eq!(fleet.run(fleet.locks.look(NAME)).unwrap().occupancy(), Occupancy::Unknown);
-    assert_fails(
-        &fleet.run(fleet.locks.lock(NAME).retries(0).acquire()),
-        "leads to another fleet than before",
-    );
+    assert_fails(&fleet.run(fleet.locks.lock(NAME).retries(0).acquire()), "now leads to a different fleet");
     assert!(matches!(fleet.vote(0), Err(Rejection::NewFleet(_))));
 }
 

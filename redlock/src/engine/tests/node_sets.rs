@@ -155,7 +155,10 @@ fn other_plan_on_one_node_stops_a_change_before_its_first_write() {
     planned.plan = Some((1, Members::of(["other"])));
     fleet.set_roster(2, &planned.to_string());
 
-    assert_fails(&fleet.run(removal_of_first(&fleet).open()), "another change plans node set 1");
+    assert_fails(
+        &fleet.run(removal_of_first(&fleet).open()),
+        "another change has already planned node set 1",
+    );
     assert_eq!(fleet.count(0, Call::SwapRoster), 0);
 }
 

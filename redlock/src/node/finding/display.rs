@@ -33,10 +33,10 @@ impl fmt::Display for FindingKind {
             }
             Self::Unreachable { error } | Self::Unusable { error } => f.write_str(&error.message()),
             Self::HasReplicas { count: 1 } => {
-                f.write_str("has a replica, which does not know the last locks when it is promoted")
+                f.write_str("has a replica, which may miss the latest locks if it is promoted")
             }
             Self::HasReplicas { count } => {
-                write!(f, "has {count} replicas, which do not know the last locks when they are promoted")
+                write!(f, "has {count} replicas, which may miss the latest locks if they are promoted")
             }
             Self::ClusterMember => {
                 f.write_str("is part of a Cluster (cluster-enabled yes), which fails over and moves keys")
@@ -76,7 +76,7 @@ impl fmt::Display for FindingKind {
             }
             Self::LacksReplicas { setting } => write!(
                 f,
-                "lacks the replicas that {} asks for; from Redis 7.0 on it would take no locks",
+                "lacks the replicas that {} requires; from Redis 7.0 on it would refuse all locks",
                 Readable(setting)
             ),
             Self::MemoryNearlyFull { used, maxmemory } => {
@@ -91,7 +91,7 @@ impl fmt::Display for FindingKind {
                 write!(f, "loses locks when it restarts: {persistence}")
             }
             Self::DiskFails { file } => {
-                write!(f, "could not write its {file}, and takes no locks until it can")
+                write!(f, "could not write its {file}, and refuses locks until it can")
             }
             Self::Loading => f.write_str("is still loading its data"),
             Self::ClientsNearlyFull { connected, limit } => {
@@ -105,7 +105,7 @@ impl fmt::Display for FindingKind {
                 write!(f, "does not allow user {}: {}", Readable(user), missing.join(", "))
             }
             Self::PlainText => {
-                f.write_str("is reached in plain text: passwords and tokens can be read on the way")
+                f.write_str("is reached in plain text: passwords and tokens can be read in transit")
             }
             Self::NoPassword => f.write_str("requires no login (its default user has no password)"),
             Self::UnusedPassword => {
@@ -123,7 +123,7 @@ impl fmt::Display for FindingKind {
             }
             Self::SameServer { first, second } => write!(f, "{first} and {second} are the same server"),
             Self::NoQuorum { usable, needed } => {
-                write!(f, "no quorum: {needed} of the nodes must grant, and {usable} can be used")
+                write!(f, "no quorum: {needed} of the nodes must grant, but only {usable} can be used")
             }
             Self::SingleNode => f.write_str("there is one server: when it fails, no lock can be acquired"),
             Self::EvenNodes { nodes } => {

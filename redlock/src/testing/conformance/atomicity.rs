@@ -97,7 +97,7 @@ async fn race_with_changes_of_owner(fixture: &Fixture, operation: Operation) -> 
         let owner = fixture.claim()?;
         let next = fixture.rival(&owner)?;
         let acquire = fixture.fenced(&owner, next_ttl);
-        let grant = fixture.one().send_acquire(acquire).await?.granted("a name that nobody has")?;
+        let grant = fixture.one().send_acquire(acquire).await?.granted("a free name")?;
         let extension = ExtendRequest {
             fence: grant.value.counter.map(to),
             ..fixture.one().extension(&owner, fixture.long())
@@ -132,7 +132,7 @@ async fn max_remaining(fixture: &Fixture, ttl: Ttl) -> TestResult<Duration> {
     let owner = fixture.claim()?;
     let next = fixture.rival(&owner)?;
 
-    client.acquire(&owner, fixture.long()).await?.granted("a name that nobody has")?;
+    client.acquire(&owner, fixture.long()).await?.granted("a free name")?;
     client.release(&owner).await?;
     client.acquire(&next, ttl).await?.granted("a name that was released")?;
     let without_race = client.inspect(&next.name).await?.value.remaining.unwrap_or_default();

@@ -207,7 +207,7 @@ impl Client {
     }
 
     pub(super) async fn inspect(&self, name: &LockName) -> TestResult<Timed<Inspection>> {
-        self.reply("a look", self.node().inspect(name.clone())).await
+        self.reply("an inspection", self.node().inspect(name.clone())).await
     }
 
     pub(super) async fn watch_blocker(&self, blocker: Blocker) -> TestResult<Watch> {
@@ -268,7 +268,7 @@ impl Timed<Grant> {
         match self.value.counter {
             Some(counter) => Ok(counter),
             None => {
-                Err(Violation::new("a grant that says where the counter stands", "it says nothing of it"))
+                Err(Violation::new("a grant that says where the counter stands", "the grant has no counter"))
             }
         }
     }

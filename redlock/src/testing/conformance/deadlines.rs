@@ -15,7 +15,7 @@ checks! {
     a_late_raise_is_refused [LateRefused, Fencing]:
         "A raise after its deadline is refused, and changes nothing.";
     what_is_granted_late_ends [LateEndsInTime]:
-        "What a request grants that ran after its deadline ends no later than if it had run in time.";
+        "A grant for a request that ran after its deadline ends no later than if the request had run in time.";
 }
 
 /// Long enough ago that every clock agrees.
@@ -35,7 +35,7 @@ async fn a_late_acquire_is_refused(fixture: Fixture) -> TestResult {
         }
 
         client.send_acquire(request).await?.refused(RefusalReason::Stale, LATE)?;
-        fixture.stays_free(&claim, "behind an acquire that came too late").await?;
+        fixture.stays_free(&claim, "after an acquire that came too late").await?;
     }
     Ok(())
 }
@@ -46,7 +46,7 @@ async fn a_late_extension_is_refused(fixture: Fixture) -> TestResult {
     request.deadline = past(&fixture);
     request.restore = true;
     fixture.one().send_extend(request).await?.refused(RefusalReason::Stale, LATE)?;
-    fixture.stays_free(&gone, "behind an extension that came too late").await?;
+    fixture.stays_free(&gone, "after an extension that came too late").await?;
 
     let (claim, _) = fixture.held_by(fixture.one(), fixture.short()).await?;
     let mut request = fixture.one().extension(&claim, fixture.long());
@@ -76,12 +76,12 @@ async fn what_is_granted_late_ends(fixture: Fixture) -> TestResult {
     match fixture.one().node().acquire(request).await {
         Ok(Reply::Refused(refusal)) => {
             let is_stale = refusal.reason == RefusalReason::Stale;
-            ensure!(is_stale, "a late acquire of what nobody has is granted, or stale";
+            ensure!(is_stale, "a late acquire of a free name is granted, or stale";
                 "refused: {}", refusal.reason);
         }
         // Unknown: it may have been granted.
         Ok(Reply::Granted(_)) | Err(_) => {}
     }
 
-    fixture.becomes_free(&claim, "what a late request grants ends").await
+    fixture.becomes_free(&claim, "a late grant expires").await
 }

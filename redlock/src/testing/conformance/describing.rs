@@ -7,14 +7,13 @@ use crate::node::{AcquireRequest, Description, ExtendRequest, OwnerId};
 
 checks! {
     a_look_says_whose_it_is [Descriptions]:
-        "A look says whose a name is: the same for every client, another for another owner, nobody's when \
-         it is free.";
+        "An inspection identifies the owner: the same for every client, different for each owner, and none \
+         for a free name.";
     a_description_is_shown_to_all [Descriptions]:
-        "What an owner says of itself when it acquires is shown to every client, byte by byte, up to 1 KiB \
-         of it.";
+        "The description that an owner gives when it acquires is shown to every client, byte for byte, up \
+         to 1 KiB.";
     a_description_goes_with_its_lock [Descriptions]:
-        "A description is gone with a release and with the end of the TTL, and the next owner has none but \
-         its own.";
+        "A description disappears on release and on expiry, and the next owner does not inherit it.";
     an_extension_leaves_or_changes_a_description [Descriptions]:
         "An extension with a description changes it; one without, and a raise, leave it as it is.";
     what_is_restored_brings_its_description [Descriptions]:
@@ -32,7 +31,7 @@ async fn expect_description(
     description: Option<&Description>,
     when: &str,
 ) -> TestResult {
-    let expected = format!("{when}, a look shows {description:?}");
+    let expected = format!("{when}, an inspection shows {description:?}");
     for client in [fixture.one(), fixture.other()] {
         let inspection = client.inspect(&claim.name).await?.value;
         ensure!(inspection.description.as_ref() == description, expected; "{:?}", inspection.description);
@@ -47,7 +46,7 @@ async fn described(
     text: Option<Description>,
 ) -> TestResult {
     let request = AcquireRequest { description: text, ..fixture.fenced(claim, fixture.long()) };
-    client.send_acquire(request).await?.granted("a name that nobody has").map(drop)
+    client.send_acquire(request).await?.granted("a free name").map(drop)
 }
 
 /// Extends it with a description, and a fence where there are counters.
@@ -73,13 +72,13 @@ async fn a_look_says_whose_it_is(fixture: Fixture) -> TestResult {
         for client in [fixture.one(), fixture.other()] {
             let owner = client.inspect(&claim.name).await?.value.owner;
             let is_right = owner == Some(OwnerId::from(&holder.owner));
-            let found = if owner.is_some() { "another's" } else { "nobody's, or not told" };
-            ensure!(is_right, "a look says whose the name is"; "{found}");
+            let found = if owner.is_some() { "another's" } else { "no owner, or none reported" };
+            ensure!(is_right, "an inspection identifies the owner"; "{found}");
         }
 
         client.release(holder).await?;
         let free = fixture.one().inspect(&claim.name).await?.value;
-        ensure!(free.owner.is_none(), "a name that is free is nobody's"; "{free:?}");
+        ensure!(free.owner.is_none(), "a free name has no owner"; "{free:?}");
     }
     Ok(())
 }
@@ -89,11 +88,11 @@ async fn a_description_is_shown_to_all(fixture: Fixture) -> TestResult {
     for text in ["web-3 812 1700000000000 nightly".to_owned(), odd, " ".to_owned(), "é".repeat(512)] {
         let claim = fixture.claim()?;
         described(&fixture, fixture.one(), &claim, description_of(&text)).await?;
-        expect_description(&fixture, &claim, description_of(&text).as_ref(), "behind a grant").await?;
+        expect_description(&fixture, &claim, description_of(&text).as_ref(), "after a grant").await?;
 
         // A repeated acquire is granted, and stores its description.
         described(&fixture, fixture.other(), &claim, description_of("again")).await?;
-        expect_description(&fixture, &claim, description_of("again").as_ref(), "behind a repeated acquire")
+        expect_description(&fixture, &claim, description_of("again").as_ref(), "after a repeated acquire")
             .await?;
         fixture.other().release(&claim).await?;
     }
@@ -104,16 +103,16 @@ async fn a_description_goes_with_its_lock(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
     described(&fixture, fixture.one(), &claim, description_of("the first")).await?;
     fixture.one().release(&claim).await?;
-    expect_description(&fixture, &claim, None, "behind a release").await?;
+    expect_description(&fixture, &claim, None, "after a release").await?;
 
     let second = fixture.rival(&claim)?;
     described(&fixture, fixture.other(), &second, None).await?;
-    expect_description(&fixture, &claim, None, "with an owner who says nothing").await?;
+    expect_description(&fixture, &claim, None, "with an owner that has no description").await?;
     fixture.other().release(&second).await?;
 
     // An owner without a fence must not inherit the description that is stored with the counter.
     fixture.other().acquire(&second, fixture.long()).await?.granted("a free name")?;
-    expect_description(&fixture, &claim, None, "with an owner who says nothing, and counts nothing").await?;
+    expect_description(&fixture, &claim, None, "with an owner that has no description and no fence").await?;
     fixture.other().release(&second).await?;
 
     let third = fixture.rival(&claim)?;
@@ -123,14 +122,14 @@ async fn a_description_goes_with_its_lock(fixture: Fixture) -> TestResult {
     };
     fixture.one().send_acquire(request).await?.granted("a free name")?;
     fixture.becomes_free(&third, "a lock that ends some time after its TTL").await?;
-    expect_description(&fixture, &claim, None, "behind the end of a lock").await?;
+    expect_description(&fixture, &claim, None, "after the end of a lock").await?;
 
     fixture.other().acquire(&second, fixture.long()).await?.granted("a name whose lock has ended")?;
     expect_description(
         &fixture,
         &claim,
         None,
-        "with an owner who says nothing, behind the end of another's lock",
+        "with an owner that has no description, after another owner's lock has expired",
     )
     .await?;
     fixture.other().release(&second).await.map(drop)
@@ -146,7 +145,7 @@ async fn an_extension_leaves_or_changes_a_description(fixture: Fixture) -> TestR
             &fixture,
             &claim,
             description_of("the first").as_ref(),
-            "behind an extension that says nothing",
+            "after an extension without a description",
         )
         .await?;
     }
@@ -154,7 +153,7 @@ async fn an_extension_leaves_or_changes_a_description(fixture: Fixture) -> TestR
     if fixture.stage.abilities.fencing {
         let counter = fixture.one().inspect(&claim.name).await?.value.counter.unwrap_or_default();
         fixture.other().raise(&claim, fixture.long(), counter + 5).await?.granted("an owner's raise")?;
-        expect_description(&fixture, &claim, description_of("the first").as_ref(), "behind a raise").await?;
+        expect_description(&fixture, &claim, description_of("the first").as_ref(), "after a raise").await?;
     }
 
     for (client, text) in [(fixture.one(), "the second"), (fixture.other(), "the third, and longer")] {
@@ -163,7 +162,7 @@ async fn an_extension_leaves_or_changes_a_description(fixture: Fixture) -> TestR
             &fixture,
             &claim,
             description_of(text).as_ref(),
-            "behind an extension that says something else",
+            "after an extension with a different description",
         )
         .await?;
     }
@@ -183,7 +182,7 @@ async fn what_is_restored_brings_its_description(fixture: Fixture) -> TestResult
             &fixture,
             &claim,
             text.and_then(description_of).as_ref(),
-            "behind a restoring extension",
+            "after a restoring extension",
         )
         .await?;
         fixture.one().release(&claim).await?;

@@ -14,14 +14,14 @@ use crate::node::{
 
 checks! {
     another_clients_mark_is_seen [Marker]:
-        "A change of the marker shows in how the node stands, also to other clients once they have asked.";
+        "A marker change shows in `Node::standing`, for other clients too once they have sent a request.";
     a_grant_names_the_memory_that_holds_it [Marker]:
         "A grant, and the node itself, name the memory that the marker names.";
     a_quarantine_grants_nothing_new [Marker]:
         "In quarantine a node grants nothing new, and says how long that lasts.";
     owners_go_on_in_quarantine [Marker]: "In quarantine releases, extensions and restoring go on.";
     a_quarantine_lasts_its_time [Marker]:
-        "A quarantine counts from the making of the marker, in the node's own time; it is not ended before.";
+        "A quarantine counts from the creation of the marker, on the node's own clock, and cannot be ended early.";
     to_init_admits_at_once [Marker]:
         "To say that nobody holds a lock admits the node at once, in the memory that it has.";
     to_join_changes_the_charter_alone [Marker]: "Joining changes the charter alone, and only in quarantine.";
@@ -80,7 +80,7 @@ async fn another_clients_mark_is_seen(fixture: Fixture) -> TestResult {
     let raised = marked(mark(&fixture, Mark::Raise { floor }).await?)?;
 
     let now = fixture.one().node.standing();
-    ensure!(now == MemoryStatus::Marked(raised), "how it stands is what the change has returned";
+    ensure!(now == MemoryStatus::Marked(raised), "`Node::standing` matches the result of the change";
         "{now:?} and {raised:?}");
 
     let expected = Marker { floor: before.floor.map(|old| old.max(floor)), ..before };
@@ -88,7 +88,7 @@ async fn another_clients_mark_is_seen(fixture: Fixture) -> TestResult {
 
     fixture.agree().await?;
     let claim = fixture.claim()?;
-    fixture.other().acquire(&claim, fixture.long()).await?.granted("what is asked behind another's mark")?;
+    fixture.other().acquire(&claim, fixture.long()).await?.granted("what is asked after another's mark")?;
     fixture.other().release(&claim).await.map(drop)
 }
 
@@ -112,7 +112,7 @@ async fn a_grant_names_the_memory_that_holds_it(fixture: Fixture) -> TestResult 
     let marker = marked(fixture.one().node.standing())?;
     for client in [fixture.one(), fixture.other()] {
         let claim = fixture.claim()?;
-        let granted = client.acquire(&claim, fixture.long()).await?.granted("a name that nobody has")?;
+        let granted = client.acquire(&claim, fixture.long()).await?.granted("a free name")?;
         let extended = client.extend(&claim, fixture.long()).await?.granted("an owner's extension")?;
 
         let named = [granted.value.incarnation, extended.value.incarnation, client.node.incarnation()];
@@ -133,13 +133,13 @@ async fn a_quarantine_grants_nothing_new(fixture: Fixture) -> TestResult {
     for client in [fixture.other(), fixture.one()] {
         let claim = fixture.claim()?;
         ensure!(!is_granted(&fixture, client, &claim).await?, expected; "a grant");
-        fixture.stays_free(&claim, "behind a refusal in quarantine").await?;
+        fixture.stays_free(&claim, "after a refusal in quarantine").await?;
     }
 
     fixture.agree().await?;
     for client in [fixture.one(), fixture.other()] {
         let reply = client.acquire(&fixture.claim()?, fixture.long()).await?;
-        let left = reply.refused(RefusalReason::Quarantined, "what is new in quarantine")?.value.remaining;
+        let left = reply.refused(RefusalReason::Quarantined, "a new lock during quarantine")?.value.remaining;
         let is_right = left.is_some_and(|left| left > MINUTE / 2 && left <= MINUTE + MINUTE / 10);
         ensure!(is_right, "how long the quarantine lasts: a minute or less"; "{left:?}");
     }
@@ -158,7 +158,7 @@ async fn owners_go_on_in_quarantine(fixture: Fixture) -> TestResult {
     }
 
     fixture.other().expect_release(&gone, true, "an owner's release in quarantine").await?;
-    fixture.stays_free(&gone, "behind a release in quarantine").await?;
+    fixture.stays_free(&gone, "after a release in quarantine").await?;
 
     let lost = fixture.claim()?;
     fixture.other().restore(&lost, fixture.long()).await?.granted("restoring in quarantine")?;
@@ -196,7 +196,7 @@ async fn a_quarantine_lasts_its_time(fixture: Fixture) -> TestResult {
 
     fixture.agree().await?;
     let claim = fixture.claim()?;
-    fixture.other().acquire(&claim, fixture.long()).await?.granted("what is new behind a quarantine")?;
+    fixture.other().acquire(&claim, fixture.long()).await?.granted("a new lock after a quarantine")?;
     fixture.other().release(&claim).await.map(drop)
 }
 
@@ -212,7 +212,7 @@ async fn to_init_admits_at_once(fixture: Fixture) -> TestResult {
     fixture.agree().await?;
     for client in [fixture.one(), fixture.other()] {
         let claim = fixture.claim()?;
-        client.acquire(&claim, fixture.long()).await?.granted("what is new on a node that was admitted")?;
+        client.acquire(&claim, fixture.long()).await?.granted("a new lock on an admitted node")?;
         client.release(&claim).await?;
     }
     Ok(())
@@ -239,13 +239,13 @@ async fn counters_begin_above_the_floor(fixture: Fixture) -> TestResult {
     for wanted in [floor, 1] {
         let marker = marked(mark(&fixture, Mark::Raise { floor: wanted }).await?)?;
         ensure!(marker.floor.is_some_and(|at| at >= floor), "a floor that is raised, never lowered";
-            "{:?} behind a raise to {floor} and {wanted}", marker.floor);
+            "{:?} after a raise to {floor} and {wanted}", marker.floor);
 
         fixture.agree().await?;
         for client in [fixture.one(), fixture.other()] {
             let claim = fixture.claim()?;
             let reply = client.acquire_fenced(&claim, fixture.long(), fence(0, 1)).await?;
-            let counter = reply.granted("a name that nobody has")?.counter()?;
+            let counter = reply.granted("a free name")?.counter()?;
             let is_above = counter > floor && FencingToken::new(counter).is_some();
             ensure!(is_above, "a counter above the floor"; "{counter}, and the floor is {floor}");
             client.release(&claim).await?;
@@ -303,7 +303,7 @@ async fn locks_outlive_a_restart(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
     let request = fixture.fenced(&claim, fixture.long());
     let fence = request.fence;
-    let before = fixture.one().send_acquire(request).await?.granted("a name that nobody has")?.value;
+    let before = fixture.one().send_acquire(request).await?.granted("a free name")?.value;
 
     if let Some(restart) = &fixture.stage.subject.restart {
         restart();
@@ -322,12 +322,14 @@ async fn locks_outlive_a_restart(fixture: Fixture) -> TestResult {
         request.fence = fence;
         fixture.other().send_acquire(request).await
     };
-    until_reply(&fixture, &acquire).await?.refused(RefusalReason::Held, "what was held before a restart")?;
+    until_reply(&fixture, &acquire)
+        .await?
+        .refused(RefusalReason::Held, "a name that was held before a restart")?;
 
     until_reply(&fixture, async || fixture.one().release(&claim).await).await?;
-    let after = until_reply(&fixture, &acquire).await?.granted("what was released")?.value;
+    let after = until_reply(&fixture, &acquire).await?.granted("a released name")?.value;
     let rises = before.counter.is_none() || after.counter > before.counter;
-    ensure!(rises, "a counter that goes on behind a restart"; "{after:?} behind {before:?}");
+    ensure!(rises, "a counter that continues after a restart"; "{after:?} behind {before:?}");
 
     until_reply(&fixture, async || fixture.other().release(&rival).await).await.map(drop)
 }

@@ -12,7 +12,7 @@ checks! {
     nobody_prolongs_what_another_has:
         "An extension is refused if somebody else has the name, with how long that one has it, and changes \
          nothing.";
-    what_has_gone_is_missing: "An extension of what nobody has is refused as missing, and gives nothing.";
+    what_has_gone_is_missing: "An extension of a free name is refused as missing, and gives nothing.";
     what_nobody_has_is_restored_when_asked:
         "An extension that is to restore gives the owner the name if nobody has it.";
     what_another_has_is_not_restored:
@@ -36,7 +36,7 @@ async fn an_owner_prolongs_what_it_has(fixture: Fixture) -> TestResult {
 async fn an_extension_never_shortens(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
     let acquire = fixture.fenced(&claim, fixture.long());
-    let grant = fixture.one().send_acquire(acquire).await?.granted("a name that nobody has")?;
+    let grant = fixture.one().send_acquire(acquire).await?.granted("a free name")?;
 
     // A store may have separate code for each kind of extension.
     let raise = grant.value.counter.map(to);
@@ -53,7 +53,7 @@ async fn an_extension_never_shortens(fixture: Fixture) -> TestResult {
 async fn nobody_prolongs_what_another_has(fixture: Fixture) -> TestResult {
     let (claim, sent) = fixture.held_by(fixture.one(), fixture.long()).await?;
     let reply = fixture.other().extend(&fixture.rival(&claim)?, fixture.long()).await?;
-    let refusal = reply.refused(RefusalReason::Held, "the extension of what another has")?;
+    let refusal = reply.refused(RefusalReason::Held, "the extension of another owner's name")?;
     let is_right = fixture.fits_long_ttl(refusal.value.remaining, refusal.received, sent);
     ensure!(is_right, "a refusal that says what the owner has left";
         "{:?}", refusal.value.remaining);
@@ -61,24 +61,24 @@ async fn nobody_prolongs_what_another_has(fixture: Fixture) -> TestResult {
 
     let (claim, _) = fixture.held_by(fixture.one(), fixture.short()).await?;
     fixture.other().extend(&fixture.rival(&claim)?, fixture.long()).await?;
-    fixture.becomes_free(&claim, "a stranger's extension prolongs nothing").await
+    fixture.becomes_free(&claim, "another owner's extension prolongs nothing").await
 }
 
 async fn what_has_gone_is_missing(fixture: Fixture) -> TestResult {
     let never = fixture.claim()?;
     let reply = fixture.one().extend(&never, fixture.long()).await?;
-    reply.refused(RefusalReason::Missing, "what nobody ever had")?;
-    fixture.stays_free(&never, "behind an extension of nothing").await?;
+    reply.refused(RefusalReason::Missing, "an unused name")?;
+    fixture.stays_free(&never, "after an extension of nothing").await?;
 
     let (released, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
     fixture.one().release(&released).await?;
     let reply = fixture.other().extend(&released, fixture.long()).await?;
-    reply.refused(RefusalReason::Missing, "what was released")?;
+    reply.refused(RefusalReason::Missing, "a released name")?;
 
     let (ended, _) = fixture.held_by(fixture.one(), fixture.short()).await?;
     fixture.becomes_free(&ended, "a lock that ends some time after its TTL").await?;
-    fixture.one().extend(&ended, fixture.long()).await?.refused(RefusalReason::Missing, "what has ended")?;
-    fixture.stays_free(&ended, "behind an extension of what has ended").await
+    fixture.one().extend(&ended, fixture.long()).await?.refused(RefusalReason::Missing, "an expired lock")?;
+    fixture.stays_free(&ended, "after an extension of an expired lock").await
 }
 
 async fn what_nobody_has_is_restored_when_asked(fixture: Fixture) -> TestResult {
@@ -99,7 +99,7 @@ async fn what_another_has_is_not_restored(fixture: Fixture) -> TestResult {
     let rival = fixture.rival(&claim)?;
     for client in [fixture.one(), fixture.other()] {
         let reply = client.restore(&rival, fixture.long()).await?;
-        reply.refused(RefusalReason::Held, "restoring what another has")?;
+        reply.refused(RefusalReason::Held, "restoring another owner's name")?;
     }
     fixture.one().expect_release(&claim, true, "the owner still has it").await
 }

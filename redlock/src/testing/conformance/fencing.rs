@@ -22,7 +22,7 @@ checks! {
     a_wild_hint_moves_a_counter_by_a_second [Fencing]:
         "A hint is followed for no more than a second from the node's own time, either way.";
     a_raise_goes_up_only [Fencing]:
-        "A raise has the counter stand there at least, never lower, and may be repeated.";
+        "A raise brings the counter up to at least the given value, never lowers it, and may be repeated.";
     nobody_raises_what_another_has [Fencing]: "A raise is refused unless the owner has the name.";
     an_extension_raises_the_counter [Fencing]:
         "An extension with a fence raises the counter, never lowers it, and says where it stands; a \
@@ -47,7 +47,7 @@ async fn acquired(fixture: &Fixture, client: &Client, claim: &Claim, fence: Fenc
 async fn expect_counter(client: &Client, claim: &Claim, counter: u64, when: &str) -> TestResult {
     let inspection = client.inspect(&claim.name).await?.value;
     let expected = format!("{when}, the counter stands at {counter}");
-    ensure!(inspection.counter == Some(counter), expected; "a look shows {inspection:?}");
+    ensure!(inspection.counter == Some(counter), expected; "an inspection shows {inspection:?}");
     Ok(())
 }
 
@@ -61,7 +61,7 @@ async fn a_grant_says_where_the_counter_stands(fixture: Fixture) -> TestResult {
             "{counter} with the hint {hint}");
 
         for observer in [fixture.one(), fixture.other()] {
-            expect_counter(observer, &claim, counter, "behind a grant").await?;
+            expect_counter(observer, &claim, counter, "after a grant").await?;
         }
         client.release(&claim).await?;
     }
@@ -89,13 +89,13 @@ async fn a_span_is_counted(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
     let (now, _) = fixture.one().node_micros();
     let counter = acquired(&fixture, fixture.one(), &claim, fence(now, 100)).await?;
-    ensure!(counter >= now + 99, "a span of 100 ends 99 behind the hint at least";
+    ensure!(counter >= now + 99, "a span of 100 ends at least 99 above the hint";
         "{counter} with the hint {now}");
     fixture.one().release(&claim).await?;
 
     let next = acquired(&fixture, fixture.other(), &fixture.rival(&claim)?, fence(0, 50)).await?;
-    ensure!(next >= counter + 50, "a span of 50 begins behind the earlier counter";
-        "it ends at {next} behind {counter}");
+    ensure!(next >= counter + 50, "a span of 50 begins above the earlier counter";
+        "it ends at {next} after {counter}");
     Ok(())
 }
 
@@ -110,7 +110,7 @@ async fn asking_again_does_not_count(fixture: Fixture) -> TestResult {
             "{again} behind {counter}");
     }
 
-    expect_counter(fixture.one(), &claim, counter, "behind a repeated acquire").await?;
+    expect_counter(fixture.one(), &claim, counter, "after a repeated acquire").await?;
     fixture.one().release(&claim).await.map(drop)
 }
 
@@ -155,14 +155,14 @@ async fn a_raise_goes_up_only(fixture: Fixture) -> TestResult {
     ] {
         let raised =
             client.raise(&claim, fixture.long(), wanted).await?.granted("an owner's raise")?.counter()?;
-        ensure!(raised == stands, "a raise says where the counter stands: there at least, never lower";
-            "{raised} behind a raise to {wanted}, from {counter} and {above}");
-        expect_counter(fixture.other(), &claim, stands, "behind a raise").await?;
+        ensure!(raised == stands, "a raise reaches the requested value, and never lowers the counter";
+            "{raised} after a raise to {wanted}, from {counter} and {above}");
+        expect_counter(fixture.other(), &claim, stands, "after a raise").await?;
     }
 
     fixture.one().release(&claim).await?;
     let next = acquired(&fixture, fixture.other(), &fixture.rival(&claim)?, fence(0, 1)).await?;
-    ensure!(next > above, "the next owner comes behind what was raised"; "{next} behind {above}");
+    ensure!(next > above, "the next owner gets a token above the raised counter"; "{next} behind {above}");
     Ok(())
 }
 
@@ -172,13 +172,13 @@ async fn nobody_raises_what_another_has(fixture: Fixture) -> TestResult {
     let above = counter + 1_000;
 
     let reply = fixture.other().raise(&rival, fixture.long(), above).await?;
-    reply.refused(RefusalReason::Held, "a raise of what another has")?;
-    expect_counter(fixture.one(), &claim, counter, "behind a stranger's raise").await?;
+    reply.refused(RefusalReason::Held, "a raise of another owner's name")?;
+    expect_counter(fixture.one(), &claim, counter, "after another owner's raise").await?;
 
     fixture.one().release(&claim).await?;
     let reply = fixture.one().raise(&claim, fixture.long(), above).await?;
-    reply.refused(RefusalReason::Missing, "a raise of what was released")?;
-    expect_counter(fixture.one(), &claim, counter, "behind a raise of what was released").await
+    reply.refused(RefusalReason::Missing, "a raise of a released name")?;
+    expect_counter(fixture.one(), &claim, counter, "after a raise of a released name").await
 }
 
 async fn an_extension_raises_the_counter(fixture: Fixture) -> TestResult {
@@ -190,7 +190,7 @@ async fn an_extension_raises_the_counter(fixture: Fixture) -> TestResult {
         request.fence = Some(to(wanted));
         let grant = fixture.other().send_extend(request).await?.granted("an owner's extension")?;
         ensure!(grant.counter()? == stands, "an extension says where the counter stands";
-            "{:?} behind an extension with {wanted}, from {counter} and {above}", grant.value);
+            "{:?} after an extension with {wanted}, from {counter} and {above}", grant.value);
     }
     fixture.one().release(&claim).await?;
 
@@ -199,14 +199,14 @@ async fn an_extension_raises_the_counter(fixture: Fixture) -> TestResult {
     request.restore = true;
     let grant = fixture.one().send_extend(request).await?.granted("a restoring extension")?;
     ensure!(grant.counter()? == above + 5, "a restoring extension raises too"; "{grant:?}");
-    expect_counter(fixture.one(), &claim, above + 5, "behind a restoring extension").await?;
+    expect_counter(fixture.one(), &claim, above + 5, "after a restoring extension").await?;
     fixture.one().release(&claim).await?;
 
     let mut request = fixture.one().extension(&claim, fixture.long());
     request.fence = Some(to(counter));
     request.restore = true;
     fixture.one().send_extend(request).await?.granted("a restoring extension")?;
-    expect_counter(fixture.one(), &claim, above + 5, "behind a restoring extension with a lower token")
+    expect_counter(fixture.one(), &claim, above + 5, "after a restoring extension with a lower token")
         .await?;
     fixture.one().release(&claim).await.map(drop)
 }
@@ -237,8 +237,8 @@ async fn a_counter_at_its_end_gives_nothing(fixture: Fixture) -> TestResult {
         let rival = fixture.rival(&claim)?;
         let reply = fixture.other().acquire_fenced(&rival, fixture.long(), fence(now, span)).await?;
         reply.refused(RefusalReason::Exhausted, "a span that goes beyond the end")?;
-        fixture.stays_free(&claim, "behind a span that goes beyond the end").await?;
-        expect_counter(fixture.one(), &claim, near, "behind a span that goes beyond the end").await?;
+        fixture.stays_free(&claim, "after a span that goes beyond the end").await?;
+        expect_counter(fixture.one(), &claim, near, "after a span that goes beyond the end").await?;
     }
 
     let last = fixture.rival(&claim)?;
@@ -258,11 +258,11 @@ async fn without_a_fence_the_counter_is_left_alone(fixture: Fixture) -> TestResu
     fixture.one().release(&claim).await?;
 
     let rival = fixture.rival(&claim)?;
-    let grant = fixture.other().acquire(&rival, fixture.long()).await?.granted("what was released")?;
-    ensure!(grant.value.counter.is_none(), "a grant without a fence speaks of no counter";
+    let grant = fixture.other().acquire(&rival, fixture.long()).await?.granted("a released name")?;
+    ensure!(grant.value.counter.is_none(), "a grant without a fence reports no counter";
         "{:?}", grant.value);
 
-    expect_counter(fixture.one(), &claim, counter, "behind requests without a fence").await?;
+    expect_counter(fixture.one(), &claim, counter, "after requests without a fence").await?;
     fixture.other().release(&rival).await.map(drop)
 }
 

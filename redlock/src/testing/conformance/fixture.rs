@@ -60,7 +60,7 @@ impl Fixture {
     /// A claim that was granted to `client` with this TTL.
     pub(super) async fn held_by(&self, client: &Client, ttl: Ttl) -> TestResult<(Claim, Instant)> {
         let claim = self.claim()?;
-        let sent = client.acquire(&claim, ttl).await?.granted("a name that nobody has")?.sent;
+        let sent = client.acquire(&claim, ttl).await?.granted("a free name")?.sent;
         Ok((claim, sent))
     }
 
@@ -68,7 +68,7 @@ impl Fixture {
     pub(super) async fn counted(&self, ttl: Ttl) -> TestResult<(Claim, u64)> {
         let claim = self.claim()?;
         let reply = self.one().send_acquire(self.fenced(&claim, ttl)).await?;
-        let counter = reply.granted("a name that nobody has")?.counter()?;
+        let counter = reply.granted("a free name")?.counter()?;
         Ok((claim, counter))
     }
 
@@ -131,7 +131,7 @@ impl Fixture {
         for _ in 0..4 {
             for client in [self.one(), self.other()] {
                 let inspection = client.inspect(&claim.name).await?.value;
-                ensure!(inspection.held == held, expected; "a look shows {inspection:?}");
+                ensure!(inspection.held == held, expected; "an inspection shows {inspection:?}");
             }
             self.sleep(MOMENT / 4).await;
         }
@@ -164,7 +164,7 @@ impl Fixture {
             && let Some(left) = inspection.value.remaining
         {
             let end = self.latest_end(inspection.received, left);
-            ensure!(end >= until, expected; "a look shows that {left:?} are left");
+            ensure!(end >= until, expected; "an inspection shows that {left:?} are left");
             return Ok(());
         }
 
@@ -198,7 +198,7 @@ impl Fixture {
     pub(super) async fn becomes_free(&self, claim: &Claim, expected: &str) -> TestResult {
         self.eventually(expected, async || {
             let inspection = self.other().inspect(&claim.name).await?.value;
-            Ok(if inspection.held { Err(format!("a look shows {inspection:?}")) } else { Ok(()) })
+            Ok(if inspection.held { Err(format!("an inspection shows {inspection:?}")) } else { Ok(()) })
         })
         .await
     }

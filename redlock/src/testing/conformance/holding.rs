@@ -15,7 +15,7 @@ checks! {
     a_lock_lasts_its_ttl: "A name is granted for at least the TTL.";
     a_lock_ends: "A lock that is not renewed ends some time after its TTL, and the name can be had again.";
     asking_again_gives_a_fresh_ttl:
-        "Found already granted to the owner, it is granted again with a fresh TTL.";
+        "If the owner already has the name, it is granted again with a fresh TTL.";
     asking_again_never_shortens: "A repeated acquire takes back nothing that the owner has.";
     the_longest_ttl_is_as_stated:
         "TTLs up to `Abilities::longest_ttl` are kept; longer ones are refused as unsupported, without \
@@ -28,11 +28,11 @@ async fn one_owner_at_a_time(fixture: Fixture) -> TestResult {
         let rival = fixture.rival(&claim)?;
         for client in [second, first] {
             let reply = client.acquire(&rival, fixture.long()).await?;
-            reply.refused(RefusalReason::Held, "what another owner has")?;
+            reply.refused(RefusalReason::Held, "another owner's name")?;
         }
 
         first.release(&claim).await?;
-        second.acquire(&rival, fixture.long()).await?.granted("what was released")?;
+        second.acquire(&rival, fixture.long()).await?.granted("a released name")?;
         let reply = first.acquire(&claim, fixture.long()).await?;
         reply.refused(RefusalReason::Held, "what has passed to another owner")?;
         second.release(&rival).await?;
@@ -44,14 +44,14 @@ async fn a_refusal_changes_nothing(fixture: Fixture) -> TestResult {
     let (claim, sent) = fixture.held_by(fixture.one(), fixture.long()).await?;
     let rival = fixture.rival(&claim)?;
     let reply = fixture.other().acquire(&rival, fixture.short()).await?;
-    reply.refused(RefusalReason::Held, "what another owner has")?;
+    reply.refused(RefusalReason::Held, "another owner's name")?;
 
-    let expected = "behind a refusal, the owner has what it had";
+    let expected = "after a refusal, the owner has what it had";
     fixture.held_for_long(&claim, fixture.lasts_until(sent, fixture.long()), expected).await?;
 
-    fixture.other().expect_release(&rival, false, "who was refused has nothing to release").await?;
+    fixture.other().expect_release(&rival, false, "a refused client has nothing to release").await?;
     fixture.one().expect_release(&claim, true, expected).await?;
-    fixture.stays_free(&claim, "behind a refusal and the owner's release").await
+    fixture.stays_free(&claim, "after a refusal and the owner's release").await
 }
 
 async fn a_refusal_names_the_owner_or_nobody(fixture: Fixture) -> TestResult {
@@ -60,7 +60,7 @@ async fn a_refusal_names_the_owner_or_nobody(fixture: Fixture) -> TestResult {
 
     for client in [fixture.one(), fixture.other()] {
         let reply = client.acquire(&rival, fixture.short()).await?;
-        let named = reply.refused(RefusalReason::Held, "what another owner has")?.value.owner;
+        let named = reply.refused(RefusalReason::Held, "another owner's name")?.value.owner;
         let is_right = named.is_none_or(|named| named == OwnerId::from(&claim.owner));
         ensure!(is_right, "a refusal that names the owner, or nobody"; "another is named");
     }
@@ -74,7 +74,7 @@ async fn a_refusal_says_how_long(fixture: Fixture) -> TestResult {
 
     for client in [fixture.one(), fixture.other()] {
         let reply = client.acquire(&rival, fixture.short()).await?;
-        let refusal = reply.refused(RefusalReason::Held, "what another owner has")?;
+        let refusal = reply.refused(RefusalReason::Held, "another owner's name")?;
         let is_right = fixture.fits_long_ttl(refusal.value.remaining, refusal.received, sent);
         ensure!(is_right, "a refusal that says what is left of 60 s";
             "{:?}, after {:?}", refusal.value.remaining, refusal.received.saturating_since(sent));
@@ -125,8 +125,7 @@ async fn asking_again_never_shortens(fixture: Fixture) -> TestResult {
 async fn the_longest_ttl_is_as_stated(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
     let longest = fixture.stage.abilities.longest_ttl.unwrap_or(Ttl::MAX).min(Ttl::MAX);
-    let ttl =
-        Ttl::new(longest).map_err(|why| Violation::new("a longest TTL that is one", why.to_string()))?;
+    let ttl = Ttl::new(longest).map_err(|why| Violation::new("a valid longest TTL", why.to_string()))?;
     fixture.one().acquire(&claim, ttl).await?.granted("the longest TTL")?;
     fixture.one().release(&claim).await?;
 
@@ -137,5 +136,5 @@ async fn the_longest_ttl_is_as_stated(fixture: Fixture) -> TestResult {
         if error.kind == NodeErrorKind::Unsupported && error.effect == Effect::None);
     ensure!(is_refused, "a TTL above the longest is refused as unsupported, without effect"; "{refused:?}");
 
-    fixture.stays_free(&claim, "behind a TTL that is too long").await
+    fixture.stays_free(&claim, "after a TTL that is too long").await
 }

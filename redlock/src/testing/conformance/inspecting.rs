@@ -5,8 +5,8 @@ use super::fixture::Fixture;
 use crate::node::{Effect, Identity, Mark, MarkRequest, MemoryStatus};
 
 checks! {
-    a_look_agrees_with_what_was_done: "A look shows who has the name, and for how long.";
-    a_look_changes_nothing: "A look at a name takes, prolongs and frees nothing.";
+    a_look_agrees_with_what_was_done: "An inspection shows who has the name, and for how long.";
+    a_look_changes_nothing: "An inspection of a name takes, prolongs and frees nothing.";
     an_examination_changes_nothing: "An examination can be repeated, and changes nothing.";
     the_address_tells_no_secret:
         "The address stays the same, for every client of the store, and neither it nor what is printed of a \
@@ -25,20 +25,20 @@ async fn a_look_agrees_with_what_was_done(fixture: Fixture) -> TestResult {
     let claim = fixture.claim()?;
     let free = fixture.one().inspect(&claim.name).await?.value;
     let is_free = !free.held && free.remaining.is_none() && free.counter.is_none();
-    ensure!(is_free, "a look at what nobody ever had shows nothing"; "{free:?}");
+    ensure!(is_free, "an inspection of an unused name shows nothing"; "{free:?}");
 
-    let sent = fixture.one().acquire(&claim, fixture.long()).await?.granted("a name that nobody has")?.sent;
+    let sent = fixture.one().acquire(&claim, fixture.long()).await?.granted("a free name")?.sent;
     for client in [fixture.one(), fixture.other()] {
         let inspection = client.inspect(&claim.name).await?;
         let is_held = inspection.value.held
             && fixture.fits_long_ttl(inspection.value.remaining, inspection.received, sent);
-        ensure!(is_held, "a look shows that the name is held, and for how long";
+        ensure!(is_held, "an inspection shows that the name is held, and for how long";
             "{:?}, after {:?}", inspection.value, inspection.received.saturating_since(sent));
     }
 
     fixture.one().release(&claim).await?;
     let free = fixture.other().inspect(&claim.name).await?.value;
-    ensure!(!free.held && free.remaining.is_none(), "a look shows that it was released"; "{free:?}");
+    ensure!(!free.held && free.remaining.is_none(), "an inspection shows that it was released"; "{free:?}");
     Ok(())
 }
 
@@ -64,8 +64,8 @@ async fn an_examination_changes_nothing(fixture: Fixture) -> TestResult {
         client.reply("an examination", client.node().examine()).await?;
     }
 
-    fixture.stays_held(&claim, "behind an examination").await?;
-    fixture.stays_free(&free, "behind an examination").await?;
+    fixture.stays_held(&claim, "after an examination").await?;
+    fixture.stays_free(&free, "after an examination").await?;
     fixture.one().release(&claim).await.map(drop)
 }
 
@@ -146,7 +146,7 @@ async fn a_clock_that_can_be_set_is_told(fixture: Fixture) -> TestResult {
         let reading = client.node.clock();
         let now = fixture.now();
         let is_sound = reading.is_some_and(|reading| reading.least <= reading.most && reading.taken <= now);
-        ensure!(is_sound, "a reading of the clock behind an answer"; "{reading:?}");
+        ensure!(is_sound, "a reading of the clock after an answer"; "{reading:?}");
     }
     Ok(())
 }
@@ -161,6 +161,6 @@ async fn without_a_marker_there_is_nothing_to_mark(fixture: Fixture) -> TestResu
     ensure!(is_refused, "no marker is made where none is kept"; "{marked:?}");
 
     let status = fixture.one().node.standing();
-    ensure!(status == MemoryStatus::Unguarded, "it keeps no marker still"; "{status:?}");
+    ensure!(status == MemoryStatus::Unguarded, "it still keeps no marker"; "{status:?}");
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::id::Instant;
 checks! {
     an_owner_releases_what_it_has:
         "A release takes the name from its owner, through any client, and says that it did.";
-    nobody_releases_what_another_has: "A release touches nobody else's, and says so.";
+    nobody_releases_what_another_has: "A release leaves another owner's lock alone, and reports that.";
     a_release_repeated_changes_nothing:
         "A release is idempotent: what has passed to somebody else meanwhile stays there.";
     a_release_is_never_refused: "A release is never refused, however late, nor for a name that nobody had.";
@@ -29,10 +29,10 @@ async fn an_owner_releases_what_it_has(fixture: Fixture) -> TestResult {
     for client in [fixture.one(), fixture.other()] {
         let (claim, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
         client.expect_release(&claim, true, "a release that says that the owner had it").await?;
-        fixture.stays_free(&claim, "behind its release").await?;
+        fixture.stays_free(&claim, "after its release").await?;
 
         let rival = fixture.rival(&claim)?;
-        fixture.one().acquire(&rival, fixture.long()).await?.granted("what was released")?;
+        fixture.one().acquire(&rival, fixture.long()).await?.granted("a released name")?;
         fixture.one().release(&rival).await?;
     }
     Ok(())
@@ -42,10 +42,10 @@ async fn nobody_releases_what_another_has(fixture: Fixture) -> TestResult {
     let (claim, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
     let rival = fixture.rival(&claim)?;
     for client in [fixture.one(), fixture.other()] {
-        client.expect_release(&rival, false, "a stranger's release says that it had nothing").await?;
+        client.expect_release(&rival, false, "another owner's release says that it had nothing").await?;
     }
 
-    fixture.stays_held(&claim, "behind a stranger's release").await?;
+    fixture.stays_held(&claim, "after another owner's release").await?;
     fixture.one().release(&claim).await.map(drop)
 }
 
@@ -55,9 +55,9 @@ async fn a_release_repeated_changes_nothing(fixture: Fixture) -> TestResult {
     fixture.one().expect_release(&claim, false, "a repeated release finds nothing").await?;
 
     let rival = fixture.rival(&claim)?;
-    fixture.other().acquire(&rival, fixture.long()).await?.granted("what was released")?;
+    fixture.other().acquire(&rival, fixture.long()).await?.granted("a released name")?;
     fixture.one().expect_release(&claim, false, "a repeated release finds somebody else").await?;
-    fixture.stays_held(&rival, "behind the release of an earlier owner").await?;
+    fixture.stays_held(&rival, "after the release of an earlier owner").await?;
     fixture.other().release(&rival).await.map(drop)
 }
 
@@ -68,12 +68,12 @@ async fn a_release_is_never_refused(fixture: Fixture) -> TestResult {
     let origin = Some(Instant::from_nanos(1));
     let (claim, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
     let released = fixture.one().release_behind(&claim, origin).await?;
-    ensure!(released.was_held, "a release behind requests of long ago is carried out"; "{released:?}");
-    fixture.stays_free(&claim, "behind its late release").await?;
+    ensure!(released.was_held, "a release after requests of long ago is carried out"; "{released:?}");
+    fixture.stays_free(&claim, "after its late release").await?;
 
     let (ended, _) = fixture.held_by(fixture.one(), fixture.short()).await?;
     fixture.becomes_free(&ended, "a lock that ends some time after its TTL").await?;
-    fixture.one().expect_release(&ended, false, "a release behind the end of the lock").await
+    fixture.one().expect_release(&ended, false, "a release after the end of the lock").await
 }
 
 async fn without_unanswered_requests_all_is_settled(fixture: Fixture) -> TestResult {
@@ -94,7 +94,7 @@ async fn what_is_long_past_is_settled(fixture: Fixture) -> TestResult {
 /// Checks that an abandoned request with this deadline leaves nothing once it is settled, or later.
 pub(super) async fn is_gone_when_settled(fixture: &Fixture, claim: &Claim, deadline: Instant) -> TestResult {
     release_until_settled(fixture, fixture.one(), claim, deadline).await?;
-    let when = "behind a release that has settled an abandoned acquire";
+    let when = "after a release that has settled an abandoned acquire";
     fixture.stays_free(claim, when).await?;
 
     // An unsettled request could still run until its deadline.

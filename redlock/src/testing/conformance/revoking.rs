@@ -55,13 +55,13 @@ async fn another_owner_is_not_revoked(fixture: Fixture) -> TestResult {
     let (former, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
     fixture.one().release(&former).await?;
     let rival = fixture.rival(&former)?;
-    fixture.other().acquire(&rival, fixture.long()).await?.granted("what was released")?;
+    fixture.other().acquire(&rival, fixture.long()).await?.granted("a released name")?;
 
     let reply = revoke(fixture.one(), &former, fixture.long()).await?;
     let is_refused = matches!(&reply, Reply::Refused(refusal) if refusal.reason == RefusalReason::Held);
     ensure!(is_refused, "a revocation of a former owner is refused"; "{reply:?}");
 
-    fixture.other().extend(&rival, fixture.long()).await?.granted("what another owner has")?;
+    fixture.other().extend(&rival, fixture.long()).await?.granted("another owner's name")?;
     fixture.other().release(&rival).await.map(drop)
 }
 
@@ -87,7 +87,7 @@ async fn every_name_that_is_held_is_listed(fixture: Fixture) -> TestResult {
     claims.push(fixture.claim_to([b'l'; 512])?);
     for claim in &claims {
         let request = fixture.fenced(claim, fixture.long());
-        fixture.one().send_acquire(request).await?.granted("a name that nobody has")?;
+        fixture.one().send_acquire(request).await?.granted("a free name")?;
     }
 
     let listed = fixture.other().reply("a list", node.clone().list()).await?.value;

@@ -45,9 +45,9 @@ async fn nothing_is_sent_before_the_first_poll(fixture: Fixture) -> TestResult {
 
     drop((acquire, extension, release));
     try_join!(
-        fixture.stays_free(&claim, "behind an acquire that was dropped unpolled"),
-        fixture.stays_free(&lost, "behind a restoring extension that was dropped unpolled"),
-        fixture.stays_held(&held, "behind a release that was dropped unpolled"),
+        fixture.stays_free(&claim, "after an acquire that was dropped unpolled"),
+        fixture.stays_free(&lost, "after a restoring extension that was dropped unpolled"),
+        fixture.stays_held(&held, "after a release that was dropped unpolled"),
     )?;
 
     fixture.one().release(&held).await.map(drop)
@@ -62,7 +62,7 @@ async fn the_first_poll_sends(fixture: Fixture) -> TestResult {
     fixture
         .eventually(expected, async || {
             let inspection = fixture.other().inspect(&claim.name).await?.value;
-            Ok(if inspection.held { Ok(()) } else { Err(format!("a look shows {inspection:?}")) })
+            Ok(if inspection.held { Ok(()) } else { Err(format!("an inspection shows {inspection:?}")) })
         })
         .await?;
 
@@ -92,25 +92,25 @@ async fn requests_run_in_the_order_of_their_first_polls(fixture: Fixture) -> Tes
         let earlier = if is_awaited { Some(earlier) } else { None };
         let released = match released {
             Some(released) => released,
-            None => fixture.one().reply("a release behind an acquire", release).await?.value,
+            None => fixture.one().reply("a release after an acquire", release).await?.value,
         };
         if let Some(earlier) = earlier
             && !has_reply
         {
             let reply = fixture.one().reply("an acquire before a release", earlier).await?;
-            reply.granted("a name that nobody has")?;
+            reply.granted("a free name")?;
         }
 
         if is_awaited {
-            let expected = "a release behind an acquire finds what that has taken";
+            let expected = "a release after an acquire finds what that has taken";
             ensure!(released.was_held, expected; "{released:?}");
         }
 
         if round >= 12 {
-            fixture.stays_free(&claim, "behind a release that was sent behind an acquire").await?;
+            fixture.stays_free(&claim, "after a release that was sent after an acquire").await?;
         } else {
             let inspection = fixture.one().inspect(&claim.name).await?.value;
-            ensure!(!inspection.held, "a release behind an acquire leaves nothing"; "{inspection:?}");
+            ensure!(!inspection.held, "a release after an acquire leaves nothing"; "{inspection:?}");
         }
     }
     Ok(())
@@ -120,21 +120,21 @@ async fn a_request_takes_effect_once(fixture: Fixture) -> TestResult {
     let acquired = async {
         let (claim, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
         fixture.one().release(&claim).await?;
-        fixture.stays_free(&claim, "behind an acquire and its release").await
+        fixture.stays_free(&claim, "after an acquire and its release").await
     };
 
     let restored = async {
         let claim = fixture.claim()?;
         fixture.one().restore(&claim, fixture.long()).await?.granted("a restoring extension")?;
         fixture.one().release(&claim).await?;
-        fixture.stays_free(&claim, "behind a restoring extension and its release").await
+        fixture.stays_free(&claim, "after a restoring extension and its release").await
     };
 
     let released = async {
         let (claim, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
         fixture.one().release(&claim).await?;
-        fixture.one().acquire(&claim, fixture.long()).await?.granted("what was released")?;
-        fixture.stays_held(&claim, "acquired again behind a release").await?;
+        fixture.one().acquire(&claim, fixture.long()).await?.granted("a released name")?;
+        fixture.stays_held(&claim, "acquired again after a release").await?;
         fixture.one().release(&claim).await.map(drop)
     };
 
@@ -150,7 +150,7 @@ async fn any_executor_will_do(fixture: Fixture) -> TestResult {
 
     let claim = fixture.claim()?;
     let granted = client.send_acquire(fixture.fenced(&claim, fixture.long())).await?;
-    granted.granted("a name that nobody has")?;
+    granted.granted("a free name")?;
     client.extend(&claim, fixture.long()).await?.granted("an owner's extension")?;
     if fixture.stage.abilities.fencing {
         client.raise(&claim, fixture.long(), 1).await?.granted("an owner's raise")?;

@@ -68,13 +68,17 @@ async fn readers_exclude_only_writers(fixture: Fixture) -> TestResult {
     let readers = [reader(&fixture, &writer, ttl).await?, reader(&fixture, &writer, ttl).await?];
 
     for reader in &readers {
-        fixture.other().acquire(&writer, ttl).await?.refused(Held, "a writer beside a reader")?;
+        fixture
+            .other()
+            .acquire(&writer, ttl)
+            .await?
+            .refused(Held, "a writer while a reader holds the name")?;
         release(&fixture, reader, true).await?;
         release(&fixture, reader, false).await?;
     }
 
     fixture.other().acquire(&writer, ttl).await?.granted("a writer after the last reader")?;
-    send(&fixture, &readers[0], ttl).await?.refused(Held, "a reader beside a writer")?;
+    send(&fixture, &readers[0], ttl).await?.refused(Held, "a reader while a writer holds the name")?;
     release(&fixture, &readers[0], false).await
 }
 
@@ -96,7 +100,9 @@ async fn each_reader_has_its_own_expiry(fixture: Fixture) -> TestResult {
 
 async fn a_reader_is_restored_only_beside_readers(fixture: Fixture) -> TestResult {
     let (writer, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
-    restore(&fixture, &fixture.rival(&writer)?).await?.refused(Held, "a restore beside a writer")?;
+    restore(&fixture, &fixture.rival(&writer)?)
+        .await?
+        .refused(Held, "a restore while a writer holds the name")?;
     fixture.one().release(&writer).await?;
 
     for reader in [fixture.rival(&writer)?, fixture.rival(&writer)?] {
@@ -113,7 +119,7 @@ async fn a_reader_yields_to_earlier_writers(fixture: Fixture) -> TestResult {
     let [earlier, later, last] = [1, 3, 4].map(|rank| Ticket::new(rank, 0).with_mode(Shared));
     let since = fixture.now();
 
-    enqueue(&fixture, &first, writer).await?.refused(Held, "a writer beside a reader")?;
+    enqueue(&fixture, &first, writer).await?.refused(Held, "a writer while a reader holds the name")?;
     let reply = enqueue(&fixture, &first, later).await?;
     expect_queued(&fixture, since, reply, "a reader behind a writer")?;
     let reply = send(&fixture, &fixture.rival(&first)?, fixture.long()).await?;

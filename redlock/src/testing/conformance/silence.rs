@@ -23,7 +23,7 @@ checks! {
         "A store that was stopped runs what has queued up when it goes on: a request after its deadline is \
          refused, or what it grants ends as if it had run in time.";
     a_silent_store_is_released_behind [Pausing]:
-        "A release behind a request that was given up while the store was silent leaves nothing of it, once \
+        "A release after a request that was given up while the store was silent leaves nothing of it, once \
          it is settled.";
     what_waits_is_bounded [Pausing]:
         "A store that does not answer costs a bounded amount of memory; what does not fit is refused as \
@@ -112,7 +112,7 @@ async fn a_silent_store_gives_no_vote(fixture: Fixture) -> TestResult {
     drop(pending);
     fixture.be_ready().await?;
     if has_no_effect {
-        fixture.stays_free(&free, "behind an error without effect").await?;
+        fixture.stays_free(&free, "after an error without effect").await?;
     }
     fixture.one().release(&held).await.map(drop)
 }
@@ -145,7 +145,7 @@ async fn what_has_queued_up_takes_nothing_late(fixture: Fixture) -> TestResult {
         LateRequests::Refused => {
             // A request on a closed connection may still run after the first reply on the next one.
             for claim in &claims {
-                fixture.stays_free(claim, "when a stopped store has gone on").await?;
+                fixture.stays_free(claim, "when a stopped store has resumed").await?;
             }
             fixture.becomes_free(&held, "an extension that came too late prolongs nothing").await?;
         }
@@ -172,7 +172,7 @@ async fn ends_until(fixture: &Fixture, claim: &Claim, end: Instant) -> TestResul
         }
 
         let expected = "what ran late ends as if it had run in time";
-        ensure!(inspection.sent < end, expected; "a look shows {:?}", inspection.value);
+        ensure!(inspection.sent < end, expected; "an inspection shows {:?}", inspection.value);
         fixture.sleep(Duration::from_millis(20)).await;
     }
 }

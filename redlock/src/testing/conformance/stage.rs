@@ -145,7 +145,7 @@ impl Stage {
         let result = match select(Box::pin(running), late).await {
             Either::Left((result, _)) => result,
             Either::Right(_) => {
-                Err(Violation::new("the check ends", format!("it had not after {CHECK_TIMEOUT:?}")))
+                Err(Violation::new("the check ends", format!("it was still running after {CHECK_TIMEOUT:?}")))
             }
         };
         (result.into(), env.now().saturating_since(started))

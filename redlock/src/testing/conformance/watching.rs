@@ -55,7 +55,7 @@ async fn a_watch_tells_of_a_release(fixture: Fixture) -> TestResult {
         notified(waiter, watch).await?;
 
         let rival = fixture.rival(&claim)?;
-        holder.acquire(&rival, fixture.long()).await?.granted("what was released")?;
+        holder.acquire(&rival, fixture.long()).await?.granted("a released name")?;
         let watch = set_watch(waiter, &claim.name).await?;
         holder.release(&rival).await?;
         notified(waiter, watch).await?;
@@ -117,6 +117,6 @@ async fn without_notification_a_watch_fails(fixture: Fixture) -> TestResult {
     let watch = fixture.one().node().watch(claim.name).await;
     let is_refused = matches!(&watch, Err(error)
         if error.kind == NodeErrorKind::Unsupported && error.effect == Effect::None);
-    ensure!(is_refused, "a watch is refused as unsupported"; "{:?}", watch.map(|_| "a watch that stands"));
+    ensure!(is_refused, "a watch is refused as unsupported"; "{:?}", watch.map(|_| "a watch that is still pending"));
     Ok(())
 }

@@ -219,7 +219,7 @@ fn blue_green(fixture: &Fixture) -> Result {
     switch_to_green(fixture, 1)?;
     fixture.eventually("the client has followed", || {
         let obstacles = obstacles(&other);
-        Ok(obstacles.is_empty() || obstacles.contains("another fleet than before"))
+        Ok(obstacles.is_empty() || obstacles.contains("now leads to a different fleet"))
     })?;
 
     let is_vacant = block_on(other.look(NAME))?.is_held_by_nobody();

@@ -72,7 +72,7 @@ fn old_list_allows_for_a_holder_on_the_added_node() {
     assert_eq!(block_on(inspector.look("other")).unwrap().occupancy(), Occupancy::Vacant);
 
     let error = block_on(locks.revoke("job")).unwrap_err();
-    assert!(error.to_string().contains("ask with the other list") && guard.is_valid(), "{error}");
+    assert!(error.to_string().contains("try again with the other list") && guard.is_valid(), "{error}");
     assert!(block_on(new.revoke("job")).unwrap().is_some());
     assert_eq!(guard.state(), LockState::Lost(LostReason::Revoked));
     drop(guard);
@@ -134,7 +134,7 @@ fn nodes_of_another_fleet_or_max_ttl_prove_nothing() {
     assert_unknown(&look(client(ours.admin_urls()).max_ttl(TTL * 2)), "maxExpiration");
     ours.server(2).kill();
     let mixed = [theirs.server(0), ours.server(1), ours.server(2)].map(RedisServer::admin_url);
-    assert_unknown(&look(client(mixed)), "another set of nodes");
+    assert_unknown(&look(client(mixed)), "a different set of nodes");
 }
 
 #[test]

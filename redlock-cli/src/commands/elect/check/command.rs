@@ -49,10 +49,10 @@ impl CommandLine {
 
         match self {
             Self::Program(program, _) if program == "CMD" => {
-                require(program, "remove this word of Compose from the array")
+                require(program, "remove this Compose keyword from the array")
             }
             Self::Program(program, _) if program == "CMD-SHELL" => {
-                require(program, "give only the text after this word of Compose")
+                require(program, "pass only the command that follows this Compose keyword")
             }
             Self::Program(program, _) => require(program, INSTALL),
             Self::Shell(text) => {

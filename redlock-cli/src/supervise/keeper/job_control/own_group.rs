@@ -91,8 +91,8 @@ impl OwnGroup {
     pub(super) fn explain_suspension(&mut self) {
         if self.loan.end_loan() {
             log::warn(
-                "the caller needs the terminal, which the command had; continue with fg, \
-                 and use --foreground or REDLOCK_FOREGROUND=true next time",
+                "the caller was suspended because it needs the terminal, which the command was using; \
+                 continue with fg, and use --foreground or REDLOCK_FOREGROUND=true next time",
             );
         }
     }
@@ -153,7 +153,7 @@ pub(super) fn detach(supervisor: &mut Supervisor<'_>) {
     if is_detached || tty::leave_session(supervisor.tree.command) {
         supervisor.tree.signal_group(Signal::CONT);
     } else {
-        let warning = "the command waits for a terminal that it cannot get; stopping it";
+        let warning = "the command is waiting for a terminal that it cannot get; stopping it";
         supervisor.handle(Event::Failure(warning.to_owned()));
     }
 }

@@ -90,7 +90,7 @@ impl Dialer {
                 let fetching = async {
                     provider.fetch(address, &self.env, &self.threads.provider).await.map_err(failed)
                 };
-                self.step_or(LOOKUP_FACTOR, "the call of the credentials provider", fetching, local).await?
+                self.step_or(LOOKUP_FACTOR, "the call to the credentials provider", fetching, local).await?
             }
         };
 

@@ -110,7 +110,8 @@ impl<'a> Seeds<'a> {
             Agreement::Undecided | Agreement::Unknown => None,
             Agreement::Conflict { first, second } if !has_rivals => {
                 let detail = format!(
-                    "{} and {} have different slots, and have not met; finish the creation of the Cluster, or {}",
+                    "{} and {} have different slots, and do not know each other; finish creating the \
+                     Cluster, or {}",
                     seeds[first], seeds[second], WORDING.remedy
                 );
                 Some(Verdict::Conflict(self.forming.failure(detail, self.state.env.now())))
@@ -202,7 +203,7 @@ fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
     if let Some((member, _)) = alone {
         let detail = format!(
             "{member} is not a member of a Redis Cluster (cluster_enabled:0), which cluster = true or \
-             several addrs ask for; independent masters belong in [lock.redlock]: nodes = [...], or \
+             several addrs require; independent masters belong in [lock.redlock]: nodes = [...], or \
              LocksBuilder::nodes"
         );
         return Failure::new(NodeErrorKind::Unsupported, detail);

@@ -79,8 +79,8 @@ pub(crate) fn not_redis(why: &str) -> Failure {
 pub(crate) fn closed_early(why: &str) -> Failure {
     let detail = format!("the server closed the connection while it was being set up ({why})");
     Failure::new(NodeErrorKind::Unreachable, detail).with_tls_question(
-        "is it restarting, or a proxy that has no server or, like twemproxy, lacks commands? Otherwise, is it \
-         Redis or Valkey (redis://, or rediss:// for TLS), and do both sides agree on TLS?",
+        "is it restarting, or is it a proxy with no backend or with missing commands (such as twemproxy)? \
+         Otherwise, is it Redis or Valkey (redis://, or rediss:// for TLS), and do both sides agree on TLS?",
     )
 }
 
@@ -262,12 +262,14 @@ fn remedy(text: &str) -> &'static str {
         Some(("OOM", _)) => {
             "; its memory is full: raise maxmemory, move other data elsewhere, or lower fencingRetention if you use many lock names"
         }
-        Some(("MISCONF", _)) => "; it cannot write to its disk: make room there, its log has the reason",
+        Some(("MISCONF", _)) => {
+            "; it cannot write to its disk: free up disk space, and see its log for the reason"
+        }
         Some(("NOREPLICAS", _)) => {
             "; min-replicas-to-write requires more replicas than it has: bring them back, and keep that setting if a \
              replica can replace this master"
         }
-        Some((_, NodeErrorKind::ReadOnly)) => "; the node takes no writes now",
+        Some((_, NodeErrorKind::ReadOnly)) => "; the node is not accepting writes",
         Some(("CROSSSLOT", _)) => {
             "; the server is sharded: set cluster = true (--cluster) for a Redis Cluster, or \
              restartGuard = false behind a sharding proxy"
@@ -339,7 +341,7 @@ mod tests {
         let untrusted = io(handshake, true);
         assert_eq!(untrusted.kind, NodeErrorKind::Tls);
         assert!(
-            untrusted.detail.contains("TLS failed: an authority that is not trusted here"),
+            untrusted.detail.contains("TLS failed: the server's certificate was issued by an authority"),
             "{}",
             untrusted.detail
         );

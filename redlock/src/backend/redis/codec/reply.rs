@@ -109,7 +109,7 @@ fn split_batch(frame: &Resp3Frame, count: usize) -> Result<Vec<ScriptReply>, Pro
         return Err(UNEXPECTED);
     };
     if data.len() != count {
-        return Err(ProtocolError("an array of another length than the batch"));
+        return Err(ProtocolError("an array whose length does not match the batch"));
     }
 
     let mut each = Vec::with_capacity(count);

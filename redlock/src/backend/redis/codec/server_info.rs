@@ -94,7 +94,7 @@ impl Server {
         let Some(field) = self.missing_id() else { return Ok(()) };
         Err(unsupported(format!(
             "the server's INFO has no {field}, so the restart guard cannot detect a restart or failover; if \
-             a lock may be granted twice then, use it as the only node with restartGuard = false"
+             you can accept a lock being granted twice, use it as the only node with restartGuard = false"
         )))
     }
 

@@ -119,9 +119,9 @@ fn parse_scan(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)
 fn with_scan_hint(failure: Failure, listed: Listed) -> Failure {
     match (failure.kind, listed) {
         (NodeErrorKind::Denied, Listed::Locks) => {
-            failure.about("a list of locks needs the ACL permission +scan")
+            failure.about("listing locks needs the ACL permission +scan")
         }
-        (NodeErrorKind::Denied, _) => failure.about("a list of periods needs the ACL permission +scan"),
+        (NodeErrorKind::Denied, _) => failure.about("listing periods needs the ACL permission +scan"),
         _ => failure,
     }
 }

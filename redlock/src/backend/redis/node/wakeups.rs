@@ -320,7 +320,7 @@ impl WakeupConnection {
             // The node may be another server from now on.
             why = votes.ended() => {
                 let failure = Failure::new(NodeErrorKind::Unreachable, why.detail);
-                Some(failure.about("the connection for votes has ended"))
+                Some(failure.about("the main connection has ended"))
             }
             never = logins => match never {},
         };

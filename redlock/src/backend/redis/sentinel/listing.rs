@@ -48,7 +48,7 @@ pub(super) async fn read_info(connection: &Connection, sections: Vec<Value>) -> 
 impl MasterInfo {
     pub(super) fn parse(info: &str) -> Result<Self, Failure> {
         if field(info, "role") != Some("master") {
-            return Err(Failure::new(NodeErrorKind::NotReady, "the server is no master any more"));
+            return Err(Failure::new(NodeErrorKind::NotReady, "the server is no longer a master"));
         }
 
         let lines = (0..MAX_REPLICAS).map_while(|index| field(info, &format!("slave{index}")));

@@ -136,7 +136,8 @@ impl Risk {
             }
             Self::Replica(Gap::Unexplained(replica)) => {
                 format!(
-                    "the replica {replica} has left its master, and neither it nor every sentinel replies"
+                    "the replica {replica} has left its master, and both it and at least one sentinel are \
+                     not replying"
                 )
             }
             Self::WaitDenied => "the user may not run WAIT".to_owned(),
@@ -151,9 +152,9 @@ impl Risk {
                 "repair or stop that replica before a failover; if it is only distant, raise the TTL"
             }
             Self::Replica(Gap::NotReplicating(_)) => {
-                "order no failover until that replica is in sync, or stop it"
+                "do not start a failover until that replica is in sync, or stop it"
             }
-            Self::Replica(Gap::Unexplained(_)) => "order no failover until every sentinel replies",
+            Self::Replica(Gap::Unexplained(_)) => "do not start a failover until every sentinel replies",
             Self::WaitDenied => "add the permission +wait on the master and its replicas",
             Self::WaitFails(_) => "let the master accept WAIT, and one more connection from each client",
             Self::ListDenied(_) => "add the permission +sentinel|replicas on every sentinel",

@@ -277,7 +277,7 @@ impl Connection {
     fn output_with_capacity(&self) -> Result<MutexGuard<'_, Output>, Failure> {
         let output = self.open_output()?;
         if output.queue.is_full() {
-            let detail = format!("{MAX_PENDING} requests are waiting for this node's replies already");
+            let detail = format!("{MAX_PENDING} requests are already waiting for this node's replies");
             return Err(Failure::new(NodeErrorKind::Overloaded, detail));
         }
         Ok(output)

@@ -151,7 +151,9 @@ impl Readiness {
             );
         }
 
-        f.write_str("; waiting does not end this, because too few admitted nodes reply: start the nodes that are down")?;
+        f.write_str(
+            "; waiting will not help, because too few admitted nodes reply: start the nodes that are down",
+        )?;
         if !snapshot.is_changing() {
             return Ok(());
         }
@@ -226,10 +228,10 @@ impl fmt::Display for ObstacleText<'_> {
             ObstacleKind::Failed(error) => write!(f, ": {}", error.message().trim_end_matches('.')),
             ObstacleKind::Quarantined { .. } if is_due => {
                 let it = if are_many { "them" } else { "it" };
-                write!(f, " {is} out of quarantine as soon as a client admits {it}")
+                write!(f, " will leave quarantine as soon as a client admits {it}")
             }
             ObstacleKind::Quarantined { left: Duration::ZERO, alone } => {
-                write!(f, " {is} out of quarantine as soon as more nodes answer")?;
+                write!(f, " will leave quarantine as soon as more nodes answer")?;
                 match *alone {
                     None | Some(Duration::ZERO) => Ok(()),
                     Some(alone) => write!(f, ", or in {}", WholeSeconds(alone)),

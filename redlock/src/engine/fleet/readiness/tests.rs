@@ -126,7 +126,7 @@ fn marker_gives_the_remaining_quarantine() {
     assert_eq!(words(marked(None), 88).unwrap(), "n is in quarantine for another 12 s");
     assert_eq!(
         words(marked(None), 105).unwrap(),
-        "n is out of quarantine as soon as more nodes answer, or in 25 s"
+        "n will leave quarantine as soon as more nodes answer, or in 25 s"
     );
     assert_eq!(words(MemoryStatus::Unguarded, 0), None);
     assert!(words(MemoryStatus::Unmarked(Some(config)), 0).unwrap().contains("was restarted or flushed"));
@@ -157,7 +157,7 @@ fn pending_node_counts_by_its_marker() {
 #[test]
 fn finished_quarantine_waits_for_a_client() {
     let readiness = of(1, [quarantined(1, 0)]);
-    assert_eq!(readiness.to_string(), "10.0.0.1 is out of quarantine as soon as a client admits it");
+    assert_eq!(readiness.to_string(), "10.0.0.1 will leave quarantine as soon as a client admits it");
     assert_eq!((readiness.is_ready(), readiness.ready_in()), (false, Some(Duration::ZERO)));
 }
 
@@ -192,10 +192,7 @@ fn change_without_an_admitted_node_names_the_action() {
     for (left, is_init_safe) in [(12, false), (0, true)] {
         let (readiness, text) = (during_change(left), during_change(left).to_string());
         assert_eq!(readiness.ready_in(), None);
-        assert!(
-            text.contains("waiting does not end this") && text.contains("redlock nodes status"),
-            "{text}"
-        );
+        assert!(text.contains("waiting will not help") && text.contains("redlock nodes status"), "{text}");
         assert_eq!(text.contains("stop all clients and then run `redlock init`"), is_init_safe, "{text}");
     }
 }

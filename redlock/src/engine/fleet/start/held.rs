@@ -44,7 +44,7 @@ pub(crate) async fn warn_of_held_locks(driver: &Driver) {
 
     let names: Vec<_> = held.iter().take(MAX_LOGGED).map(ToString::to_string).collect();
     let more = if held.len() > MAX_LOGGED { " and more" } else { "" };
-    let found = format!("init runs while locks are held: {}{more}", names.join(", "));
+    let found = format!("init is running while locks are held: {}{more}", names.join(", "));
     events::preflight_warning("", &found, "stop their holders: other clients may get these locks too");
 }
 

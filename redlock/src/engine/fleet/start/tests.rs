@@ -172,7 +172,7 @@ fn mixed_list_with_a_slow_server_never_starts() {
     world.links[2].set(Fault::delay(Duration::ZERO, Duration::from_millis(2_500)));
     for builder in [world.builder_of(2..5), world.builder_of(2..5).start_without_quorum()] {
         let error = world.sim.block_on(builder.build()).unwrap_err();
-        assert!(error.to_string().contains("another set of nodes"), "{error}");
+        assert!(error.to_string().contains("a different set of nodes"), "{error}");
     }
 }
 

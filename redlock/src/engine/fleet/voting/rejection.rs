@@ -43,7 +43,7 @@ pub(crate) fn error(
         }
         Rejection::ClockMoved(by) => clock_problem(
             purpose,
-            format!("has moved and is {}", Shift(by).relative_to("what it was")),
+            format!("has moved and is {}", Shift(by).relative_to("its expected time")),
             "its vote does not count",
         ),
         Rejection::ClockUnwatched(None) if nodes[node].clock().is_none() => {
@@ -76,14 +76,16 @@ pub(crate) fn error(
         Rejection::MixedList(stray) => (
             NodeErrorKind::Foreign,
             format!(
-                "it belongs to another fleet than {}, so other clients may hold the same locks; correct the list of nodes",
+                "it belongs to a different fleet from {}, so other clients may hold the same locks; correct \
+                 the list of nodes",
                 nodes[stray].address()
             ),
         ),
         Rejection::NewFleet(wait) => (
             NodeErrorKind::NotReady,
             format!(
-                "its address leads to another fleet than before; it counts in {}s, when the locks of the old fleet have ended",
+                "its address now leads to a different fleet; its vote will count in {}s, when the locks of \
+                 the old fleet have expired",
                 wait.as_secs() + 1
             ),
         ),
@@ -136,9 +138,9 @@ impl fmt::Display for ConfigMismatch {
         match *self {
             Self::MaxTtl { theirs, ours } => write!(
                 f,
-                "its clients use maxExpiration = {theirs:?}, and this one {ours:?}; all clients of a node must agree on it: \
-                 set {theirs:?} here (maxExpiration, max_ttl, --max-ttl or REDLOCK_MAX_EXPIRATION), or give all clients \
-                 {ours:?} and, with all of them stopped, run \
+                "its clients use maxExpiration = {theirs:?}, but this one uses {ours:?}; all clients of a \
+                 node must agree on it: set {theirs:?} here (maxExpiration, max_ttl, --max-ttl or \
+                 REDLOCK_MAX_EXPIRATION), or give all clients {ours:?} and, with all of them stopped, run \
                  `redlock init --max-ttl={ours:?}` (in Rust: `.init()`, once)"
             ),
             Self::Size { theirs, their_quorum, ours, our_quorum } => write!(
@@ -152,9 +154,9 @@ impl fmt::Display for ConfigMismatch {
             ),
             Self::OtherFleet { theirs, ours } => write!(
                 f,
-                "it belongs to another set of nodes than the others (fleet {theirs:016x} instead of {ours:016x}); \
-                 check the list of nodes, and if it is right, stop all clients and run `redlock init` \
-                 (in Rust: `.init()`, once)"
+                "it belongs to a different set of nodes from the others (fleet {theirs:016x} instead of \
+                 {ours:016x}); check the list of nodes, and if it is right, stop all clients and run \
+                 `redlock init` (in Rust: `.init()`, once)"
             ),
             Self::LaterNodeSet { theirs, ours } => write!(
                 f,
@@ -180,9 +182,10 @@ impl fmt::Display for ConfigMismatch {
             ),
             Self::DividedFleet => write!(
                 f,
-                "the nodes of this list are in different fleets, because a majority lost its data while the others were \
-                 cut off; it votes after a quarantine, which a client begins once it sees that this node's fleet has no \
-                 quorum. Make all nodes reachable, and start an empty server for any that is lost"
+                "the nodes of this list are in different fleets, because a majority lost its data while the \
+                 others were cut off; it can vote again after a quarantine, which starts once a client sees \
+                 that this node's fleet has no quorum. Make all nodes reachable, and start an empty server \
+                 for any that is lost"
             ),
             Self::NotInRoster { ours } => write!(
                 f,
@@ -193,8 +196,8 @@ impl fmt::Display for ConfigMismatch {
             ),
             Self::ReturnedServer => write!(
                 f,
-                "its address leads to an earlier server again, which knows no lock that was granted since; it votes \
-                 after a quarantine"
+                "its address leads to an earlier server again, which is missing the locks granted in the \
+                 meantime; it can vote after a quarantine"
             ),
         }
     }

@@ -50,7 +50,7 @@ fn a_vote_that_does_not_count_says_why() {
         fleet.server(2).kill();
         step(fleet.server(1), ClockStep::Forward(MINUTE));
     };
-    let moved = format!("{address}: its clock has moved and is 60.0s ahead of what it was");
+    let moved = format!("{address}: its clock has moved and is 60.0s ahead of its expected time");
     eventually_refused(builder(), goes_wrong, &[&moved]);
 
     // A new client compares the clocks with each other.

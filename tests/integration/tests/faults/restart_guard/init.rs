@@ -62,7 +62,7 @@ fn client_with_other_settings_is_refused_harmlessly() {
 
     let (text, nodes) = refused(client(fleet.urls()).max_ttl(Duration::from_secs(45)));
     assert_eq!(nodes, addresses(&fleet));
-    assert!(text.contains("maxExpiration = 30s, and this one 45s"), "{text}");
+    assert!(text.contains("maxExpiration = 30s, but this one uses 45s"), "{text}");
     assert!(nodes.iter().all(|node| text.contains(node)), "{text}");
     let way_out = text.matches("`redlock init --max-ttl=45s`").count();
     assert_eq!(way_out, 1, "once for all nodes: {text}");
@@ -73,7 +73,7 @@ fn client_with_other_settings_is_refused_harmlessly() {
     let mixed = [&fleet.urls()[..2], &strangers.urls()[..1]].concat();
     let (text, nodes) = refused(client(mixed));
     assert_eq!(nodes, addresses(&strangers)[..1]);
-    assert!(text.contains("another set of nodes"), "{text}");
+    assert!(text.contains("a different set of nodes"), "{text}");
 
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
 }

@@ -99,7 +99,10 @@ fn clean_up_outlasts_the_grace() {
 #[test]
 fn clean_up_outlasts_the_margin() {
     let advice = clean_up(Event::Outage, |election| election).unwrap_err();
-    assert_eq!(advice, "set stop_margin to 1.5 times the clean-up, and ttl to 4 times");
+    assert_eq!(
+        advice,
+        "set stop_margin to 1.5 times the clean-up time, and ttl to 4 times the clean-up time"
+    );
 
     clean_up(Event::Outage, |election| election.stop_margin(CLEAN_UP * 3 / 2).ttl(CLEAN_UP * 4)).unwrap();
 }
@@ -108,7 +111,7 @@ fn clean_up_outlasts_the_margin() {
 fn clean_up_outlasts_the_shutdown() {
     let settings = |election: Election| election.ttl(SECOND).grace(MINUTE);
     let advice = clean_up(Event::Shutdown { timeout: SECOND }, settings).unwrap_err();
-    assert_eq!(advice, "give shutdown a longer timeout than the clean-up");
+    assert_eq!(advice, "give shutdown a timeout that is longer than the clean-up takes");
 
     clean_up(Event::Shutdown { timeout: CLEAN_UP + SECOND }, settings).unwrap();
 }
@@ -125,7 +128,7 @@ fn clean_up_follows_a_stall() {
 #[test]
 fn clean_up_gets_no_time_after_a_loss() {
     let advice = clean_up(Event::Revocation, |election| election.grace(MINUTE)).unwrap_err();
-    assert!(advice.contains("no setting gives time"), "{advice}");
+    assert!(advice.contains("there is no time to clean up"), "{advice}");
 }
 
 #[test]

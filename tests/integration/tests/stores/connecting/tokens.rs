@@ -144,7 +144,7 @@ fn a_failing_provider_is_named_in_the_error() {
     for (behaviour, expected) in [
         ("fails", "the credentials provider failed: no token"),
         ("panics", "the credentials provider failed: it panicked"),
-        ("hangs", "during the call of the credentials provider"),
+        ("hangs", "during the call to the credentials provider"),
     ] {
         let provider = move |_| async move {
             match behaviour {

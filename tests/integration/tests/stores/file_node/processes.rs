@@ -37,7 +37,7 @@ fn paused_process_with_a_file_lock_hangs_nobody() {
     let mut request = acquisition("a", 2, 60_000);
     request.deadline = from_now(50);
     let refused = block_on(Arc::clone(&node).acquire(request)).unwrap_err();
-    assert!(refused.detail.contains("is one of them stopped?"), "{refused}");
+    assert!(refused.detail.contains("whether that process is suspended"), "{refused}");
     assert!(is_granted(&acquire(&node, "b", 1, 60_000)), "other locks are not concerned");
 
     // Requests for one name run in the order of their first polls. Dropped requests do not run.

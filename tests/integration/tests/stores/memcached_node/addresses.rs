@@ -29,7 +29,7 @@ fn balancer_is_refused_after_few_connections() {
     let error = probe(balanced(&servers, &[0, 1])).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Foreign, "{error}");
     assert!(error.detail.contains("different memcached servers"), "{error}");
-    assert!(error.detail.contains("name each server by its own address"), "{error}");
+    assert!(error.detail.contains("use each server's own address"), "{error}");
     assert!(stat(&servers[0], "total_connections") < 30);
 
     let direct = probe(config(&servers[0])).unwrap();

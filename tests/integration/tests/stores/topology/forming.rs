@@ -42,7 +42,7 @@ fn masters_that_have_not_met_are_awaited_for_a_time() {
     }
 
     let config = RedisConfig::cluster([first.address(), second.address()]).unwrap();
-    assert_outlasts(config, "have not met", || {
+    assert_outlasts(config, "do not know each other", || {
         let nodes = second.command(&["CLUSTER", "NODES"]).unwrap();
         let bus_port = nodes.text().unwrap().split(['@', ',', ' ']).nth(2).unwrap();
         first.command(&["CLUSTER", "MEET", "127.0.0.1", &second.port().to_string(), bus_port]).unwrap();

@@ -81,7 +81,7 @@ fn a_cluster_that_is_down_grants_nothing_until_it_is_up() {
     cluster.masters().for_each(|master| drop(master.command(&["CLUSTER", "DELSLOTS", &slot]).unwrap()));
     eventually("it is said without an effect", || {
         let error = acquire(&node, lock, 1).unwrap_err();
-        error.effect == Effect::None && error.to_string().contains("no master of the Cluster keeps slot")
+        error.effect == Effect::None && error.to_string().contains("no master of the Cluster serves slot")
     });
     cluster.master(2).command(&["CLUSTER", "ADDSLOTS", &slot]).unwrap();
     acquire_eventually(&node, lock, 1);

@@ -68,7 +68,10 @@ fn acl_and_mutual_tls_work_and_explain_failures() {
 
     let error = probe(mutual(&other)).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Tls, "{error}");
-    assert!(error.detail.contains("TLS failed: an authority that is not trusted here"), "{error}");
+    assert!(
+        error.detail.contains("TLS failed: the server's certificate was issued by an authority"),
+        "{error}"
+    );
     assert!(probe(secure(&files)).is_err(), "without a certificate of its own");
     // TLS at the port of plain text, and plain text at that of TLS.
     let member = ensemble.member(0).address();

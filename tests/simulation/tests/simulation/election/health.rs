@@ -29,7 +29,7 @@ fn assert_unhealthy(world: &World, process: &Process, health: Health, why: &str)
     assert!(process.election.why_cannot_win().unwrap().contains(why));
     world.sim.block_on(process.election.run(|_| ready(ControlFlow::Break(())))).unwrap();
     assert_eq!(process.election.health(), Health::Standby);
-    assert!(process.election.why_cannot_win().unwrap().starts_with("nobody campaigns"));
+    assert!(process.election.why_cannot_win().unwrap().starts_with("this candidate stopped campaigning"));
 }
 
 #[test]

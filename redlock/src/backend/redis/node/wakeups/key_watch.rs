@@ -91,7 +91,7 @@ impl KeyWatch {
 
         let state = &self.user.0.node_state;
         let Some(session) = state.connectivity.now().session().cloned() else {
-            let why = Failure::new(NodeErrorKind::Unreachable, "the connection for votes has ended");
+            let why = Failure::new(NodeErrorKind::Unreachable, "the main connection has ended");
             return Err(watch_error(&self.node, &why));
         };
         let frame =

@@ -64,7 +64,7 @@ pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
         });
     }
     readings.repairs_aof.then_some(AofDefect {
-        cause: "it cuts a damaged end from its append only file (aof-load-corrupt-tail-max-size)",
+        cause: "it truncates a damaged append only file (aof-load-corrupt-tail-max-size)",
         remedy: "set `aof-load-corrupt-tail-max-size 0` in its configuration file",
     })
 }
@@ -73,14 +73,16 @@ pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
 pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
     let cause = match verdict {
         AofVerdict::Trusted => return None,
-        AofVerdict::NotDurable => "no client with trustAof saw it sync every write before",
+        AofVerdict::NotDurable => {
+            "no client with trustAof confirmed before the restart that it syncs every write"
+        }
         AofVerdict::Copy => "it has the data of another server",
         AofVerdict::Evicts => "it can evict locks, or has evicted keys",
         AofVerdict::IncompleteReplay => "it has not replayed its whole append only file",
         AofVerdict::Unsigned => "its append only file has no signature, as after a rewrite",
         AofVerdict::Outdated => "no client has signed its append only file within the last maxExpiration",
     };
-    let what = format!("has restarted, and gets a quarantine despite trustAof: {cause}");
+    let what = format!("has restarted, and is quarantined despite trustAof: {cause}");
     Some(FindingKind::Other { severity: Severity::Note, what, advice: None })
 }
 

@@ -213,7 +213,7 @@ impl Judgement<'_> {
         match (stops_writes, save) {
             (Ok(_), Ok(_)) => self.found.push(FindingKind::DiskFails { file: "snapshot" }),
             (Err(why), _) | (_, Err(why)) => {
-                let what = "whether it takes locks although its last snapshot failed";
+                let what = "whether it grants locks although its last snapshot failed";
                 self.unread.push((what.to_owned(), why.clone()));
             }
         }
@@ -246,7 +246,7 @@ impl Judgement<'_> {
         {
             self.found.push(FindingKind::Other {
                 severity: Severity::Note,
-                what: "would start from an append only file whose end is missing (aof-load-truncated yes)".to_owned(),
+                what: "would start from a truncated append only file (aof-load-truncated yes)".to_owned(),
                 advice: Some(
                     "with trustAof, set aof-load-truncated no, and delete damaged data instead of repairing it"
                         .to_owned(),
@@ -262,7 +262,7 @@ impl Judgement<'_> {
             && field(self.info, "total_net_repl_input_bytes").is_none()
             && let Err(why) = &readings.settings[0]
         {
-            let what = "whether a backup as a replica costs a quarantine (repl-backlog-ttl)";
+            let what = "whether a backup that connects as a replica causes a quarantine (repl-backlog-ttl)";
             self.unread.push((what.to_owned(), why.clone()));
         }
     }

@@ -68,8 +68,8 @@ impl NodeHealth {
 
         if let Some((number, servers)) = membership::overfull_set(fleet, &list) {
             let what = format!(
-                "node set {number} has more servers than it has nodes ({}): two changes have opened it, and the \
-                 clients of their lists do not exclude each other",
+                "node set {number} has more servers than it has nodes ({}): two changes have opened it, and \
+                 clients with different lists do not exclude each other",
                 servers.join(", ")
             );
             let advice = "stop the clients of one list, and then finish the other change".to_owned();
@@ -78,7 +78,9 @@ impl NodeHealth {
 
         if let Some((number, members)) = membership::pending_plan(fleet, &list) {
             let addresses = members.addresses().join(", ");
-            let what = format!("a change plans node set {number} ({addresses}), and blocks all others");
+            let what = format!(
+                "a change has planned node set {number} ({addresses}), which blocks all other changes"
+            );
             let advice = "if it was interrupted, repeat it, or delete its plan with --abandon".to_owned();
             findings.push(FindingKind::Other { severity: Severity::Note, what, advice: Some(advice) });
         }

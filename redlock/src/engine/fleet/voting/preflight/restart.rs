@@ -79,7 +79,7 @@ fn predict(
     criteria: Criteria,
 ) -> Prediction {
     if durability == Durability::Durable {
-        return Prediction::new(RestartEffect::Nothing, "its store keeps locks over a restart");
+        return Prediction::new(RestartEffect::Nothing, "its store keeps locks across restarts");
     }
 
     let Ok((_, examination)) = &node.reply else {

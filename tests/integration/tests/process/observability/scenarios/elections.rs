@@ -145,7 +145,7 @@ pub(super) fn clean_up_is_cancelled(stage: &Stage) {
     block_on(election.keep_running(work)).unwrap();
 
     let warning = stage.only("clean-up of leader was cancelled", "election", &stage.name("chief-untidy"));
-    assert_eq!(warning.field("reason"), "the grace of 10ms has passed");
+    assert_eq!(warning.field("reason"), "the grace period of 10ms has passed");
 }
 
 pub(super) fn token_outlasts_the_grace(stage: &Stage) {
