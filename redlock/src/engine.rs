@@ -1,9 +1,10 @@
 //! Runs the protocol on the nodes.
 //!
-//! The pure state machines of `protocol` make the decisions. The engine gives them the time and the replies, and carries
-//! out their actions. It locks a machine, steps it and unlocks it. Only then does it send requests and wake tasks.
-//! It reaches stores through the trait `Node`, and clocks, timers and tasks through `Env`. `docs/architecture.md` has a
-//! diagram, and the file for each common change. [`acquire`] lists the steps of the algorithm.
+//! The pure state machines of `protocol` make the decisions. The engine gives them the time and the replies, and
+//! carries out their actions. It locks a machine, steps it and unlocks it. Only then does it send requests and wake
+//! tasks. It reaches stores through the trait `Node`, and clocks, timers and tasks through `Env`.
+//! `docs/architecture.md` has a diagram, and the file for each common change. [`acquire`] lists the steps of the
+//! algorithm. [`protocol`](crate::protocol) defines the terms.
 //!
 //! # Layers
 //! A module uses only the rows below it. The test `repository::layers` enforces that.
@@ -56,7 +57,7 @@
 //! 6. The caller reads the clock again. It gets a `LeaseGuard` if a quorum has granted in time. Otherwise the lease is
 //!    released, and `protocol::Waiter` decides when to try again.
 //!
-//! Extensions and releases take the same way from step 3, and a release has its own callback.
+//! Extensions and releases follow the same path from step 3, and a release has its own callback.
 //!
 //! `protocol` does not know the types of `node`. So the engine gives each rule the part of a reply that it needs:
 //!
@@ -69,12 +70,12 @@
 //! | `AcquireVote` | a `NodeVote` of a failed round | Who is in the way, and how long is the wait? |
 //!
 //! # Why a restarted node waits
-//! A node that has forgotten a lock could complete a second quorum for it. So a node grants only under a valid *marker*:
-//! a key on the node, which a restart or a flush invalidates. With `trustAof`, it survives a restart that lost nothing.
-//! `fleet/monitor/quarantine.rs` replaces a lost marker, with a quarantine: the longest TTL (`maxExpiration`) and its
-//! drift allowance. By its end, each forgotten lock has expired, or its holder has renewed it on a quorum. The monitor
-//! then admits the node, with fencing counters above all earlier tokens. If too few nodes with intact counters reply,
-//! it waits another `maxExpiration`. `protocol/safety/restart/guard.rs` has the rule.
+//! A node that has forgotten a lock could complete a second quorum for it. So a node grants only while it has a valid
+//! *marker*: a key on the node, which a restart or a flush invalidates. With `trustAof`, it survives a restart that
+//! lost nothing. `fleet/monitor/quarantine.rs` replaces a lost marker, with a quarantine: the longest TTL
+//! (`maxExpiration`) and its drift allowance. By its end, each forgotten lock has expired, or its holder has renewed it
+//! on a quorum. The monitor then admits the node, with fencing counters above all earlier tokens. If too few nodes with
+//! intact counters reply, it waits another `maxExpiration`. `protocol/safety/restart/guard.rs` has the rule.
 
 pub(crate) mod acquire;
 pub(crate) mod core;

@@ -1,7 +1,7 @@
 //! The protocol as pure state machines.
 //!
-//! There is no I/O, clock, random source or async code here. Time and replies are arguments, and decisions
-//! are results. So tests can try every order of replies, and simulations run the same code as production.
+//! There is no I/O, clock, random source or async code here. Time and replies are passed in as arguments, and decisions
+//! are returned. That way tests can try every order of replies, and simulations run the same code as production.
 
 mod invalid;
 mod lost;

@@ -76,7 +76,7 @@ pub(crate) use request::{Position, Request};
 use round::Owners;
 use watching::Watching;
 
-/// A lease and its first hold, before the caller has them.
+/// A lease and its first hold, not yet delivered to the caller.
 pub(crate) struct Acquired {
     pub(crate) guard: Box<LeaseGuard>,
     pub(crate) hold: Hold,
@@ -92,7 +92,7 @@ pub(crate) enum NotAcquired {
     ShutDown,
     /// The nodes serve a later node set than the one of this client.
     NodeSetChanged { ours: u64, theirs: u64 },
-    /// No owner token could be drawn.
+    /// Generating a random owner token failed.
     Random(RandomError),
 }
 
@@ -104,7 +104,7 @@ enum StepResult {
     Done(Acquired),
 }
 
-/// A period in which no quorum of nodes could grant.
+/// A period in which too few nodes were able to grant.
 #[derive(Clone, Copy)]
 enum Outage {
     /// The latest round, if any, has reached enough nodes.
@@ -123,7 +123,7 @@ pub(crate) struct Acquisition<'a> {
     /// The latest failed round in which the nodes had time to reply. `None` if no round has failed.
     pub(crate) failure: Option<RoundError>,
     owners: Owners,
-    /// Whether a holder or another caller of the same lock was in the way, here or on a node.
+    /// Whether the acquisition had to wait for a holder or another caller, in this process or on the nodes.
     pub(crate) has_met_others: bool,
     waiter: Waiter<OwnerId>,
     place: LocalPlace<'a>,
@@ -132,12 +132,12 @@ pub(crate) struct Acquisition<'a> {
     enqueued: Option<Enqueued>,
     /// The watches on each slot, for a waiter that is not in the wait queue.
     watching: Vec<Watching>,
-    /// The watches of a waiter behind a full queue. They outlast its rounds.
+    /// The watches used while the wait queue is full. They are kept across rounds.
     overflow_watches: Option<Box<Watching>>,
     search: PermitSearch,
-    /// The inspection that has made the caller give up. The error needs no other one.
+    /// The inspection that made the caller give up. It is reused for the error.
     final_inspection: Option<SlotViews>,
-    /// The start of the streak of holds that this call continues.
+    /// When the series of back-to-back holds began that this call continues.
     streak_began: Option<Instant>,
     outage: Outage,
     /// Whether the log shows already that a holder in this process blocks the caller.
@@ -190,7 +190,7 @@ impl<'a> Acquisition<'a> {
     ///
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
     ///
-    /// `signal` is raised before any wait for a rival or for a failed node.
+    /// `signal` is raised before any wait for another caller or for a failed node.
     #[inline(never)]
     pub(crate) fn run(
         &mut self,
@@ -210,20 +210,20 @@ impl<'a> Acquisition<'a> {
                 }
             };
 
-            // The next waiter need not wait for the diagnosis of a failure.
+            // Leave the queues now, so that the next waiter is not delayed while we diagnose a failure.
             self.leave_queues();
             result
         })
     }
 
-    /// Carries out a step, and raises `signal` unless a free lock takes that step too.
+    /// Carries out a step, and raises `signal` if it involves a wait that an uncontended lock would not have.
     fn carry_out_signalling<'s>(
         &'s mut self,
         step: Step,
         signal: &'s WaitSignal,
     ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
-            // A caller that leaves its queue sends no round. It only waits for its limit.
+            // A caller that is shed from its queue does not send a round. It just waits until its limit.
             let has_failed = self.failure.is_some();
             if has_failed || (step == Step::Round && self.should_leave_queue()) {
                 signal.raise();
@@ -234,7 +234,7 @@ impl<'a> Acquisition<'a> {
                 return outcome;
             }
 
-            // A free lock waits for nothing but its round.
+            // An uncontended lock only ever waits for its round.
             if step != Step::Round {
                 signal.raise();
             }
@@ -259,7 +259,7 @@ impl<'a> Acquisition<'a> {
         let client = self.client;
         let deadline = self.request.deadline;
 
-        // Waits are boxed, so that they do not enlarge the future of every free lock.
+        // Box the waits, so that they do not enlarge the future on the uncontended path.
         let wait: BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
             Step::Round if self.should_leave_queue() => return Err(self.shed().await),
@@ -281,8 +281,8 @@ impl<'a> Acquisition<'a> {
         interruptible(client, deadline, wait).await.map(StepResult::Next)
     }
 
-    /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a slot.
-    /// A lease that is handed over meanwhile ends the acquisition without a round.
+    /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a slot. A lease that
+    /// is handed off meanwhile ends the acquisition without a round.
     async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
         let client = self.client;
 
@@ -333,7 +333,7 @@ impl<'a> Acquisition<'a> {
         };
         let step = self.step_after(&round, &failure);
 
-        // These times belonged to the round that has ended.
+        // Reset the state that only applied to the finished round.
         self.throttled.since = None;
         self.search.spare_until = None;
 
@@ -343,12 +343,12 @@ impl<'a> Acquisition<'a> {
         if failure.cause == RoundFailure::Queued {
             self.begin_to_keep_slots();
         }
-        // After a failure, the head must stop guessing free slots for the waiters behind it.
+        // After a failure, the head of the local queue must stop guessing free slots for the waiters behind it.
         if self.contention() == Contention::Absent {
             self.set_contention(Contention::Possible);
         }
 
-        // A round that ran out of time shows less about the nodes than the one before it.
+        // A round cut short by the wait limit says little about the nodes, so keep the previous failure.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {
             self.report_outage(&failure, round.ended);
@@ -415,7 +415,7 @@ impl<'a> Acquisition<'a> {
         )
     }
 
-    /// Inspects every slot, to explain an error. Returns no view if that takes too long.
+    /// Inspects every slot, to explain an error. Returns an empty list if that takes too long.
     pub(crate) fn diagnose(&self) -> impl Future<Output = SlotViews> + use<'a> {
         let env = self.env();
         let deadline = self.diagnosis_deadline();
@@ -444,7 +444,7 @@ impl<'a> Acquisition<'a> {
         latest_start.saturating_add(timeout)
     }
 
-    /// The owners of the recent rounds. A node may still have their keys, which are no holders.
+    /// The owner tokens of this call's recent rounds. Their leftover keys must not be mistaken for a holder.
     pub(crate) fn own_owners(&self) -> impl Iterator<Item = OwnerId> {
         self.owners.iter().map(OwnerId::from)
     }

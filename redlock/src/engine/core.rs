@@ -27,7 +27,7 @@ pub(crate) struct ClientState {
     /// Host and process id, as every holder stores them on the nodes.
     pub(crate) host_and_pid: Option<Arc<str>>,
     pub(crate) renewal: Arc<Renewal>,
-    /// Releases in the background keep only these queues alive. This state must be dropped with its last user.
+    /// In a separate `Arc`, so that background releases do not keep the whole `ClientState` alive after its last user.
     pub(crate) local_queues: Arc<LocalQueues>,
     pub(super) recent_names: RecentNames,
     /// Whether waiters use the wait queue of the nodes.
@@ -39,8 +39,8 @@ pub(crate) struct ClientState {
     closed: AtomicBool,
     /// Wakes the waiting acquisitions when `closed` is set.
     closing: Notify,
-    /// Whether leaders must stop. It is separate from `closed`, because the leaders of a replaced default go
-    /// on.
+    /// Whether leaders must stop. This is separate from `closed`, because replacing the default `Locks` closes it but
+    /// lets its leaders continue.
     pub(crate) shutdown: watch::Sender<bool>,
     /// Each shutdown holds a clone while it waits.
     drains: Arc<()>,
@@ -80,13 +80,14 @@ impl ClientState {
         })
     }
 
-    /// Runs the overrun hooks' timers. The first call starts it, so other clients do without its thread.
+    /// The watchdog that runs the timers of overrun hooks. It starts on first use, so clients without such hooks do not
+    /// pay for its thread.
     pub(crate) fn watchdog(&self) -> &Watchdog {
         self.watchdog.get_or_init(|| Watchdog::start(&self.driver.env))
     }
 
-    /// Stops acquisitions and leaders, and releases every lease that no caller has received. Then waits until all
-    /// guards are dropped and all releases are settled, for `timeout` at most.
+    /// Stops acquisitions and leaders, and releases every lease that has not been delivered to a caller. Then waits
+    /// until all guards are dropped and all releases are settled, for `timeout` at most.
     pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _draining = Arc::clone(&self.drains);
@@ -98,7 +99,7 @@ impl ClientState {
             self.open_leases.shut_down(&self.renewal);
             self.local_queues.shut_down();
 
-            // A guard begins its release before it leaves the renewal schedule, so this order misses no lease.
+            // A guard begins its release before it leaves the renewal schedule, so this order cannot miss a lease.
             let env = &*self.driver.env;
             let drained = async {
                 self.renewal.emptied().await;

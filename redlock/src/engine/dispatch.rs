@@ -1,9 +1,10 @@
 //! Carries out the flow control of [`Flow`]. All stores use it.
 //!
-//! A request with capacity is sent in the caller's thread. The others are sent by one background task, which keeps their
-//! order. That task runs only while a request or a caller waits. Probes, markers, watches and lists of names do not pass it.
+//! If the node has capacity, a request is sent from the caller's thread. Other requests are sent by one background
+//! task, which keeps their order. That task runs only while a request or a caller waits. Probes, markers, watches and
+//! lists of names bypass flow control.
 //!
-//! This layer uses no other part of the engine. It can delay or skip a request, but never reads a vote.
+//! This layer does not use any other part of the engine. It can delay or skip a request, but never reads a vote.
 
 mod gate;
 mod outage;
@@ -32,7 +33,7 @@ const TICK: Duration = Duration::from_millis(20);
 /// The detail of an error with [`Cause::Skipped`].
 const SKIPPED: &str = "not asked: it cannot keep up with the requests of this client";
 
-/// Sends a request, or reports that it is never sent. Runs under no mutex.
+/// Sends a request, or reports that it was dropped. Must be called without holding a mutex.
 type Job = Box<dyn FnOnce(Result<Sent, NodeError>) + Send>;
 
 /// Limits the requests in flight on each node, and queues the others.
@@ -44,7 +45,7 @@ pub(crate) struct Dispatcher {
     state: Mutex<State>,
     /// Wakes the background task.
     changed: Notify,
-    /// Notifies when a request fails while no quorum replies.
+    /// Notified when a request fails while too few nodes are replying for a quorum.
     outage: Notify,
 }
 
@@ -55,7 +56,8 @@ struct State {
     errors: Vec<Option<NodeError>>,
     /// Whether the background task runs.
     has_task: bool,
-    /// The nodes for which the task has taken requests that it has yet to send. No other one may overtake them.
+    /// The nodes for which the background task has dequeued requests but not sent them yet. New requests must not
+    /// overtake those.
     sending: NodeMask,
 }
 
@@ -105,7 +107,8 @@ impl Dispatcher {
         state.flow.try_send(node, envelope, now)
     }
 
-    /// Runs `job` once: when the node has capacity, or with an error without effect.
+    /// Queues `job`. It runs exactly once: when the node has capacity, or with an error if the request is dropped
+    /// unsent.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         node: usize,
@@ -115,16 +118,16 @@ impl Dispatcher {
         job: Job,
     ) {
         let mut state = self.state();
-        // A release can meet its own acquire in the queue. Both are then dropped, and their jobs get errors.
+        // A release can find its own acquire still in the queue. Both are then dropped, and their jobs get errors.
         let cancelled = state.flow.push(node, name, envelope, job);
         self.start_task(state);
         self.run_jobs(node, cancelled, now);
     }
 
-    /// Frees the capacity of a request that has its reply, or this error.
+    /// Frees the capacity of a request that got a reply or failed with `error`.
     pub(crate) fn finish(&self, node: usize, sent: Sent, error: Option<&NodeError>) {
         let end = match error.map(|error| error.kind) {
-            // The fault of one key says nothing about the node.
+            // A key of the wrong type does not mean that the node is failing.
             None | Some(NodeErrorKind::WrongType) => RequestEnd::Replied,
             Some(NodeErrorKind::Timeout) => RequestEnd::TimedOut,
             Some(_) => RequestEnd::Failed,
@@ -132,7 +135,7 @@ impl Dispatcher {
 
         let now = self.env.now();
         let mut state = self.state();
-        // A node that has stopped replying loses its queued releases. Their callers would otherwise wait for a TTL.
+        // Queued releases are dropped if the node has stopped replying. Their callers would otherwise wait for a TTL.
         let dropped = state.flow.on_end(node, sent, end, now);
         if error.is_some() && state.errors[node].as_ref() != error {
             state.errors[node] = error.cloned();
@@ -222,11 +225,11 @@ impl Dispatcher {
         self.env.spawn(Box::pin(Arc::clone(self).run()));
     }
 
-    /// The background task. It takes a turn after each change and at each deadline, until nothing waits.
+    /// The background task. It runs after each change and at each deadline, until nothing waits.
     async fn run(self: Arc<Self>) {
         let mut timer = None;
         while let Some(due) = self.advance() {
-            // Most turns follow a reply. They keep the timer, unless it would fire too late.
+            // Most iterations are triggered by a reply, so reuse the timer unless it would fire too late.
             let kept = timer.take().filter(|&(at, _)| at <= due);
             let (at, sleep) = kept.unwrap_or_else(|| (due, self.env.sleep_until(due)));
 
@@ -239,7 +242,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends the requests and wakes the callers that have capacity. Returns the time of the next turn, if any.
+    /// Sends requests and wakes callers as far as capacity allows. Returns when to run again, or `None` if nothing is
+    /// waiting.
     fn advance(&self) -> Option<Instant> {
         let now = self.env.now();
         for node in 0..self.addresses.len() {

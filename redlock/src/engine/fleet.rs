@@ -6,7 +6,8 @@
 //! - [`start`] and [`connecting`] wait for nodes. [`requests`] contacts them outside of rounds.
 //! - [`report`], [`readiness`], [`round_log`] and [`status_log`] explain why nodes do not grant.
 //!
-//! This layer may use `dispatch`. It knows no single lease or caller: it can only renew or end all leases.
+//! This layer may use `dispatch`. It does not know about individual leases or callers: it can only renew or end all
+//! leases.
 
 mod connecting;
 mod driver;

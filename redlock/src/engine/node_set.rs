@@ -1,7 +1,7 @@
 //! Carries out a change of the node set, by the rules of `protocol::safety::membership::{change, plan}`.
 //!
 //! An operator runs it with a `Driver` for the nodes of both sets, and without a `Locks`. It writes markers and rosters
-//! through `fleet`, and copies records through `period`. It touches no lease.
+//! through `fleet`, and copies records through `period`. It does not touch any lease.
 //!
 //! Each node's marker goes through three stages. An open node serves clients of both sets. A closed one refuses the old
 //! set. A settled one shows that all locks of the old set have ended.
@@ -67,7 +67,8 @@ impl Change {
             return copied;
         }
 
-        // Try again without that node. A majority of the others meets every old quorum, even if it is none itself.
+        // Try again without that node. A majority of the remaining nodes intersects every old quorum, even if it is too
+        // small to be one.
         let others = self.driver_without(node);
         let required: Vec<_> =
             required.iter().map(|&other| if other > node { other - 1 } else { other }).collect();
@@ -86,7 +87,7 @@ impl Change {
     }
 }
 
-/// One call of an operator.
+/// The state of one operation on a change, such as `open` or `finish`.
 pub(crate) struct Call<'a> {
     change: &'a Change,
     /// The failures since the latest inspection began. They explain a refusal.
@@ -119,7 +120,8 @@ impl<'a> Call<'a> {
             self.progress_of(&view)?;
         }
 
-        // The plan precedes the markers, so that no other change opens the same number with another list.
+        // Store the plan before the markers, so that a concurrent change cannot open the same number with a different
+        // list.
         self.store_plan(&view).await?;
         self.write_stage(&view, plan.open(), 0).await?;
 
@@ -136,7 +138,7 @@ impl<'a> Call<'a> {
     /// Shuts out the clients of the old set, waits for their locks, and settles the new set.
     pub(crate) async fn finish(&mut self) -> Result<(), Refusal> {
         let env = &*self.change.driver.env;
-        // A quarantine is timed from the first view that shows it. Observing early lets it run during the wait below.
+        // A quarantine is timed from when we first see it, so observe it early to overlap it with the wait below.
         let mut quarantines = Quarantines::default();
         loop {
             let view = self.inspect().await?;
@@ -156,7 +158,7 @@ impl<'a> Call<'a> {
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
 
-            // The floor keeps later fencing tokens above those of the old set. There is none if too many closed nodes
+            // The floor keeps later fencing tokens above those of the old set. It is `None` if too many closed nodes
             // have lost their data meanwhile, or one has served the old set. The wait then begins again.
             let view = self.inspect().await?;
             if let Some(floor) = view.floor_after(&closure)? {
@@ -205,7 +207,7 @@ impl<'a> Call<'a> {
             match reply {
                 Ok(identity) => {
                     // The counter bound is valid only if the marker has not changed meanwhile. A node whose marker
-                    // differs from the known one reports no bound.
+                    // differs from the known one does not report a bound.
                     let status = driver.nodes()[index].standing();
                     let is_confirmed = identity.ceiling.is_some() || status.marker().is_none();
                     if status == before[index] && is_confirmed {

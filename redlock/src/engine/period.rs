@@ -112,7 +112,8 @@ async fn write_starts(
     }
 
     for (register, responsive, record) in starts {
-        // The start is noted first, because a failed or cancelled write may still reach some nodes.
+        // Record the start before writing it, because even a failed or cancelled write may reach some nodes and need a
+        // rollback.
         let start =
             Start { register: register.clone(), record: record.clone(), responsive: responsive.clone() };
         written.push(PendingStart::new(start));
@@ -128,7 +129,8 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
         let reading = register.read().await?;
         ensure_held(&hold, &register.driver.protections)?;
 
-        // A newer record ends the period. A deletion would need every node, and a late write could undo it.
+        // End the period by writing a newer record. Deleting the old one would need every node, and a late write could
+        // bring it back.
         let record = reading.reset(hold.token, holder);
         register.write(&record, &reading.lacking(&record)).await?;
 
@@ -139,8 +141,8 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
     Ok(ended)
 }
 
-/// Ends the periods of one lock's own starts, one in each group. Tries all, and returns the first failure.
-/// The lock need not be held any more, because a cancellation ranks below the record of any later holder.
+/// Ends the periods that this holder started, one in each group. Tries all, and returns the first failure. The lock
+/// need not be held any more, because a cancellation ranks below the record of any later holder.
 pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodError>> {
     Box::pin(async move {
         for result in join_all(starts.iter().map(Start::cancel)).await {
@@ -167,7 +169,7 @@ impl Start {
     }
 }
 
-/// A start whose caller has no guard yet. A shutdown waits for it, as for a release.
+/// A period start whose guard has not been delivered to the caller yet. A shutdown waits for it, as for a release.
 struct PendingStart(Start);
 
 impl PendingStart {
@@ -197,7 +199,7 @@ impl<G: Default + Send + 'static> Rollback<G> {
         let written = std::mem::take(&mut self.written);
         let guards = std::mem::take(&mut self.guards);
 
-        // The drop of `done` completes the receiver, also at an early return.
+        // Dropping `done` completes the receiver, including on an early return.
         let Some(PendingStart(first)) = written.first() else { return ended };
         let driver = Arc::clone(&first.register.driver);
         // After a fork the starts belong to the parent. Only tests turn the rollback off.

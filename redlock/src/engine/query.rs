@@ -1,4 +1,4 @@
-//! The queries of a `Locks`. They take no lock, and change nothing.
+//! The queries of a `Locks`. They are read-only, and do not take locks.
 //!
 //! This layer may use `period`, `hold`, `fleet` and `dispatch`. `fleet` validates the replies, and
 //! `protocol::safety::query` decides whether they rule out a holder.
@@ -22,7 +22,7 @@ use inspect::{ListError, LockView};
 use sharing::Shared;
 pub(crate) use slots::SlotView;
 
-/// The callers of a small query that need not wait for a shared run.
+/// How many callers may run the same cheap query themselves before further callers share a run.
 const MAX_DIRECT_RUNS: usize = 16;
 
 /// Runs the queries of one client. Concurrent callers of an equal query can share its requests.
@@ -42,7 +42,8 @@ pub(crate) struct Queries {
 pub(crate) type SlotViews = Arc<[SlotView]>;
 
 impl Queries {
-    /// The number for each kind of query is that of the callers that run it themselves. Further ones share a run.
+    /// The number passed for each kind of query says how many callers may run it themselves. Further callers share a
+    /// run.
     pub(crate) fn new(driver: &Arc<Driver>, timeout: Duration) -> Self {
         Self {
             driver: Arc::clone(driver),
@@ -51,13 +52,14 @@ impl Queries {
                 slots::pause_after(view, took, timeout)
             }),
             slot_inspections: Shared::with_pause(driver, 0, |&(_, timeout), views: &SlotViews, took| {
-                // Only readers cause a pause, and a lock with readers has one slot.
+                // Checking the first slot is enough: only shared locks need a pause, and they have a single slot.
                 views.first().map_or(Duration::ZERO, |slot| slots::pause_after(&slot.view, took, timeout))
             }),
             lists: Shared::new(driver, 1),
             periods: Shared::new(driver, 1),
             markers: Shared::new(driver, MAX_DIRECT_RUNS),
-            // If a caller polled the replies late, the nodes' clocks would seem wrong.
+            // Always run in the background, because a caller that polled the replies late would make the nodes' clocks
+            // look wrong.
             preflights: Shared::new(driver, 0),
         }
     }

@@ -19,7 +19,7 @@ use crate::protocol::safety::query::Snapshot;
 use crate::protocol::safety::revoke::{self, Revocation, RevocationState, Targets};
 use crate::telemetry::log::Route;
 
-/// The number of inspections without progress that end a revocation.
+/// A revocation gives up after this many inspections without progress.
 const MAX_STALLS: usize = 8;
 /// The shortest pause between two inspections.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
@@ -32,7 +32,7 @@ const LONG_WAIT: Duration = Duration::from_secs(60);
 pub(crate) enum Failure {
     /// The node with this address cannot revoke.
     Unsupported(Arc<str>),
-    /// The lock's value is no owner token of this library.
+    /// The lock's value is not an owner token of this library.
     Foreign,
     /// Too few nodes are usable. Nothing was written.
     TooFewNodes { needed: usize, nodes: Vec<NodeError> },
@@ -52,12 +52,13 @@ pub(crate) async fn revoke(core: &ClientState, name: LockName) -> Result<Option<
 
     let timeout = core.settings.node_timeout(core.settings.ttl);
     let mut view = inspect_with_retries(driver, name, timeout).await;
-    // An inspection ends when one holder is certain. Ruling out further readers may need the other replies.
+    // The inspection returns as soon as one holder is certain, but ruling out further readers may need the remaining
+    // replies.
     if select_targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
         view = inspect_all_nodes(driver, view.name, timeout).await;
     }
 
-    // A target may have a quorum that the replies do not prove. `holder` does not return such an owner.
+    // `holder` returns `None` for a target whose quorum is possible but unproven, so each case needs a fallback.
     let (holding, mode, owners) = match select_targets(&view) {
         Targets::Nobody => return Ok(None),
         Targets::TooFewNodes => {
@@ -106,12 +107,12 @@ struct Target {
     revocation: Revocation,
     /// Whether a tombstone may have been written.
     effect: Effect,
-    /// The number of steps at which waiting alone would not have ended the owner in time.
+    /// The number of steps that made no progress, not counting those that just waited for tombstones to expire.
     stalls: usize,
 }
 
 impl Revoker<'_> {
-    /// Writes tombstones and inspects the nodes in turn, until every owner has ended.
+    /// Alternates between writing tombstones and inspecting the nodes, until every owner's lock has ended.
     async fn run(&self, mut open: Vec<Target>, mut view: LockView) -> Result<(), Failure> {
         let env = &self.core.driver.env;
         let mut has_written = false;
@@ -123,7 +124,7 @@ impl Revoker<'_> {
                 return Ok(());
             }
 
-            // An owner that seems to have ended needs no step, only another inspection that confirms it.
+            // If an owner's lock appears to have ended, it only needs another inspection to confirm that.
             let mut steps = Vec::new();
             for (target, state) in open.iter_mut().zip(states) {
                 if state == RevocationState::Open {
@@ -132,7 +133,7 @@ impl Revoker<'_> {
             }
             let result: Result<Vec<_>, _> = join_all(steps).await.into_iter().collect();
 
-            // The flag outlasts the targets, which are removed when they end.
+            // Track this separately, because finished targets are removed from `open`.
             if open.iter().any(|target| target.effect == Effect::Unknown) {
                 has_written = true;
             }
@@ -167,7 +168,7 @@ impl Revoker<'_> {
         states
     }
 
-    /// Acts on an inspection that does not show the end of this owner. Returns the pause before the next one.
+    /// Handles an owner whose lock has not ended yet. Returns the pause before the next inspection.
     async fn step(&self, target: &mut Target, view: &LockView, seen: &Snapshot) -> Result<Duration, Failure> {
         let env = &self.core.driver.env;
         let max_wait = LONG_WAIT.max(self.core.settings.ttl.get().saturating_mul(3));
@@ -178,11 +179,11 @@ impl Revoker<'_> {
             return Err(Failure::TooLong(remaining));
         }
 
-        // After the deadline, waiting counts as a stall too. So every revocation ends.
+        // After the deadline, waiting also counts as a stall, which guarantees that the revocation terminates.
         let deadline = self.started.saturating_add(max_wait.saturating_mul(2));
         let is_waiting = target.is_waiting(seen, env.now()) && env.now() < deadline;
 
-        // Each step writes, because a restarted node forgets its tombstone.
+        // Write missing tombstones in every step, because a node loses its tombstone if it restarts.
         let failures = self.write_tombstones(target, &view.name, seen).await;
 
         if !is_waiting {
@@ -274,7 +275,7 @@ impl Target {
         left.into_iter().nth_back(seen.quorum.blocking() - 1)
     }
 
-    /// Whether only time must pass: the owner has no quorum, and tombstones have yet to expire.
+    /// Whether all that is left is to wait: the owner has lost its quorum, but the tombstones have not expired yet.
     fn is_waiting(&self, seen: &Snapshot, now: Instant) -> bool {
         let keys = seen.count(|node| self.revocation.key(node).is_some());
         if keys >= seen.quorum.size() {

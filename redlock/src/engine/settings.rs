@@ -40,7 +40,7 @@ pub(crate) struct Settings {
     /// How many times a lease is handed to the next waiter of this process before others may try; 0 for
     /// never.
     pub(crate) handoff: u32,
-    /// A limit for the calls that use the nodes at a time, beside that of the flow control.
+    /// A limit on concurrent calls to the nodes, in addition to flow control.
     pub(crate) max_rounds: Option<usize>,
     /// Whether waiters use the wait queue of nodes that have one.
     pub(crate) wait_queue: bool,
@@ -62,7 +62,7 @@ pub(crate) struct Settings {
     pub(crate) holder_pid: Option<u32>,
     /// The number of the node set that this client's list of nodes belongs to.
     pub(crate) node_set: u64,
-    /// How long the last drop waits for releases.
+    /// How long dropping the client's last handle waits for pending releases.
     pub(crate) linger: Duration,
     /// Whether the nodes are only examined, and nothing is created on them.
     pub(crate) is_read_only: bool,
@@ -129,18 +129,18 @@ impl Settings {
         one_step.saturating_mul(self.steps).min(limit)
     }
 
-    /// The node timeout of the longest TTL. No fixed limit may end a request before it.
+    /// The node timeout of the longest TTL. Fixed timeouts elsewhere must be at least this long.
     pub(crate) fn max_node_timeout(&self) -> Duration {
         self.node_timeout(self.max_ttl)
     }
 }
 
-/// How long the nodes keep an unused fencing counter. Its successor starts from the time, so this must exceed the
-/// difference between clocks. A longer time costs memory for each name.
+/// How long the nodes keep an unused fencing counter. An expired counter restarts from the current time, so this must
+/// exceed the difference between clocks. A longer time costs memory for each name.
 pub(crate) const DEFAULT_FENCING_RETENTION: Duration = Duration::from_secs(600);
 
-/// How many times a lease is handed over within a process. With 64, a hundred waiters take three times as long
-/// (benchmark `one-key`). More is less fair to other processes.
+/// The default number of handoffs of one lease within a process. With 64, a hundred waiters take about 1.3 times as
+/// long (benchmark `one-key`). A higher number is less fair to other processes.
 pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 
 #[cfg(test)]

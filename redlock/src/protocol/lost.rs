@@ -7,11 +7,11 @@ pub enum LostReason {
     /// Its validity ended before a renewal succeeded.
     #[error("its validity ended before a quorum renewed it")]
     Expired,
-    /// A majority of nodes says that somebody else holds the lock, or the only node has lost its data and has
-    /// since issued a higher fencing token.
+    /// A majority of nodes report that somebody else holds the lock, or the only node lost its data and has since
+    /// issued a higher fencing token.
     #[error("a majority of nodes says that somebody else holds it, or has held it meanwhile")]
     Superseded,
-    /// So many nodes have lost the lock's key that no quorum is left.
+    /// Too many nodes have lost the lock's key for a quorum to remain.
     #[error("so many nodes have lost its key that no quorum is left")]
     Missing,
     /// The clocks of a quorum of nodes have moved relative to ours by more than the allowed drift. Either our
@@ -30,16 +30,16 @@ pub enum LostReason {
     /// The lock was acquired before this process was forked, and belongs to the parent.
     #[error("it belongs to the parent of this forked process: build Locks after the fork")]
     Forked,
-    /// Nodes have lost their data, and a client with a smaller `maxExpiration` has begun their quarantine. It
-    /// could end before the validity of this lock.
+    /// Nodes lost their data, and a client with a smaller `maxExpiration` started their quarantine. That quarantine
+    /// could end while this lock is still valid.
     #[error(
         "the nodes were restarted or flushed, and a client with a smaller maxExpiration has set them up; give \
          all clients the same value"
     )]
     MaxTtlLowered,
     /// Renewal ended because a leader sent no heartbeat within
-    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), or because its [work
-    /// token](crate::Term::working) has outlasted the grace.
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), or because its
+    /// [work token](crate::Term::working) outlived the grace period.
     #[error("its work sent no heartbeat in time, or has outlasted its grace period")]
     Stalled,
     /// Nodes belong to a different fleet from the one that granted the lock, so somebody else may hold it

@@ -1,4 +1,4 @@
-//! A set of node indices in one machine word, so that counting votes needs no allocation.
+//! A set of node indices in one machine word, so that counting votes does not need an allocation.
 
 use crate::protocol::Quorum;
 

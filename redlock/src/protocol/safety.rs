@@ -1,7 +1,7 @@
 //! The audit guide, and the pure rules that prevent two holders.
 //!
-//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and `docs/guarantees.md` lists
-//! their assumptions. Read the modules in the order of this table.
+//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and `docs/guarantees.md` lists their
+//! assumptions. Read the modules in the order of this table. The [parent module](super) defines the terms.
 //!
 //! A *switch* turns one rule off in builds with the feature `testing`. A scenario of its row then fails on real
 //! servers, and `cargo chaos mutants` shows which. The simulation fails too, except for these switches, whose faults it
@@ -23,69 +23,69 @@
 //! | A late quorum grants nothing | `Round::is_late` | `validity_check` | `scenarios::late_replies` |
 //! | An extension never revives a lock | `LockSession::conclude` | `extend_in_time` | `scenarios::late_extension` |
 //! | A lock is lost when no quorum can have it | `Round::conclusion` | `lost_on_majority` | `scenarios::deleted_and_taken` |
-//! | An extension creates a key only in an incarnation that has not granted it, or whose grants have run out | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::rolling_restart`, `scenarios::deleted_and_held_in_between` |
+//! | An extension creates a key only in an incarnation that never granted it, or whose grants have expired | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::rolling_restart`, `scenarios::deleted_and_held_in_between` |
 //! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `scenarios::lost_reply`, `scenarios::dropped_acquire`, `settled_session_leaves_nothing` |
 //! | **lease** | | | |
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
-//! | A lock that is restored on a single node is lost if a rival has drawn a token | `LeaseMachine::shows_rival` | `rival_token` | `scenarios::restarted_and_held_in_between` |
-//! | A shutdown releases only leases that no caller has | `LeaseMachine::apply` | | `within::lifecycle` |
-//! | After a revocation, or with a takeover delay, lost keys stay until the drop | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::leader_killed`, `scenarios::revoked_while_working` |
+//! | A lock that is restored on a single node is lost if another client took a fencing token in between | `LeaseMachine::shows_rival` | `rival_token` | `scenarios::restarted_and_held_in_between` |
+//! | A shutdown releases only leases that were not delivered to a caller | `LeaseMachine::apply` | | `within::lifecycle` |
+//! | After a revocation, or with a takeover delay, a lost lock keeps its keys until the guard is dropped | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::leader_killed`, `scenarios::revoked_while_working` |
 //! | The keys stay for the minimum hold time | `LeaseMachine::end_hold` | `at_least` | `scenarios::job_runs_twice` |
 //! | Keys that are left to expire are never released | `LeaseMachine::let_expire` | | `no_event_releases_keys_left_to_expire` |
 //! | A handoff ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over`, `scenarios::handed_over_for_ever` |
-//! | The next hold begins with half of its TTL | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
-//! | A reader's lease is never handed over | `Terms::handovers` | | `within::sharing` |
+//! | The next hold begins with at least half of its TTL left | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
+//! | A reader's lease is never handed off | `Terms::handovers` | | `within::sharing` |
 //! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
 //! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
 //! | A vote counts only in the client's node set, or the open next one | `restart::mismatch_except_fleet` | `node_set_epoch` | `scenarios::replaced_node` |
 //! | A missing reply never means "nobody" | `Snapshot::is_held_by_nobody` | | `deciding_silent_node_means_unknown` |
-//! | A query meets the quorums of neighbouring sets | `validation::witnesses` | `query_sets` | `scenarios::query_during_change` |
+//! | The nodes that answer a query intersect every quorum of the previous and the next node set | `validation::witnesses` | `query_sets` | `scenarios::query_during_change` |
 //! | **restart** | | | |
 //! | A new incarnation gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
-//! | Only a marker with wrong settings gives way to a new one | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
-//! | Its counters then start above every token | `restart::floor`, `restart::must_wait` | `fence_floor` | `scenarios::forgotten_tokens` |
-//! | A floor from the time comes later, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens`, `scenarios::restart_during_change`, `scenarios::absent_tokens_back` |
+//! | Only a marker with wrong settings is overwritten | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
+//! | After a quarantine, a node's counters start above every earlier token | `restart::floor`, `restart::must_wait` | `fence_floor` | `scenarios::forgotten_tokens` |
+//! | A floor derived from the clock requires a longer wait, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens`, `scenarios::restart_during_change`, `scenarios::absent_tokens_back` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
-//! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
+//! | A holder relies on a `maxExpiration` read from the nodes for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
 //! | A known stray does not win when the other addresses fail | `LastSeen::complete`, `History::complete`, `Overruled::contains` | | `division_lasts_until_all_addresses_agree`, `failed_members_outvote_a_reinstalled_one` |
 //! | **replacement** | | | |
-//! | A client that sees a store without a marker lose its data takes no new lock there until the old ones have ended | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |
+//! | If a store that has no marker loses its data, a client that notices waits for the old locks to expire | `Timeline::record`, `replacement::has_lost_id`, `QuarantineTimer::left` | | `other_store_or_fallen_revision_is_one_loss` |
 //! | **balancer** | | | |
 //! | A memcached whose connections reach several processes in turn has no vote | `Sightings::record` | `one_store` | `conflict_ends_only_after_many_equal_connections` |
 //! | **aof** | | | |
 //! | With `trustAof`, a restart skips the quarantine only after a complete replay of a recently signed AOF | `aof::judge_aof` | `aof_replay` | `scenarios::idle_clone` |
 //! | **failover** | | | |
 //! | Behind Sentinel, a grant counts only if no replica that has left was promoted | `ReplicaSet::decide`, `Suspect::decide`, `SentinelEvidence::of` | `planned_failover` | `scenarios::promoted_replica` |
-//! | A refused connection or a restart outweighs no sentinel's report | `Suspect::is_cleared`, `SentinelReport::replaces` | `planned_failover` | `every_order_is_safe_or_refused_or_a_stated_limit` |
+//! | A refused connection or a restart never overrides a sentinel's report | `Suspect::is_cleared`, `SentinelReport::replaces` | `planned_failover` | `every_order_is_safe_or_refused_or_a_stated_limit` |
 //! | A renewal waits until each replica has acknowledged it | `Follower::decide` | `planned_failover` | `only_a_renewal_waits_for_every_replica` |
 //! | Without a majority of sentinels, a master counts only if each other named one is the same server, replaced or gone | `Choice::of`, `Claim::replaces`, `Claim::is_gone` | `one_store` | `independent_masters_need_a_majority` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
-//! | A distant clock gives no fencing token | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
+//! | A node whose clock is far from the others cannot issue fencing tokens | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
 //! | **coarse_clock** | | | |
 //! | On memcached without the restart guard, a lost counter starts ahead of the client's wall clock | `coarse_clock::token_time`, `coarse_clock::lead` | `fence_coarse_clock` | `scenarios::memcached_tokens` |
 //! | **membership** | | | |
 //! | Only an address in the roster gets a marker | `membership::judge`, `RosterCheck::excludes` | `roster` | `scenarios::edited_list` |
 //! | A server that returns to an address gets a quarantine | `ServerHistory::has_returned` | `returned_server` | `scenarios::server_returns` |
-//! | A node leaves a divided fleet only if that has no quorum | `membership::may_unite` | | `past_faults::client_without_a_quorum_disturbs_none` |
-//! | Each number of a node set has one list | `Proposal::validate` | `node_set_plan` | `scenarios::two_plans` |
+//! | A node leaves a divided fleet only if its own part cannot form a quorum | `membership::may_unite` | | `past_faults::client_without_a_quorum_disturbs_none` |
+//! | Each node set number identifies exactly one list | `Proposal::validate` | `node_set_plan` | `scenarios::two_plans` |
 //! | A change begins only after the previous one | `View::validate_previous_change` | | `change_begins_only_after_the_previous_one` |
 //! | Every node that stays refuses old clients, or is gone | `View::validate_presence` | `node_set_closed` | `scenarios::added_nodes` |
-//! | The new set settles after the old locks, above their tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders`, `scenarios::removed_tokens` |
+//! | The new set settles only after the old locks expire, and issues higher tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders`, `scenarios::removed_tokens` |
 //! | **verdict, process, fleet** | | | |
 //! | A grant counts only under a marker that was probed and judged | `Verdicts::of`, `Verdicts::record_probe`, `validation::validate_membership` | `judged_votes` | `scenarios::late_stranger` |
 //! | It counts only from a process that has passed the preflight checks | `process::is_checked` | `process_check` | `scenarios::eviction_returns` |
 //! | A mixed list stops its client, and a stray member only loses its vote | `OurFleet::classify`, `Findings::decide` | `mixed_list`, `stray_member` | `scenarios::mixed_list`, `scenarios::stray_member` |
-//! | Another fleet counts after the old locks, above their tokens | `Home::is_founded_in_place`, `Home::outlast_old_fleet` | `fleet_wait`, `fleet_floor` | `scenarios::blue_green`, `scenarios::blue_green_tokens` |
+//! | Another fleet counts only after the old locks expire, and must issue higher tokens | `Home::is_founded_in_place`, `Home::outlast_old_fleet` | `fleet_wait`, `fleet_floor` | `scenarios::blue_green`, `scenarios::blue_green_tokens` |
 //! | A lease ends if the new fleet may have granted its lock | `Home::may_have_granted` | `lease_fleet` | `scenarios::init_beside_holder` |
 //! | A holder renews as soon as a new server votes | `Verdicts::record_verdict` | `prompt_restore` | `scenarios::init_before_renewal` |
 //! | **period** | | | |
-//! | Each read meets each earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority`, `scenarios::record_on_slowest` |
+//! | Every read shares a node with every earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority`, `scenarios::record_on_slowest` |
 //! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone`, `scenarios::period_forgotten` |
 //! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::next_version` | `period_recheck`, `period_token` | `scenarios::paused_starter`, `scenarios::record_on_minority` |
 //! | A holder gives back only its own period | `period::cancellation`, `period::is_outranked` | | `cancellation_ends_only_its_own_start` |
@@ -105,8 +105,8 @@
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
-//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | | |
+//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and a step reads it under the mutex. Replies become events | | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
 //! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
@@ -125,7 +125,7 @@
 //!
 //! | file | check | switch | test |
 //! |---|---|---|---|
-//! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. A deadline is never late in the node's time | | |
+//! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. Converting a deadline to the node's time never makes it later | | |
 //! | `backend/redis/node/reconnect.rs`, `backend/redis/session/state.rs`, `backend/redis/session/server_reads.rs`, `backend/redis/session/handshake.rs`, `backend/redis/codec/server_info.rs`, `backend/redis/session/script_loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again before it is used | | |
 //! | `backend/redis/codec/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | | |
 //! | `backend/redis/codec/keys.rs`, `backend/common/main_key.rs`, `backend/redis/node/request.rs`, `backend/redis/codec/operation.rs`, `backend/redis/codec/script_call.rs`, `backend/redis/codec/packed.rs` | A name has one key, and a TTL is never rounded down | | |
@@ -148,7 +148,9 @@
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
 //!
 //! # The command
-//! `redlock run` and `elect` must end their command before its lock ends. Read these files of `redlock-cli/src/supervise` in order.
+//! `redlock run` and `elect` must stop their child command before its lock ends. The *front* is the process that the
+//! user starts, and the *keeper* is a second process that holds the lock. Read these files of
+//! `redlock-cli/src/supervise` in order.
 //!
 //! | source | check | tests |
 //! |---|---|---|

@@ -5,7 +5,7 @@
 //! | kind | call | local queue | ticket for the wait queue | pause after a refusal |
 //! |---|---|---|---|---|
 //! | `Writer` | a lock or a permit | Only the head asks, or is handed the lease | Its own, once it is the head | Until its turn |
-//! | `Reader` | a shared lock | Many ask side by side, and one after a refusal | Its own, while it asks | Until its turn |
+//! | `Reader` | a shared lock | Many ask concurrently, but only one after a refusal | Its own, while it asks | Until its turn |
 //! | `Prioritized` | a candidate with a priority | None | Its own, ranked by priority | Until its turn |
 //! | `Retrier` | `retries(n)` | Concurrent rounds share a refusal | One for all retriers of the client | Up to the poll interval, or until its turn |
 //! | `Try` | `try_acquire`, or a limit of zero | Concurrent rounds share a refusal | None | Only after a split vote |
@@ -28,17 +28,17 @@
 //!    leave at the grant.
 //! 5. A node stores 64 entries, because each write copies the queue. Further tickets wait in an *overflow list*, and
 //!    move up in order.
-//! 6. A waiter that no quorum can notify leaves the queue, because it would be late for its turn. It rejoins with its
-//!    original arrival and priority once a quorum accepts both its rounds and its watches.
+//! 6. A waiter leaves the queue if it cannot get notifications from a quorum, because it would be late for its turn. It
+//!    rejoins with its original arrival and priority once a quorum accepts both its rounds and its watches.
 //!
-//! On Redis, these writes skip the AOF and the replicas, if the server has `redis.set_repl`. So an idle waiter
-//! appends only its signature, of about 220 bytes. Redis 6 can add an empty transaction. A waiter that leaves also
+//! On Redis, these writes skip the AOF and the replicas, if the server has `redis.set_repl`. An idle waiter therefore
+//! appends only the AOF signature, about 220 bytes. Redis 6 can add an empty transaction. A waiter that leaves also
 //! costs one `DEL`, when its `left:` key expires.
 //!
 //! # Limits of the order
 //! * Arrivals within about a round trip count as simultaneous.
 //! * A candidate with a higher priority goes first, even if the queue is full. A caller that does not queue, or has a
-//!   limit of retries, has no priority.
+//!   retry limit, has no priority.
 //! * **Beyond the first 64 waiters the order is less strict.** A waiter there can be passed for up to 4 s if an
 //!   earlier one has died. If all 64 die, the lock can be idle for 4 s more.
 //! * **After an outage of the majority,** the first waiter that reaches the nodes again can pass the others. The
@@ -53,12 +53,13 @@
 //! cases:
 //!
 //! * The lock changes hands quickly.
-//! * No quorum can notify it.
+//! * It cannot get notifications from a quorum.
 //! * Its attempts are limited.
 //!
-//! A loop leaves the lock free briefly every 1 to 6 s, because it cannot see whether others wait. Single attempts and
-//! calls with a wait limit of a few round trips leave no such gap. Neither does a process that holds further permits
-//! of the semaphore. A loop that holds more than 5,000 names at once may leave none either.
+//! A caller that reacquires a lock in a loop cannot see whether others are waiting, so it briefly leaves the lock free
+//! every 1 to 6 s. This pause is called a *gap*. It is skipped for single attempts, for calls whose wait limit is only
+//! a few round trips, and while the process holds other permits of the semaphore. It may also be skipped in a loop that
+//! holds more than 5,000 names at once.
 //!
 //! # Map
 //! Each row is one mechanism: the problem that it solves, its code here or in `engine/`, and a test that fails without
@@ -74,29 +75,29 @@
 //! | Without a queue, a loop starves other processes | `Streak::next_hold` | `worker_loop_lets_a_rival_in` |
 //! | A gap would outlast a wait limit | `Gap::shorten_for` | `gaps_end_in_time_for_the_wait_limit` |
 //! | A caller has less time than the head of its queue | `Place::inspect` | `gap_ends_in_time_for_a_caller_behind_the_head` |
-//! | Calls that fail anyway would close every gap | `Gap::shorten_for` | `overloaded_process_keeps_its_gaps`, `caller_that_would_fail_anyway_leaves_the_gap_alone` |
+//! | Calls that will time out anyway would cut every gap short | `Gap::shorten_for` | `overloaded_process_keeps_its_gaps`, `caller_that_would_fail_anyway_leaves_the_gap_alone` |
 //! | One long hold looks like an overload | `Handoff::begin_gap` | `one_long_hold_is_not_taken_for_an_overload` |
 //! | Tight limits would leave no gap at all | `Gap::earliest_end` | `process_without_time_for_any_gap_starves_nobody` |
 //! | A poller would sleep through its limit | `yielding::last_poll` | `slow_poller_asks_once_more_before_its_limit`, `reader_of_a_full_name_asks_once_more_before_its_limit` |
 //! | **the wait queue** | | |
 //! | A process loses its rank when its first caller gives up | `Acquisition::arrival` | `task_keeps_its_rank_when_an_earlier_one_cancels` |
 //! | Leaving the queue costs a holder another request | `Acquisition::take_place_for_holder`, `QueueEntries::take_for_release` | `a_release_also_leaves_the_queue` |
-//! | A failed leave blocks others until the entry expires | `QueueEntries::on_leave_reply` | `waiter_repeats_a_leave_that_has_failed` |
-//! | A needless leave on a hung node delays a shutdown | `State::may_have_entered` | `free_lock_sends_no_leave_to_a_hung_node` |
-//! | A waiter that reaches only a minority blocks it | `Waiter::record_failure` | `the_round_after_an_outage_carries_no_ticket` |
+//! | A failed request to leave the queue blocks others until the entry expires | `QueueEntries::on_leave_reply` | `waiter_repeats_a_leave_that_has_failed` |
+//! | Needlessly leaving the queue of a hung node delays a shutdown | `State::may_have_entered` | `free_lock_sends_no_leave_to_a_hung_node` |
+//! | A waiter that reaches only a minority of nodes blocks their queues | `Waiter::record_failure` | `the_round_after_an_outage_carries_no_ticket` |
 //! | A waiter stays out of the queue after a fault has ended | `Waiter::rejoin` | `waiters_after_faults_keep_all_invariants` |
-//! | A full node accepts watches, so its waiters would keep rejoining | `RejoinCheck::is_met` | `waiter_stays_out_while_a_majority_rejects_its_rounds` |
+//! | A node that is out of memory still accepts watches, so its waiters would keep rejoining | `RejoinCheck::is_met` | `waiter_stays_out_while_a_majority_rejects_its_rounds` |
 //! | A waiter behind a full queue has no entry to watch | `Acquisition::await_queue_capacity` | `a_waiter_behind_a_full_queue_rarely_asks` |
 //! | Frequent notifications cost more than polls | `Backoff::throttle` | `notifications_are_throttled_to_the_rate_of_polling` |
 //! | **polling** | | |
 //! | Contenders keep splitting the votes | `Backoff::pause` | `split_votes_double_the_pause_and_holders_shrink_it` |
 //! | Polls add load during an outage | `Backoff::pause` | `outage_pauses_double_up_to_a_limit` |
 //! | Rounds are useless while no quorum is connected | `Waiter::sleep_without_quorum` | `waiter_without_a_connected_quorum_seldom_asks_the_last_node` |
-//! | A long interval oversleeps an expiry | `Backoff::max_pause_behind_holder` | `slow_poller_asks_when_the_keys_expire` |
+//! | A waiter with a long poll interval sleeps past the lock's expiry | `Backoff::max_pause_behind_holder` | `slow_poller_asks_when_the_keys_expire` |
 //! | Polls occupy a node that the holder needs | `Waiter::on_poll` | `polling_standbys_leave_the_spare_node_to_the_holder` |
-//! | Each release wakes all rivals at once | `Waiter::wait_without_turn`, `Waiter::on_notified` | `a_loser_polls_until_it_meets_one_holder_twice` |
-//! | Each call would have to discover those rivals again | `Waiter::expect_rivals` | `a_waiter_that_expects_rivals_polls_first` |
-//! | A crowd of pollers prevents a quorum | `Polling::is_crowded`, `Waiter::expect_crowd`, `Waiter::lengthen` | `stores_without_a_queue_get_no_worse` |
+//! | Each release wakes all contenders at once | `Waiter::wait_without_turn`, `Waiter::on_notified` | `a_loser_polls_until_it_meets_one_holder_twice` |
+//! | Each call would have to discover those contenders again | `Waiter::expect_rivals` | `a_waiter_that_expects_rivals_polls_first` |
+//! | With too many pollers, none of them reaches a quorum | `Polling::is_crowded`, `Waiter::expect_crowd`, `Waiter::lengthen` | `stores_without_a_queue_get_no_worse` |
 //! | Waiters that have left the queue flood slow nodes, but the first must stay quick | `Waiter::next_poll_pause` | `waiters_without_notifications_get_no_worse` |
 //! | A hung node makes a round look slow | `Waiter::next_poll_pause` | `split_vote_that_has_timed_out_is_not_taken_for_load` |
 //! | A waiter without notifications starves | `Polling::is_starving` | `poller_behind_a_long_hold_takes_a_ticket_once_it_is_passed`, `poller_among_brief_holds_takes_a_ticket_after_a_second_except_for_its_last_attempt` |
@@ -106,8 +107,8 @@
 //! | A caller sleeps through its turn, or watches in vain | `Waiter::is_worth_watching` | `caller_with_slow_retries_takes_its_turn_at_once`, `retries_get_no_worse` |
 //! | Hundreds of retrying tasks take the holder's CPU time | `Waiter::slow_down_among` | `a_crowd_with_retries_skips_attempts_but_not_the_last` |
 //! | A dead waiter outlasts all retries | `Waiter::prolong_last_attempt` | `last_attempt_passes_the_queue_once_after_a_check` |
-//! | The caller's turn comes while it checks for that | `Waiter::on_last_turn` | `waiters_beside_retries_get_no_worse` |
-//! | A holder beside a dead node looks like a split vote | `Waiter::resolve_split`, `Waiter::on_late_replies` | `an_owner_that_outlasts_the_node_timeout_is_a_holder`, `a_late_reply_that_shows_a_holder_saves_the_next_round` |
+//! | The caller's turn comes while it checks for a dead waiter | `Waiter::on_last_turn` | `waiters_beside_retries_get_no_worse` |
+//! | While a node is dead, a held lock looks like a split vote | `Waiter::resolve_split`, `Waiter::on_late_replies` | `an_owner_that_outlasts_the_node_timeout_is_a_holder`, `a_late_reply_that_shows_a_holder_saves_the_next_round` |
 //! | A call's own stale keys look like a holder | `Acquisition::claim` | `own_stale_key_is_no_holder` |
 //! | **semaphores** | | |
 //! | The queue serves one waiter at a time while permits are idle | `Acquisition::take_spare` | `many_clients_use_most_permits` |
@@ -124,7 +125,7 @@
 //! | A pause is wasted if other permits are free | `Acquisition::may_skip_pause` | `permits_get_no_worse` |
 //! | **readers, and several names** | | |
 //! | All readers would wait on the nodes for one writer | `ReaderWindow::on_failure` | `one_reader_waits_for_a_writer` |
-//! | Readers flood a name that is full | `ReaderWindow::on_grant` | `refilled_entry_does_not_end_the_pause`, `each_grant_beyond_the_share_lets_one_more_reader_send` |
+//! | Readers flood a lock that has reached its reader limit | `ReaderWindow::on_grant` | `refilled_entry_does_not_end_the_pause`, `each_grant_beyond_the_share_lets_one_more_reader_send` |
 //! | Each name would cost a round trip | `Pipeline::may_start` | `free_names_take_at_most_twice_as_long_as_concurrent_calls` |
 //! | Each busy name wastes the rounds for all later ones | `Pipeline::width` | `busy_names_cause_linear_work` |
 //! | **overload** | | |
@@ -134,9 +135,9 @@
 //! | Waiters, queries and new calls starve each other | `Gate::take_next` | `waiters_and_free_locks_take_turns`, `queries_and_acquires_take_turns` |
 //! | **flow control** | | |
 //! | A backlog of releases blocks all calls | `Outbox::has_capacity` | `call_passes_all_releases_but_that_of_its_name` |
-//! | An unsent acquire is already released | `Outbox::remove_acquire` | `release_cancels_only_its_own_acquire` |
+//! | A lock is released before its acquire was sent | `Outbox::remove_acquire` | `release_cancels_only_its_own_acquire` |
 //! | Releases would wait for a silent node | `Outbox::drop_releases` | `silent_node_fails_its_releases` |
-//! | A fast node dies, and a weak one has skipped its locks | `Flow::must_restore` | `locks_that_a_weak_node_has_skipped_survive_the_death_of_a_fast_one` |
+//! | A fast node dies, and a slow one never received the locks | `Flow::must_restore` | `locks_that_a_weak_node_has_skipped_survive_the_death_of_a_fast_one` |
 //! | A node without a vote seems to have capacity | `Flow::on_abstention` | `node_in_quarantine_causes_no_rounds_that_a_weak_one_would_skip` |
 //! | A shutdown would wait for a dead node | `Flow::dead_at` | `long_dead_node_delays_no_shutdown` |
 //! | A stall looks like an overload | `Window::is_gap` | `stall_is_no_overload` |

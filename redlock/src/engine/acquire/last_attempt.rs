@@ -1,7 +1,7 @@
-//! Lets the last attempt of a caller with retries pass a wait queue that does not use the lock.
+//! Lets a caller's last attempt bypass the wait queue if the waiters ahead are not using the lock.
 //!
-//! A dead waiter must not make the call fail. But a lock is also free on its way to each live waiter, and callers that
-//! took it then would starve the queue.
+//! A dead waiter must not make the call fail. However, the lock is also briefly free before each live waiter takes it,
+//! and grabbing it at those moments would starve the queue.
 
 use std::future::pending;
 use std::pin::pin;
@@ -21,7 +21,7 @@ enum Finding {
     MayPass(usize),
     /// The waiter ahead has gone, and this slot had no holder.
     OwnTurn(usize),
-    /// This inspection shows no slot that the caller may take.
+    /// The inspection did not find any slot that the caller may take.
     InUse(SlotViews),
 }
 
@@ -45,7 +45,7 @@ impl Acquisition<'_> {
 
     /// Inspects the slots up to twice, `grace` apart, to find out whether the waiters ahead use the lock.
     async fn observe_queue(&mut self, grace: Duration) -> Finding {
-        // The caller is still queued. If it missed its turn, the lock would stay idle.
+        // Keep watching for our own turn, because the lock would stay idle if we missed it.
         let mut turn = pin!(until_ready(self.next_turn(self.waiter.has_turns_left())));
         let (earlier, has_turn) = match select(&mut turn, pin!(self.inspect_slots())).await {
             Either::Left(((), inspection)) => (inspection.await, true),
@@ -85,7 +85,7 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Chooses a random slot on which this attempt has met no holder. So it loses each slot only once, and ends.
+    /// Chooses a random slot that this attempt has not already found held, which ensures that the attempt ends.
     fn choose_untried(&self, mut slots: Vec<usize>) -> Option<usize> {
         slots.retain(|&slot| !self.waiter.has_met_holder_on(slot));
         spare::choose(slots, 1, self.env().jitter()).pop()
@@ -106,12 +106,12 @@ fn has_stayed_unused(earlier: &SlotView, later: &SlotView) -> bool {
         return false;
     }
 
-    // A hold between the inspections has moved the fencing counters.
-    // Without fencing, such a hold goes unnoticed. The caller may then pass live waiters.
+    // A hold between the inspections would have advanced the fencing counters. Without fencing, such a hold goes
+    // unnoticed. The caller may then pass live waiters.
     let mut nodes = earlier.view.nodes.iter().zip(&later.view.nodes);
     nodes.all(|(before, after)| match (&before.answer, &after.answer) {
         (Ok(before), Ok(after)) => before.counter == after.counter,
-        // An inspection does not wait for every node, so a missing reply is no sign of a hold.
+        // An inspection does not wait for every node, so a missing reply does not indicate a hold.
         _ => true,
     })
 }

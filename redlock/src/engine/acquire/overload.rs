@@ -13,8 +13,8 @@ use crate::engine::hold::lease::RoundError;
 use crate::id::Instant;
 use crate::protocol::{Budget, MIN_WAITERS_TO_SHED, RoundFailure};
 
-/// The time that a caller with a limit of retries waits for capacity, for each attempt that it has left. Two node timeouts
-/// apply if they are longer.
+/// How long a caller with a retry limit waits for capacity, per remaining attempt. Twice the node timeout is used if
+/// that is longer.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call's waits for capacity on the nodes.
@@ -37,14 +37,15 @@ impl<'a> Acquisition<'a> {
         let round = self.client.driver.dispatcher.typical_round();
         let now = self.env().now();
 
-        // A successor was in time when it was chosen. By the same rule, its wake-up alone could make each one late.
+        // A successor had enough time when it was chosen, so use a looser test. Otherwise the wake-up delay alone could
+        // disqualify one successor after another.
         if place.is_successor() {
             return budget.deadline.saturating_since(now) <= round;
         }
         budget.is_too_late(round, Duration::ZERO, now)
     }
 
-    /// Passes the turn to the first local caller that has enough time, and lets the rest of the wait limit pass.
+    /// Passes the turn to the first local caller that has enough time, and then sleeps until the wait limit.
     pub(super) fn shed(&mut self) -> BoxFuture<'_, NotAcquired> {
         if let Some(place) = self.place.blocking_others() {
             place.choose_successor(self.client.driver.dispatcher.typical_round(), self.env().now());
@@ -52,13 +53,13 @@ impl<'a> Acquisition<'a> {
         self.leave_and_time_out()
     }
 
-    /// Leaves all queues, and lets the rest of the wait limit pass.
-    /// The call must have a wait limit. Otherwise only the closing of the client would end this wait.
+    /// Leaves all queues, and sleeps until the wait limit. The call must have a wait limit. Otherwise only the closing
+    /// of the client would end this wait.
     fn leave_and_time_out(&mut self) -> BoxFuture<'_, NotAcquired> {
         Box::pin(async move {
             self.leave_queues();
 
-            // Without a failed round, the other callers are the only cause that the error can name.
+            // If no round has failed, blame the other callers in the error.
             if self.failure.is_none() {
                 self.has_met_others = true;
             }
@@ -89,7 +90,8 @@ impl<'a> Acquisition<'a> {
                 {
                     Err(NotAcquired::Overloaded)
                 }
-                // The gate has refused a caller that has mostly waited for the lock. It fails at its wait limit.
+                // The gate shed this caller, but it spent most of its time waiting for the lock. Let it time out rather
+                // than report an overload.
                 Ok(None) => Err(self.leave_and_time_out().await),
                 Err(reason) => Err(reason),
             }
@@ -127,8 +129,8 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Decides whether a round must be repeated, because nodes that it needed got no request. That is no attempt.
-    /// Fails if overload has used up the caller's time.
+    /// Decides whether to repeat a round because flow control skipped nodes that it needed. Such a round does not count
+    /// as an attempt. Fails if overload has used up the caller's time.
     pub(super) fn must_repeat(&mut self, failure: &RoundError) -> Result<bool, NotAcquired> {
         // Overload can explain a failure only if the silent nodes could have completed a quorum.
         if failure.cause != RoundFailure::Unreachable || !had_no_time(&failure.nodes) {
@@ -156,7 +158,8 @@ impl<'a> Acquisition<'a> {
         Ok(false)
     }
 
-    /// Whether a lack of capacity explains a failure: nothing else has delayed the caller, or it took most of the time.
+    /// Whether a lack of capacity explains a failure: nothing else has delayed the caller, or waiting for capacity took
+    /// most of the time.
     fn is_overload_the_cause(&self) -> bool {
         let has_other_cause = self.failure.is_some() || self.has_met_others;
         !has_other_cause || self.throttled.total > self.waited() / 2

@@ -1,4 +1,4 @@
-//! The waits between rounds. Each method carries out the [`Step`] of its name, and returns the next one.
+//! The waits between rounds. Each method carries out the [`Step`] that it is named after, and returns the next one.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -25,7 +25,7 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Gives the last attempt another round, if a node that it lacked connects in time.
+    /// Gives the last attempt another round, if a missing node connects in time.
     pub(super) fn reconnect(&mut self) -> BoxFuture<'_, Step> {
         Box::pin(async move {
             let Some(failure) = &self.failure else { return Step::GiveUp };
@@ -39,7 +39,7 @@ impl Acquisition<'_> {
     /// Sleeps until the next attempt. A release in this process, or nodes that become usable, end the sleep early.
     pub(super) fn sleep(&mut self, mut until: Instant) -> BoxFuture<'_, Step> {
         Box::pin(async move {
-            // The waiter has chosen a sleep over notifications from the nodes. So it needs no watches.
+            // The waiter is sleeping instead of waiting for notifications, so drop its watches.
             self.watching.clear();
 
             // Many callers that poll one name would use up the CPU that its holder needs.
@@ -110,7 +110,8 @@ impl Acquisition<'_> {
             match end {
                 WatchEnd::Free(slot) => self.waiter.on_notified(slot, env.now(), env.jitter()),
                 WatchEnd::MayRejoin => self.waiter.rejoin(env.now(), env.jitter()),
-                // Only the votes of the latest round keep this waiter out of the queue, so an inspection would not help.
+                // The watches work, so only a new round can show whether the waiter may rejoin the queue. An inspection
+                // would not.
                 WatchEnd::PollDue
                     if has_left_queue && self.watching.iter().all(Watching::can_quorum_notify) =>
                 {
@@ -121,7 +122,7 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Creates the watches of each slot, unless the previous wait has left them.
+    /// Creates watches for each slot, unless they still exist from the previous wait.
     pub(super) fn prepare_watches(&mut self) {
         if !self.watching.is_empty() {
             return;
@@ -132,10 +133,11 @@ impl Acquisition<'_> {
         self.watching = names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
     }
 
-    /// Polls with an inspection while the same holder has the lock. A round could occupy a node that the holder lacks.
+    /// Polls with a read-only inspection while the holder stays the same. A round could take a node on which the holder
+    /// needs to restore its key.
     pub(super) fn check_holder(&mut self) -> BoxFuture<'_, Step> {
         Box::pin(async move {
-            // The next attempt reports a change of the node set.
+            // If the node set has been replaced, start an attempt, which reports that.
             if self.client.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
                 return Step::Attempt;
             }

@@ -10,7 +10,7 @@ pub(super) enum LocalPlace<'a> {
     Head(Place<'a>),
     /// Any place among the readers.
     Reader(Place<'a>),
-    /// Any place among the callers with retries, which share a ticket.
+    /// Any place among the callers with a retry limit, which share a ticket.
     Retrier(Place<'a>),
 }
 
@@ -46,7 +46,7 @@ impl<'a> LocalPlace<'a> {
         }
     }
 
-    /// Completes when the lock was released or handed over in this process. Only a head is notified.
+    /// Completes when the lock was released or handed off in this process. Only a head is notified.
     pub(super) async fn released_here(&self) {
         match self.head() {
             Some(head) => head.changed().await,

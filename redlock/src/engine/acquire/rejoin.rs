@@ -1,4 +1,4 @@
-//! Brings a waiter back into the wait queue, which it has left because no quorum could notify it.
+//! Brings a waiter back into the wait queue after it left because too few nodes could notify it.
 //!
 //! The waiter keeps watching its lock, and rejoins once a quorum has accepted both those watches and its latest round.
 //! Watches alone are not enough. For example, a full server accepts them but fails each round, so the waiter would
@@ -64,13 +64,14 @@ fn can_lead_to_turn(vote: &NodeVote) -> bool {
 }
 
 impl Acquisition<'_> {
-    /// Carries out [`Step::SleepOrRejoin`], for a caller with retries.
+    /// Carries out [`Step::SleepOrRejoin`], for a caller with a retry limit.
     pub(super) fn sleep_or_rejoin(&mut self, until: Instant) -> BoxFuture<'_, Step> {
         Box::pin(async move {
             let Some(round) = self.failure.clone() else { return self.sleep(until).await };
             let check = RejoinCheck::new(&round, self.client.driver.quorum);
 
-            // A sleep would end the watches, but setting them can take longer than one pause.
+            // Keep the watches alive across `sleep`, which would drop them. Setting them up can take longer than one
+            // pause.
             self.prepare_watches();
             let mut watching = std::mem::take(&mut self.watching);
             tokio::select! {
@@ -88,7 +89,7 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Gives the shared ticket this caller's time of arrival again. A later caller may have drawn one meanwhile.
+    /// Redraws the shared ticket with this caller's arrival time, in case a later caller drew it in the meantime.
     fn restore_shared_rank(&mut self) {
         self.leave_wait_queue();
         self.ticket_for_round(self.client.driver.hint());

@@ -16,7 +16,7 @@ use crate::engine::hold::wait_queue::QueueEntries;
 use crate::id::Instant;
 
 impl<'a> Acquisition<'a> {
-    /// Adds a caller with retries to those that share one ticket. It stays there for its whole call.
+    /// Adds a caller with a retry limit to those that share one ticket. It stays there for its whole call.
     pub(super) fn join_retriers(&mut self) {
         if self.place.retrier().is_some() {
             return;
@@ -27,10 +27,11 @@ impl<'a> Acquisition<'a> {
         self.place = LocalPlace::Retrier(place);
     }
 
-    /// The entries of the shared ticket. Draws it from `hint`, the time of the nodes, if there is none.
+    /// The queue entries of the shared ticket. If there is no ticket yet, creates one from `hint`, the nodes' time.
     pub(super) fn shared_ticket(&self, retrier: &Place<'_>, hint: u64) -> Option<Arc<QueueEntries>> {
         if can_draw_ticket(hint) && retrier.shared_entries().is_none() {
-            // After a grant, the process goes to the end of the queue. But one reader does not use another's turn.
+            // After a grant, the process goes to the end of the queue. Readers are exempt, because a grant to one
+            // reader does not use up the turn of the others.
             let is_reader = self.request.key.kind == LockKind::Shared;
             let served_at = if is_reader { Instant::default() } else { retrier.ticket_used_at() };
             // The 0 means that the shared ticket has no priority.
@@ -43,7 +44,7 @@ impl<'a> Acquisition<'a> {
     pub(super) fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
         let Some(retrier) = self.place.retrier() else { return true };
 
-        // No node notifies a reader when another reader leaves.
+        // Nodes do not notify a waiting reader when another reader leaves.
         if self.request.key.kind == LockKind::Shared && is_full(failure) {
             return false;
         }
@@ -56,7 +57,8 @@ impl<'a> Acquisition<'a> {
             return None;
         }
 
-        // The refusal of a ticket does not apply to a round without it. So the two kinds of rounds share no queue.
+        // A round with a ticket can be refused where one without it would succeed, so the two kinds use separate
+        // queues.
         let kind = if self.waiter.carries_ticket() {
             QueueKind::QueuedTries(self.request.key.kind)
         } else {
@@ -65,7 +67,7 @@ impl<'a> Acquisition<'a> {
         Some(self.client.local_queues.join(&self.request.names()[self.slot()], kind))
     }
 
-    /// Waits for the refusal of another caller's round. Returns `None` if this one needs its own round.
+    /// Waits to share the refusal of a concurrent caller's round. Returns `None` if this one needs its own round.
     pub(super) fn wait_for_tries<'s>(
         &'s mut self,
         place: &'s Place<'s>,

@@ -1,6 +1,6 @@
-//! Makes one round of an acquisition, and takes its result.
+//! Runs one round of an acquisition, and handles its result.
 //!
-//! A try is a round of a caller with a limit of retries. A ticket is a position in the wait queue of the nodes.
+//! A try is a round of a caller with a retry limit. A ticket is a position in the wait queue of the nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,18 +18,19 @@ use crate::env::fresh_owner;
 use crate::id::{Instant, OwnerToken};
 use crate::protocol::{RoundFailure, Step};
 
-/// The number of its own failed rounds that an acquisition recognises.
+/// How many of its own earlier owner tokens an acquisition remembers, to recognise their leftover keys.
 const MAX_EARLIER_OWNERS: usize = 64;
 /// The time for which a lock counts as changing hands quickly, after a waiter has seen that.
 const HOT_TIME: Duration = Duration::from_secs(1);
-/// The same for a crowd of pollers. Slow polls seldom meet, so the evidence must last longer.
+/// How long a lock counts as having many pollers. This is longer than [`HOT_TIME`], because slow polls rarely collide
+/// and refresh the evidence.
 const CROWDED_TIME: Duration = Duration::from_secs(10);
 
 /// The owner tokens of a call's recent rounds.
 #[derive(Default)]
 pub(super) struct Owners {
     last: Option<OwnerToken>,
-    /// The tokens of earlier rounds that met no other caller, the latest first.
+    /// The tokens of earlier rounds, newest first. They are only recorded until the call encounters another caller.
     earlier: Vec<OwnerToken>,
 }
 
@@ -44,7 +45,7 @@ impl<'a> Acquisition<'a> {
     pub(super) async fn run_round(&mut self) -> Result<StepResult, NotAcquired> {
         let client = self.client;
 
-        // A caller with a limit of retries may take the refusal of a concurrent round as its own.
+        // A caller with a retry limit may reuse the refusal of a concurrent round instead of sending its own.
         let joined = self.join_tries();
         if let Some((place, is_active)) = &joined
             && !is_active
@@ -115,7 +116,8 @@ impl<'a> Acquisition<'a> {
         Ok(Claim { name, owner, hint, queue: None, budget: self.request.budget(), reservation })
     }
 
-    /// Puts a granted lease under a guard, and begins its first hold. Another round follows if that is too late.
+    /// Wraps a granted lease in a guard and begins its first hold. Starts another round if the lease is too old and
+    /// cannot be extended.
     pub(super) async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
         self.record_grant(&lease);
 
@@ -147,7 +149,8 @@ impl<'a> Acquisition<'a> {
         }
 
         self.record_own_slot(&open.lease.name);
-        // The first guess was free. So the next head may guess slots for its followers, without an inspection.
+        // The first slot tried was free, so the next head of the queue may guess slots for the waiters behind it
+        // without an inspection.
         if self.request.permits.len() > 1 && self.failure.is_none() {
             self.set_contention(Contention::Absent);
         }
@@ -162,7 +165,7 @@ impl<'a> Acquisition<'a> {
 
     /// Returns the place in the wait queue if the holder keeps it, and otherwise leaves the queue.
     fn take_place_for_holder(&mut self, open: &OpenLease) -> Option<Enqueued> {
-        // The grant uses up the ticket that the callers with retries share.
+        // The grant uses up the ticket that the callers with a retry limit share.
         if let Some(retrier) = self.place.retrier() {
             self.enqueued = match open.lease.ticket() {
                 Some(ticket) => retrier.take_ticket(ticket, self.env().now()),
@@ -170,7 +173,8 @@ impl<'a> Acquisition<'a> {
             };
         }
 
-        // Behind a permit, the next waiter may get another slot. Nobody waits for one particular reader.
+        // Permit holders and readers leave the queue at once, because the next waiter does not need this particular
+        // holder to release.
         if self.request.key.kind != LockKind::Exclusive {
             self.enqueued = None;
             return None;
@@ -203,7 +207,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Gives the waiter the evidence that recent callers have left, unless it has expired.
+    /// Tells the waiter about contention that recent callers observed, unless that information has expired.
     pub(super) fn recall_rivals(&mut self, now: Instant) {
         self.client.recent_names.with(&self.request.key.name, |history| {
             if now < history.hot_until {
@@ -225,7 +229,7 @@ impl<'a> Acquisition<'a> {
             return Ok(Step::Round);
         }
 
-        // Other callers may have more time, or another TTL, so they share no outage.
+        // Do not share an outage with other callers, which may have more time or a different TTL.
         if failure.cause == RoundFailure::Unreachable {
             drop(shared);
         } else if let Some(shared) = shared {

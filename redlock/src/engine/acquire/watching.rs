@@ -16,7 +16,7 @@ use crate::node::{Blocker, LockMode, NodeFuture, QueuePlace, Watch};
 /// A waiter with enough watches still polls after this time, or up to twice as long, in case a notification is lost.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(6);
 
-/// The watches of one waiter, a node each. Dropping it ends them.
+/// The watches of one waiter, one for each node. Dropping it ends them.
 pub(crate) struct Watching {
     driver: Arc<Driver>,
     target: Target,
@@ -38,14 +38,14 @@ enum WatchState {
     Silent,
     /// The watch is being set.
     Arming(NodeFuture<Watch>),
-    /// Nothing is missed from now on.
+    /// The watch is set, so later changes will be notified.
     Watched(Watch),
     /// The node has notified that the name may be free.
     Free,
 }
 
 impl Watching {
-    /// Watches nothing yet.
+    /// Creates the state for watching a lock, without setting any watches yet.
     pub(crate) fn new(driver: &Arc<Driver>, name: &LockName, mode: LockMode) -> Self {
         let target = match mode {
             LockMode::Exclusive => Target::Name(name.clone()),
@@ -54,7 +54,8 @@ impl Watching {
         Self { driver: Arc::clone(driver), target, nodes: Vec::new() }
     }
 
-    /// The same for a waiter behind a full queue. "Free" then means that a node has capacity for it.
+    /// Like [`new`](Self::new), for a waiter that found the wait queue full. "Free" then means that a node has capacity
+    /// for it.
     pub(crate) fn for_full_queue(driver: &Arc<Driver>, place: QueuePlace) -> Self {
         Self {
             driver: Arc::clone(driver),
@@ -66,9 +67,9 @@ impl Watching {
     /// Returns `true` once a quorum has notified that the name may be free. Returns `false` at `poll_at` if too few
     /// nodes are watched, and otherwise some seconds later.
     ///
-    /// Watches are set first and hold the nodes' state of that moment, so that nothing is missed that happens between the
-    /// round before and this. A release takes a quorum of nodes at about one moment; a round at the first of them
-    /// would split the votes.
+    /// A new watch also checks the node's current state, so a release since the last round is not missed. We wait for a
+    /// quorum because a release reaches the nodes at slightly different times, and a round sent after the first
+    /// notification would split the votes.
     ///
     /// Cancel safe: what is watched stays watched until this is dropped.
     pub(super) fn until_free(&mut self, poll_at: Instant) -> UntilFree<'_> {
@@ -122,7 +123,7 @@ pub(super) struct UntilFree<'a> {
 struct Timers {
     /// Ends the wait if a quorum can notify.
     fallback: BoxFuture<'static, ()>,
-    /// Ends the wait otherwise.
+    /// Ends the wait if too few nodes can notify.
     poll: BoxFuture<'static, ()>,
 }
 

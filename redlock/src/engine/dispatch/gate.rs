@@ -12,16 +12,18 @@ use super::{Dispatcher, State};
 use crate::id::Instant;
 use crate::protocol::{Budget, MIN_WAITERS_TO_SHED};
 
-/// Capacity is kept this long for a woken caller. Its future may never be polled again.
+/// How long capacity stays reserved for a woken caller. It needs a limit because the caller's future may never be
+/// polled again.
 const RESERVATION_TIME: Duration = Duration::from_millis(20);
 
-/// Calls that have begun go first. The other kinds take turns, so that none starves another.
+/// A caller's priority at the gate. Calls that are already under way go first, and the other kinds take turns so that
+/// none starves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
-    /// The call has cost requests already, which its failure would waste.
+    /// The call has already sent requests, which would be wasted if it failed.
     #[default]
     Begun,
-    /// An acquisition of its call's first lock, unless it has both failed a round and met other callers.
+    /// An acquisition of a call's first lock that has not been refused because of other callers.
     New,
     /// A waiter tries again after a refusal.
     Refused,
@@ -39,7 +41,7 @@ pub(super) struct Gate {
     waiting: BTreeMap<(Rank, u64), Caller>,
     /// The rank that was served last, apart from [`Rank::Begun`].
     last_turn: Rank,
-    /// The callers that were woken and have not sent their requests yet, with the time of that.
+    /// The callers that were woken and have not sent their requests yet, with the time when each was woken.
     woken: BTreeMap<u64, Instant>,
     /// The number of callers that ever had to wait.
     arrivals: u64,
@@ -59,7 +61,8 @@ impl Gate {
             return self.waiting.pop_first();
         }
 
-        // `u64::MAX` skips every caller of the rank that was served last. The first rank follows the last one.
+        // `u64::MAX` skips every caller of the rank that was served last. After the last rank, wrap around to the
+        // first.
         let mut later_ranks = self.waiting.range((self.last_turn, u64::MAX)..);
         match later_ranks.next() {
             Some((&key, _)) => self.waiting.remove_entry(&key),
@@ -140,7 +143,8 @@ impl Dispatcher {
                     return None;
                 }
 
-                // After a long delay, later callers may have taken the capacity. This one returns to its place then.
+                // After a long delay, later callers may have taken the capacity. In that case, queue again at the
+                // original position.
                 let is_reserved = state.gate.woken.contains_key(&arrival);
                 if is_reserved || state.flow.capacity_for_calls(now) > 0 {
                     return Some(reservation);
@@ -178,7 +182,7 @@ impl Dispatcher {
             return output;
         }
 
-        // The dispatched requests now take the capacity themselves.
+        // The requests now count as in flight, so the reservation is no longer needed.
         drop(reservation);
         query.await
     }
@@ -212,7 +216,7 @@ impl Dispatcher {
         drop(state);
 
         for sender in admitted {
-            // The send fails if the caller has gone.
+            // The send fails if the caller was cancelled.
             let _ = sender.send(());
         }
     }

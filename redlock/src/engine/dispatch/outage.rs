@@ -1,4 +1,5 @@
-//! Distinguishes an outage from an overload by the requests of other callers. An extra request would add to the load.
+//! Distinguishes an outage from an overload by observing other callers' requests, because an extra request would add to
+//! the load.
 
 use std::time::Duration;
 
@@ -8,7 +9,7 @@ use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Link;
 
 impl Dispatcher {
-    /// Waits until a quorum has replied since `since`, no quorum replies, or `until` has come.
+    /// Waits until a quorum has replied since `since`, an outage is detected, or `until` is reached.
     pub(crate) async fn await_replies(&self, since: Instant, until: Instant) {
         while self.env.now() < until && !self.has_quorum_or_outage(since) {
             let next_check = self.env.now().next_tick(TICK).min(until);
@@ -16,7 +17,7 @@ impl Dispatcher {
         }
     }
 
-    /// Whether a quorum has replied since this time, or too few nodes reply for one.
+    /// Whether a quorum has replied since `since`, or too many nodes are down for a quorum.
     fn has_quorum_or_outage(&self, since: Instant) -> bool {
         let flow = &self.state().flow;
         let replied = (0..self.quorum.nodes()).filter(|&node| flow.has_replied_since(node, since)).count();
@@ -24,8 +25,8 @@ impl Dispatcher {
         replied >= self.quorum.size() || flow.has_outage()
     }
 
-    /// The error to report for a node whose reply a caller has lacked since this time. `None` if nothing shows that the
-    /// node is at fault.
+    /// The error to report for a node that a caller has been waiting for since `since`. Returns `None` if there is no
+    /// evidence that the node is at fault.
     pub(crate) fn presumed_error(&self, node: usize, since: Instant) -> Option<NodeError> {
         let waited = self.env.now().saturating_since(since);
         let state = self.state();
@@ -35,7 +36,7 @@ impl Dispatcher {
             return Some(error.clone());
         }
 
-        // A stall for most of the wait explains it, even if the node replies again.
+        // If the node stalled for most of the wait, blame it even though it is replying again.
         let quarter = waited / 4;
         let stalled = state.flow.stalled_since(node, since);
         if stalled > waited - quarter {
@@ -47,7 +48,7 @@ impl Dispatcher {
             return None;
         }
 
-        // Silence is a fault only if the node has had a request for most of the wait.
+        // Only blame a silent node if it had a request outstanding for most of the wait.
         if !state.flow.owes_reply(node, since.saturating_add(quarter)) {
             return None;
         }
@@ -59,8 +60,8 @@ impl Dispatcher {
         NodeError::not_applied(&self.addresses[node], NodeErrorKind::Timeout, detail)
     }
 
-    /// The time from which all these nodes count as dead. Until then they may only be reconnecting.
-    /// Returns `None` if one of them replies, or if no quorum does.
+    /// The time from which all these nodes count as dead. Until then they may only be reconnecting. Returns `None` if
+    /// one of them replies, or if fewer than a quorum of all nodes do.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
         self.state().flow.dead_at(nodes)
     }

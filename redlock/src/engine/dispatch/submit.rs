@@ -1,4 +1,4 @@
-//! Passes requests to a node, and ends those that get no reply.
+//! Passes requests to a node, and times them out.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -13,13 +13,13 @@ use crate::id::{Instant, LockName};
 use crate::node::{Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest, ReplyTo};
 use crate::protocol::{Envelope, RequestKind, Sent};
 
-/// How often the timeout of one request begins again because the caller was not running.
+/// How many times a request's timeout may be restarted because the waiting task was not running.
 const MAX_RESTARTS: usize = 2;
 
 /// Sends a request of a lease now. Without a reply it times out at `give_up_at`.
 #[inline]
 pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
-    // A node that takes no callbacks returns the request. Its future is polled instead.
+    // A node that does not support callbacks returns the request. Its future is polled instead.
     let Some(request) = Arc::clone(node).submit(request, give_up_at) else { return };
 
     let store = Arc::clone(node);
@@ -31,7 +31,7 @@ pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, 
     }
 }
 
-/// Polls a future here, which sends the request, and then in the background.
+/// Polls the future once to send the request, and then continues it in a background task.
 fn poll<T: Send + 'static>(
     env: &dyn Env,
     node: &Arc<dyn Node>,
@@ -66,8 +66,8 @@ fn no_reply(address: &Arc<str>, timeout: Duration) -> NodeError {
 }
 
 impl Dispatcher {
-    /// Dispatches a request that [`submit`] does not take, such as a query. It runs in the background, so that it keeps
-    /// its capacity when the caller has gone.
+    /// Dispatches a request that [`submit`] does not take, such as a query. It runs in the background, so it still
+    /// counts as in flight if the caller is cancelled.
     pub(crate) fn request<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,
@@ -91,8 +91,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends a request that has got its capacity. Frees that capacity before the callback runs.
-    /// The callback may wake a caller, whose next request can then use that capacity.
+    /// Sends a request for which capacity has been taken. Frees that capacity before the callback runs. The callback
+    /// may wake a caller, whose next request can then use that capacity.
     fn send_now<T: Send + 'static>(
         self: Arc<Self>,
         node: usize,
@@ -116,7 +116,7 @@ impl Dispatcher {
         }
     }
 
-    /// As [`request`](Self::request), for a caller that waits.
+    /// Like [`request`](Self::request), for a caller that waits.
     pub(crate) fn request_reply<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,

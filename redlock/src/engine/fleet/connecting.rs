@@ -17,22 +17,22 @@ use crate::protocol::{NodeMask, Quorum};
 
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-/// The same for a node whose last connection was refused. Its server may have returned since, which an early
-/// attempt shows within this time. A lock waits for at most an eighth of its TTL.
+/// The wait for a node whose last connection was refused. If the server has come back since, an early reconnect
+/// succeeds within this time. The wait is also capped at an eighth of the lock's TTL.
 const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
 /// The first pause between two probes of a node. Each further one is twice as long.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 /// The longest pause between two probes of a node.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
-/// The time between two probes of a node that failed renewals wait for.
+/// How often a node is probed while failed renewals are waiting for it to return.
 const RETURN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
-/// The shortest timeout of such a probe.
+/// The minimum timeout of a probe for a node's return.
 const RETURN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backends ping idle connections more often than this. A longer silence means that this process was frozen.
 const MAX_IDLE: Duration = Duration::from_secs(10);
 
-/// One bit for each node whose wait has timed out, and that has not replied since. So an outage delays
-/// callers only at its start.
+/// One bit for each node that failed to connect in time and has not replied since. Callers do not wait for such nodes
+/// again, so an outage only delays the first ones.
 #[derive(Debug, Default)]
 pub(super) struct Outages(AtomicU64);
 
@@ -57,26 +57,26 @@ impl Outages {
 enum Awaited {
     /// The node replies, and is vetted.
     Usable(usize),
-    /// The node has had its full time.
+    /// The node did not become usable within its time limit.
     TimedOut(usize),
     /// The node is not about to connect, or the caller's time has run out.
     Abandoned,
 }
 
-/// The nodes that were disconnected at one moment, and that report their return.
+/// A snapshot of the disconnected nodes, limited to those that can report when they reconnect.
 pub(crate) struct Disconnected {
     quorum: Quorum,
     attempts: FuturesUnordered<NodeFuture<()>>,
 }
 
 impl Disconnected {
-    /// Whether so many nodes are still disconnected that the others are no quorum.
+    /// Whether the nodes that are still disconnected are enough to prevent a quorum.
     pub(crate) fn block_quorum(&self) -> bool {
         self.quorum.blocked_by(self.attempts.len())
     }
 
-    /// Requests early attempts, until one node has connected and the rest cannot block a quorum. Never completes if
-    /// there is no node.
+    /// Waits until at least one node has reconnected and the rest can no longer prevent a quorum, requesting early
+    /// reconnects meanwhile. Never completes if the set is empty.
     pub(crate) async fn until_reconnected(mut self) {
         while let Some(outcome) = self.attempts.next().await {
             if outcome.is_ok() && !self.block_quorum() {
@@ -88,7 +88,7 @@ impl Disconnected {
 }
 
 impl Driver {
-    /// Requests an early attempt to connect from each disconnected node.
+    /// Asks each disconnected node to try reconnecting early.
     pub(crate) fn hasten_connections(&self) {
         if self.is_forked() {
             return;
@@ -100,7 +100,7 @@ impl Driver {
         }
     }
 
-    /// As [`hasten_connections`](Self::hasten_connections), and returns those nodes.
+    /// Like [`hasten_connections`](Self::hasten_connections), and returns the disconnected nodes.
     pub(crate) fn disconnected(&self) -> Disconnected {
         let attempts = FuturesUnordered::new();
         for node in &self.nodes {
@@ -141,7 +141,8 @@ impl Driver {
         }
     }
 
-    /// Probes a node until it replies, and returns it. Probes work with every store, also if it reports no reconnect.
+    /// Probes a node until it replies, and returns its index. Probing also works with stores that do not report
+    /// reconnects.
     async fn await_reply(&self, node: usize) -> usize {
         loop {
             let probe_at = self.env.now().saturating_add(RETURN_PROBE_INTERVAL);
@@ -154,8 +155,9 @@ impl Driver {
         }
     }
 
-    /// Waits for the nodes that gave no vote because they are connecting or being checked. Returns whether a
-    /// quorum is usable then, so that another round is worthwhile. Returns at once if they cannot make one.
+    /// Waits for nodes that could not vote because they are connecting or being checked. Returns whether a quorum is
+    /// usable afterwards, which makes another round worthwhile. Returns immediately if those nodes could not complete a
+    /// quorum.
     pub(crate) fn await_connections<'a>(
         &'a self,
         round: &'a [NodeReport],
@@ -188,7 +190,8 @@ impl Driver {
                 }
             }
 
-            // Only now is it an outage. Otherwise the next caller would not wait for a node that is being restarted.
+            // Record an outage only if the quorum failed. Doing so earlier would stop the next caller from waiting for
+            // a node that is just restarting.
             for node in absent {
                 self.outages.begin(node);
             }
@@ -199,7 +202,7 @@ impl Driver {
     /// Whether a node that gave this reply may be able to vote soon.
     fn may_vote(&self, node: usize, vote: &NodeVote, ttl: Duration) -> bool {
         let error = match vote {
-            // A refusal shows a working connection. But a node in quarantine grants no new lock.
+            // A refusal proves that the connection works, but a quarantined node still cannot grant.
             NodeVote::Refused(refusal) => return refusal.reason != RefusalReason::Quarantined,
             NodeVote::Granted | NodeVote::Pending => return !self.outages.contains(node),
             NodeVote::Failed(error) => error,
@@ -223,8 +226,8 @@ impl Driver {
         self.env.now().saturating_since(reading.taken) > MAX_IDLE
     }
 
-    /// The time to wait for a node after this error. `None` if it is not about to connect. Requests an early
-    /// attempt.
+    /// The time to wait for a node after this error. `None` if it is not about to connect. Also asks the node to
+    /// reconnect early.
     fn max_wait_after(&self, node: usize, error: &NodeError, ttl: Duration) -> Option<Duration> {
         use NodeErrorKind::{Disconnected, NotReady, Unreachable};
         let attempts_early = self.nodes[node].reconnect().is_some();
@@ -270,8 +273,8 @@ impl Driver {
         if self.env.now() >= limit { Awaited::TimedOut(node) } else { Awaited::Abandoned }
     }
 
-    /// Whether the probe has confirmed the known marker of a node. A node with another one reports no counter bound.
-    /// That bound is `ceiling`. An unguarded node keeps no marker, so it needs no confirmation.
+    /// Whether the probe confirmed the marker that we know. A node reports its counter bound (`ceiling`) only if the
+    /// marker is unchanged. An unguarded node has no marker to confirm.
     pub(crate) fn is_current(&self, node: usize, probed: &Identity) -> bool {
         match self.nodes[node].standing() {
             MemoryStatus::Unguarded => true,
@@ -280,7 +283,7 @@ impl Driver {
         }
     }
 
-    /// Counts those of the nodes whose markers and clocks let them grant.
+    /// Counts how many of these nodes may grant, given their markers and clocks.
     fn count_granting(&self, nodes: &[usize]) -> usize {
         let Some(health) = &self.health else { return nodes.len() };
         let obstacles = health.obstacles(&self.nodes, self.env.now());
@@ -288,7 +291,8 @@ impl Driver {
     }
 }
 
-/// Requests an early attempt to connect. `None` unless the node is disconnected, and reports its return.
+/// Asks the node to reconnect early, and returns the pending attempt. `None` if it is already connected or cannot
+/// report reconnects.
 fn pending_attempt(node: &dyn Node) -> Option<NodeFuture<()>> {
     let mut attempt = node.reconnect()?;
     let is_pending = (&mut attempt).now_or_never().is_none();

@@ -35,7 +35,7 @@ pub(crate) struct Driver {
     pub(crate) drift: DriftFactor,
     /// Whether a node holds renewals back until its replicas have them.
     pub(crate) awaits_replicas: bool,
-    /// The longest node timeout, for requests that concern no lock.
+    /// The longest node timeout, for requests that are not about a particular lock.
     pub(crate) node_timeout: Duration,
     pub(crate) protections: Protections,
     pub(super) nodes: Vec<Arc<dyn Node>>,
@@ -43,7 +43,7 @@ pub(crate) struct Driver {
     pub(super) addresses: Arc<[Arc<str>]>,
     /// Whether the clock of any node is too coarse for its fencing counters.
     counts_from_coarse_clock: bool,
-    /// `None` without the restart guard.
+    /// The state of the restart guard, or `None` if it is off.
     pub(crate) health: Option<NodeHealth>,
     pub(crate) checks: Checks,
     pub(crate) dispatcher: Arc<Dispatcher>,
@@ -54,7 +54,7 @@ pub(crate) struct Driver {
     pub(crate) meters: Meters,
     pub(crate) lock_log: LockLog,
     pub(crate) conflicts: ConflictLog,
-    /// Leases that are being released, and may have left something.
+    /// The number of leases that are being released and may still have keys on a node.
     unsettled: AtomicUsize,
     /// Notifies when `unsettled` reaches zero.
     all_settled: Notify,
@@ -103,7 +103,7 @@ impl Driver {
         &self.nodes
     }
 
-    /// The known status of each node's marker. Contacts no node.
+    /// The known status of each node's marker. Does not contact the nodes.
     pub(crate) fn statuses(&self) -> Vec<MemoryStatus> {
         self.nodes.iter().map(|node| node.standing()).collect()
     }
@@ -113,7 +113,8 @@ impl Driver {
         self.nodes.iter().all(|node| node.has_queue())
     }
 
-    /// Whether this process was forked off the one that has built it: threads and connections are the parent's.
+    /// Whether this process was forked after the driver was built. Its threads and connections then belong to the
+    /// parent.
     pub(crate) fn is_forked(&self) -> bool {
         self.process.is_forked()
     }
@@ -129,18 +130,18 @@ impl Driver {
         self.meters.unsettled();
     }
 
-    /// As [`note_release`](Self::note_release), without the metric. Safe under a mutex.
+    /// Like [`note_release`](Self::note_release), but does not update the metric, so it is safe to call under a mutex.
     pub(crate) fn count_release(&self) {
         self.unsettled.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Counts a lease as settled: every node is certain to hold nothing of it.
+    /// Counts a lease as settled: its keys are known to be gone from every node.
     pub(crate) fn note_settled(&self) {
         self.meters.settled();
         self.uncount_release();
     }
 
-    /// Stops waiting for a release, without the metric.
+    /// Undoes [`count_release`](Self::count_release), so that a shutdown no longer waits for this release.
     pub(crate) fn uncount_release(&self) {
         let before = self.unsettled.fetch_sub(1, Ordering::SeqCst);
         if before == 1 {
@@ -186,7 +187,7 @@ impl Driver {
         }
     }
 
-    /// The time that fencing counters follow, in microseconds. 0 if no node's time is known.
+    /// The time from which fencing tokens are derived, in microseconds, or 0 if the nodes' time is unknown.
     pub(crate) fn hint(&self) -> u64 {
         let median = self.median_time();
         if !self.counts_from_coarse_clock {
@@ -236,7 +237,7 @@ impl Driver {
             _ => None,
         };
 
-        // A thread of the parent may have held the mutex at the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
         let health = self.health.as_ref().filter(|_| !self.is_forked());
 
         let mut reports = Vec::with_capacity(votes.len());
@@ -263,7 +264,8 @@ impl Driver {
         reports
     }
 
-    /// Names the DNS lookup that a silent node is waiting for. The engine times requests out, so the node cannot do that.
+    /// Adds a pending DNS lookup to a timeout error. The node cannot add it itself, because the engine creates these
+    /// errors.
     fn explain_silence(&self, error: &mut NodeError) {
         if error.cause != Cause::Silent || self.is_forked() {
             return;
@@ -300,7 +302,8 @@ impl Driver {
 impl Drop for Driver {
     fn drop(&mut self) {
         if self.is_forked() {
-            // Their destructors would touch the threads and connections of the parent.
+            // Leak the nodes and the environment, because their destructors would touch the parent's threads and
+            // connections.
             std::mem::forget((self.nodes.clone(), Arc::clone(&self.env)));
         }
     }

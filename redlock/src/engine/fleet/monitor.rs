@@ -3,8 +3,9 @@
 //! Pure code in `protocol::safety::{membership, restart, clocks}` decides what to do. This module does it, in one
 //! background task. The task inspects the nodes regularly, and at once when a vote shows a problem.
 //!
-//! A node's marker is a key that vanishes with its data. A new marker begins a quarantine, in which the node grants no
-//! new locks. A roster lists the members' addresses. No fencing counter of a node exceeds its counter bound.
+//! A node's marker is a key that vanishes with its data. A new marker begins a quarantine, in which the node does not
+//! grant new locks. A roster lists the members' addresses. A node's counter bound is an upper bound on all its fencing
+//! counters.
 
 mod clocks;
 mod init;
@@ -47,12 +48,12 @@ pub(crate) struct NodeMonitor<'a> {
 }
 
 impl<'a> NodeMonitor<'a> {
-    /// Returns `None` if the nodes need no guard.
+    /// Returns `None` if the restart guard is off.
     pub(crate) fn of(driver: &'a Driver) -> Option<Self> {
         Some(Self { driver, health: driver.health.as_ref()? })
     }
 
-    /// Monitors the nodes in the background, if they need a guard.
+    /// Monitors the nodes in the background, if the restart guard is on.
     pub(crate) fn start(driver: &Arc<Driver>) {
         let monitored = Arc::clone(driver);
         driver.spawn_service(async move {
@@ -82,7 +83,7 @@ impl<'a> NodeMonitor<'a> {
         }
     }
 
-    /// Draws the pause before the next inspection. Several inspections fit into one quarantine.
+    /// Picks a randomised pause before the next inspection. Several inspections fit into one quarantine.
     fn next_pause(&self, has_problem: bool) -> Duration {
         let quarantine = self.health.guard.quarantine;
         let pause = if has_problem {
@@ -97,8 +98,8 @@ impl<'a> NodeMonitor<'a> {
         pause.saturating_sub(jitter)
     }
 
-    /// Lets the probes of the start serve the first inspection. `statuses` are those at the replies. The inspection
-    /// repeats the probes unless all markers are unchanged since, and they and the rosters are in order.
+    /// Reuses the startup probes for the first inspection. `statuses` has each node's status when it replied. The
+    /// inspection still probes again if a marker has changed since, or if a marker or roster needs updating.
     pub(crate) fn adopt_probes(
         &self,
         replies: &[Result<Identity, NodeError>],
@@ -169,7 +170,7 @@ impl<'a> NodeMonitor<'a> {
             let has_max_ttl_problem = self.inspect_max_ttls(&seen);
             let has_clock_problem = self.inspect_clocks(&seen, timeout).await;
 
-            // Observe again: a verdict on an outdated marker would replace that on the current one.
+            // Read the states again, so that a verdict on an outdated marker does not overwrite a newer one.
             let seen = self.observe(&before, &counter_bounds);
             let has_marker_problem = self.inspect_markers(&seen, &quarantine_over, timeout).await;
 
@@ -183,10 +184,9 @@ impl<'a> NodeMonitor<'a> {
 
     /// Whether a decision is pending that needs fresh replies from all nodes.
     ///
-    /// A client with a smaller `maxExpiration` may have begun too short a quarantine. Other nodes can rule out harm.
-    /// Nodes of one list may be divided between fleets. They are united once one fleet is seen to have no quorum.
-    /// A clock that has moved must be compared with the others.
-    /// A node that leaves its quarantine needs the fencing counters of the others.
+    /// That is the case if another client may have started too short a quarantine, if the nodes are divided between
+    /// fleets, if a clock has jumped and must be compared with the others, or if a node is leaving quarantine and needs
+    /// the others' fencing counters.
     fn must_probe_all(&self, quarantine_over: &[bool]) -> bool {
         let has_short_quarantine = self.health.state().short_quarantines.end.is_some();
         let is_divided = self.health.state().verdicts.is_divided();
@@ -199,7 +199,7 @@ impl<'a> NodeMonitor<'a> {
 
     /// Selects the nodes to probe now, and records this time for them.
     fn take_due_probes(&self, must_probe_all: bool, now: Instant) -> Vec<usize> {
-        // A node that has never passed its checks is left to `vetting`, so that it does not delay the start.
+        // A node that has never passed its checks is left to `vetting`, so that it does not delay startup.
         let nodes = self.driver.nodes();
         let known: Vec<usize> =
             (0..nodes.len()).filter(|&node| self.driver.checks.has_ever_passed(node)).collect();

@@ -80,7 +80,8 @@ impl Readiness {
             }
         }
 
-        // Clocks can only be compared if a quorum replies. If it does not, they are not the cause.
+        // Clocks can only be compared if a quorum replies. Without one, clock problems are only a symptom, so leave
+        // them out.
         let other_causes = obstacles.iter().filter(|obstacle| !obstacle.is_clock()).count();
         if quorum.blocked_by(other_causes) {
             obstacles.retain(|obstacle| !obstacle.is_clock());
@@ -89,7 +90,7 @@ impl Readiness {
         Self { quorum, obstacles, pending: Vec::new(), start_error: None, snapshot: None }
     }
 
-    /// Adds the state of the nodes. If that shows that waiting does not end a quarantine, its `alone` becomes `None`.
+    /// Adds the state of the nodes, and clears `alone` for any quarantine that waiting will not end.
     pub(crate) fn with_snapshot(mut self, snapshot: Option<Arc<FleetSnapshot>>) -> Self {
         self.snapshot = snapshot;
 
@@ -141,8 +142,8 @@ impl Readiness {
     /// The longest time until a quorum would grant, if nothing changes except that quarantines end. Zero if
     /// it would grant now. `None` if the end of quarantines is not enough.
     ///
-    /// A quarantine is ended by a client, within a moment of this time if one runs, and otherwise by the next one
-    /// that starts. So the time is also zero while the nodes only wait for a client.
+    /// It takes a client to end a quarantine. A running client does so promptly, and otherwise the next one does at
+    /// startup. So the result is also zero if the nodes are only waiting for a client.
     pub fn ready_in(&self) -> Option<Duration> {
         if self.start_error.is_some() {
             return None;
@@ -154,12 +155,13 @@ impl Readiness {
         let mut waits: Vec<Duration> = self.waits().into_iter().flatten().collect();
         waits.extend(self.waits_of_unhindered());
 
-        // The quorum is complete with the last of the nodes that return first.
+        // A quorum of n nodes is ready after the n-th shortest wait.
         waits.sort_unstable();
         waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 
-    /// The known waits of the nodes without an obstacle. Such a node may not have replied yet, and be in quarantine too.
+    /// The known waits of the nodes without an obstacle. Such a node can still be in quarantine, if its reply has not
+    /// arrived yet.
     fn waits_of_unhindered(&self) -> Vec<Duration> {
         let Some(snapshot) = &self.snapshot else { return vec![Duration::ZERO; self.unhindered()] };
 
@@ -194,8 +196,8 @@ impl Readiness {
             }
         }
 
-        // Without markers to compare, only the node's own statement is known.
-        // The end of a quarantine needs the fencing counters of other nodes. A failed one may cause the longer wait.
+        // Without markers, rely on what the node itself reported. Leaving quarantine needs the other nodes' fencing
+        // counters, so assume the longer wait if any node has failed.
         let has_failures = self.obstacles.iter().any(|other| other.kind.failure().is_some());
         if has_failures { alone } else { Some(left) }
     }
@@ -240,7 +242,7 @@ impl Obstacle {
             return Some(Self::failed(&error));
         }
 
-        // The other findings about the whole fleet cost no single node its vote.
+        // Other fleet-wide findings do not keep any particular node from voting.
         let node = finding.node.as_ref()?;
         let (kind, detail) = match &finding.kind {
             FindingKind::Unreachable { error } | FindingKind::Unusable { error } => {
@@ -264,8 +266,8 @@ impl Obstacle {
     /// Whether it stays until somebody changes a setting or a key.
     fn needs_people(&self) -> bool {
         match &self.kind {
-            // These kinds may pass: an operator may be changing the nodes for this client (`redlock nodes`,
-            // `redlock init`), and an unintelligible reply may be the only one.
+            // `Foreign` and `Protocol` errors may be temporary: an operator may be running `redlock nodes` or
+            // `redlock init`, and a malformed reply may be a one-off.
             ObstacleKind::Failed(error) => {
                 !error.kind.is_transient()
                     && !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Protocol)

@@ -1,4 +1,5 @@
-//! Makes a shutdown wait for a release or period record that a node has written, and may still repeat on its next master.
+//! Makes a shutdown wait for a release or period record that a node may still have to repeat on a new master after a
+//! failover.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock, Weak};
@@ -27,7 +28,8 @@ impl ReleaseHold {
         Some(hold)
     }
 
-    /// Call it when the node has replied. A failed release needs no hold, because the lease itself repeats it.
+    /// Starts delaying shutdown. Call this once the node has replied. It is not needed for a failed release, which the
+    /// lease retries itself.
     pub(crate) fn begin(&self, driver: &Arc<Driver>) {
         if self.0.set(Arc::clone(driver)).is_ok() {
             driver.count_release();

@@ -66,7 +66,7 @@ impl fmt::Display for NodeReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.vote {
             NodeVote::Granted if self.is_release => write!(f, "{}: released", self.node),
-            // This includes a node that got no request, because it never got the lock.
+            // This includes nodes that were not sent a release because they never had the lock.
             NodeVote::Refused(_) if self.is_release => write!(f, "{}: did not have the lock", self.node),
             NodeVote::Granted => write!(f, "{}: granted", self.node),
             NodeVote::Refused(refusal) => self.write_refusal(f, refusal),
@@ -108,7 +108,7 @@ impl NodeReport {
 
         write!(f, "{}: {}", self.node, refusal.reason)?;
         if refusal.reason == RefusalReason::Queued {
-            // The entry of a waiter is refreshed, so its expiry means nothing.
+            // Waiters keep refreshing their entries, so the remaining time would be misleading.
             return Ok(());
         }
 
@@ -128,7 +128,7 @@ impl NodeReport {
         }
     }
 
-    /// Why the node would not have granted a free lock either.
+    /// Why the node would have failed to grant even a free lock.
     fn obstacle(&self) -> Option<Obstacle> {
         let refusal = match &self.vote {
             NodeVote::Failed(error) => return Some(Obstacle::failed(error)),
@@ -168,7 +168,7 @@ pub(crate) fn readiness_of(reports: &[NodeReport]) -> Option<Readiness> {
     Some(readiness)
 }
 
-/// Whether the nodes that did reply leave a quorum possible, so that a lack of time may be the only problem.
+/// Whether a quorum would have been possible if the silent nodes had replied in time.
 pub(crate) fn had_no_time(reports: &[NodeReport]) -> bool {
     let others: Vec<NodeReport> = reports.iter().filter(|node| !node.is_silent()).cloned().collect();
     readiness_of(&others).is_none()

@@ -17,7 +17,7 @@ use crate::node::{
 };
 use crate::protocol::RequestKind;
 
-/// Bounds the list of a server whose cursor never ends. A billion keys of Redis fit.
+/// Guards against a server whose cursor never ends. This is enough for a billion Redis keys.
 const MAX_PAGES: usize = 1_000_000;
 /// The minimum time that a node gets for one page of a list.
 const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,8 +30,8 @@ impl Driver {
         self.node_timeout.max(MIN_ADMIN_TIMEOUT)
     }
 
-    /// The timeout of a background check, which is repeated if it fails. A hung node delays the checks of the others
-    /// by this time. So it grows from `min` towards the node timeout only as far as the round trips need it.
+    /// The timeout of a background check, which is repeated if it fails. A hung node delays the checks of the others by
+    /// this time. So it is four times the slowest round trip, capped at the node timeout but at least `min`.
     pub(crate) fn check_timeout(&self, min: Duration) -> Duration {
         // The error of a clock reading is half of its round trip.
         let round_trips = self.nodes.iter().filter_map(|node| Some(node.clock()?.error().saturating_mul(2)));
@@ -40,7 +40,7 @@ impl Driver {
         slowest.saturating_mul(4).min(self.node_timeout).max(min)
     }
 
-    /// Probes these nodes, and reports their failures to the flow control. The replies are in order of arrival.
+    /// Probes these nodes, and reports their failures to flow control. The replies are in order of arrival.
     pub(crate) async fn probe_each(
         &self,
         nodes: impl IntoIterator<Item = usize>,
@@ -59,7 +59,8 @@ impl Driver {
         replies
     }
 
-    /// Inspects a name on every node, until the replies are enough. They are in no order.
+    /// Inspects a lock on every node, and returns once `is_enough` accepts the replies. They are in no particular
+    /// order.
     pub(crate) async fn inspect(
         &self,
         name: &LockName,
@@ -69,7 +70,7 @@ impl Driver {
         let calls = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
         let replies = self.dispatch_until(name, RequestKind::Query, calls, timeout, is_enough).await;
 
-        // In an outage, early attempts to connect give the next query a better chance.
+        // During an outage, reconnect early so that the next query has a better chance.
         let failures = replies.iter().filter(|(_, reply)| reply.is_err()).count();
         if self.quorum.blocked_by(failures) {
             self.hasten_connections();
@@ -148,7 +149,8 @@ impl Driver {
         self.request_until(calls, timeout, |_| false).await
     }
 
-    /// Sends the calls at once, without flow control. Returns when all have ended, or the replies are enough.
+    /// Sends the calls at once, without flow control. Returns when all have ended, or when `is_enough` accepts the
+    /// replies so far.
     pub(crate) async fn request_until<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
@@ -165,7 +167,7 @@ impl Driver {
         collect(requests.collect(), is_enough).await
     }
 
-    /// As [`request_until`](Self::request_until), for requests about a name. They pass the flow control.
+    /// Like [`request_until`](Self::request_until), for requests about a name. These go through flow control.
     pub(crate) async fn dispatch_until<T: Send + 'static>(
         &self,
         name: &LockName,
@@ -197,7 +199,7 @@ impl Driver {
     }
 }
 
-/// Collects replies in order of arrival, until they are enough. Drops the other futures.
+/// Collects replies in order of arrival, until `is_enough` accepts them. Drops the other futures.
 async fn collect<T>(
     mut requests: FuturesUnordered<BoxFuture<'_, IndexedReply<T>>>,
     is_enough: impl Fn(&[IndexedReply<T>]) -> bool,

@@ -9,7 +9,7 @@ use crate::id::Roster;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::membership::RosterCopy;
 
-/// The attempts of a write that meets concurrent ones.
+/// How many times a write is attempted if it conflicts with concurrent writes.
 const MAX_ATTEMPTS: usize = 8;
 
 /// Why a roster was not changed.
@@ -21,10 +21,10 @@ pub(crate) enum RosterError<E> {
     Node(NodeError),
 }
 
-/// Stores the result of `change`, which gets the stored roster. `copy` is the one that was last read. A node that
-/// keeps no roster is left alone.
+/// Applies `change` to the node's roster and stores the result. `copy` is the roster as last read. Nodes that do not
+/// keep a roster are left alone.
 ///
-/// The node gets a request even if `copy` needs no change, because it may have restarted since.
+/// The node gets a request even if `copy` does not need a change, because it may have restarted since.
 pub(crate) async fn update<E>(
     driver: &Driver,
     node: usize,
@@ -40,7 +40,7 @@ pub(crate) async fn update<E>(
         let new = roster.to_string().into_bytes();
         let expected = match copy {
             RosterCopy::NotKept => return Ok(()),
-            // This guesses that the node has no roster. A wrong guess is a conflict, whose reply has the stored one.
+            // Assume that the node has no roster. If it has one, the swap fails and returns it.
             RosterCopy::Unread => Vec::new(),
             RosterCopy::Stored(text, _) => text,
         };

@@ -29,7 +29,7 @@ impl Driver {
         rounds::may_log().then(|| self.env.now())
     }
 
-    /// Logs a round. `outcome` describes the node with this index. The caller must hold no mutex.
+    /// Logs a round. `outcome` describes the node with this index. The caller must not hold a mutex.
     pub(crate) fn log_round(&self, round: RoundSummary<'_>, outcome: &dyn Fn(usize) -> String) {
         let took = self.env.now().saturating_since(round.started);
 

@@ -1,4 +1,4 @@
-//! Lets a start continue with a quorum of nodes. `vetting` handles the nodes that reply later.
+//! Lets a client start as soon as a quorum of nodes has replied. `vetting` handles the nodes that reply later.
 
 mod held;
 #[cfg(test)]
@@ -22,10 +22,10 @@ pub(crate) use held::{held_locks, warn_of_held_locks};
 /// Once a quorum has replied, the other nodes get as much time again, and at least this long. Healthy nodes
 /// reply at about the same time.
 const MIN_GRACE: Duration = Duration::from_millis(5);
-/// How long a start waits for nodes if it needs no quorum, or if they cannot complete one.
+/// How long startup waits for nodes if it does not need a quorum, or if the remaining nodes cannot complete one.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
-/// How long a start waits for nodes that could complete a quorum of admitted ones, or show a mixed list.
-/// Their own connect timeouts usually end the wait before.
+/// How long startup waits for nodes that could complete a quorum of admitted nodes, or reveal that the list mixes two
+/// fleets. Their connect timeouts usually expire first.
 const QUORUM_WAIT: Duration = Duration::from_secs(15);
 
 /// The reply of each node.
@@ -36,12 +36,12 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Probes {
     join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await
 }
 
-/// Probes every node. Returns when all have replied or failed once, or soon after a quorum of
-/// admitted nodes has replied. Those are the nodes that are out of quarantine.
-/// A quorum with too few of them begins a longer wait. If no quorum is needed, two seconds are the limit instead.
-/// In each case it also waits for [suspect](membership::is_suspect) addresses.
+/// Probes every node. Returns when all have replied or failed, or shortly after a quorum of admitted (not quarantined)
+/// nodes has replied. If a quorum has replied but too few of them are admitted, it waits longer. With
+/// `needs_no_quorum`, the limit is two seconds. In every case it also waits for [suspect](membership::is_suspect)
+/// addresses.
 ///
-/// Also returns the status of each node at its reply, because a server may be replaced while the start waits for others.
+/// Also returns the status of each node at its reply, because a server may be replaced while startup waits for others.
 pub(crate) fn probe_quorum<'a>(
     env: &'a dyn Env,
     nodes: &'a [Arc<dyn Node>],
@@ -83,7 +83,7 @@ pub(crate) fn probe_quorum<'a>(
             replies[index] = reply;
         }
 
-        // A suspect address may belong to another fleet, which must prevent the start.
+        // A suspect address may belong to another fleet, in which case the client must not start.
         let deadline = started.saturating_add(QUORUM_WAIT);
         while awaits_suspect(nodes, &replies) {
             let Some((index, reply)) = before(env, Some(deadline), probes.next()).await.flatten() else {
@@ -97,7 +97,7 @@ pub(crate) fn probe_quorum<'a>(
     })
 }
 
-/// Decides how long a start waits for further nodes.
+/// Decides how long startup waits for further nodes.
 struct StartWait {
     quorum: Quorum,
     needs_no_quorum: bool,
@@ -111,26 +111,28 @@ impl StartWait {
         admitted_together(&self.replied) >= self.quorum.size()
     }
 
-    /// The deadline for the `pending` probes, if the latest reply has completed a quorum of replies or of admitted nodes.
+    /// A new deadline for the `pending` probes. It is set when a quorum has replied, and again when a quorum of
+    /// admitted nodes has.
     fn new_deadline(&self, pending: usize, now: Instant) -> Option<Instant> {
         let grace = now.saturating_since(self.started).max(MIN_GRACE);
         if self.has_admitted_quorum() {
             return Some(now.saturating_add(grace));
         }
-        // Only the reply that completes the quorum sets this deadline. A start that needs no quorum has one already.
+        // Only the reply that completes the quorum sets this deadline. With `needs_no_quorum`, a deadline is already
+        // set.
         if self.needs_no_quorum || self.replied.len() != self.quorum.size() {
             return None;
         }
 
-        // The other nodes may complete a quorum, or know the settings that these have forgotten.
+        // The pending nodes may complete an admitted quorum, or still have settings that the others have lost.
         let may_complete = admitted_together(&self.replied) + pending >= self.quorum.size();
         let wait = if may_complete { QUORUM_WAIT } else { SHORT_WAIT };
         Some(now.saturating_add(grace.max(wait)))
     }
 }
 
-/// Whether a suspect address has neither replied nor failed. An address is suspect if a roster lacks it, but has others
-/// of the list.
+/// Whether a suspect address has neither replied nor failed. An address is suspect if a roster lists some of our
+/// addresses, but not this one.
 fn awaits_suspect(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError>]) -> bool {
     let list: Vec<_> = nodes.iter().map(|node| node.address()).collect();
 
@@ -149,7 +151,7 @@ fn rosters(replies: &[Result<Identity, NodeError>]) -> impl Iterator<Item = Rost
     replies.iter().flatten().filter_map(|identity| Roster::parse(identity.roster.as_ref()?))
 }
 
-/// The largest number of these nodes that would grant to one client, by their markers.
+/// The size of the largest group of these nodes that could vote together, according to their markers.
 fn admitted_together(nodes: &[MemoryStatus]) -> usize {
     let mut largest_group = 0;
     for config in nodes.iter().filter_map(|node| node.admitted()) {
@@ -157,7 +159,7 @@ fn admitted_together(nodes: &[MemoryStatus]) -> usize {
         largest_group = largest_group.max(group);
     }
 
-    // A node that keeps no marker grants to every client.
+    // A node that does not keep a marker grants to every client.
     let unguarded = nodes.iter().filter(|&&node| node == MemoryStatus::Unguarded).count();
     largest_group + unguarded
 }
@@ -183,8 +185,8 @@ pub(crate) fn same_server_text(first: &str, second: &str) -> String {
     )
 }
 
-/// Whether the node is a replica, or refuses the login or the TLS handshake. That happens to single nodes during
-/// a failover or a change of credentials, so it must not stop a start while the others are enough.
+/// Whether the node is a replica, or refuses the login or the TLS handshake. That happens to single nodes during a
+/// failover or a change of credentials, so it must not prevent startup as long as the others form a quorum.
 pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
     matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
 }

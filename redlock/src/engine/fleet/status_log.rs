@@ -1,8 +1,8 @@
 //! Checks the readiness of the nodes regularly, and reports it in the log and the metrics.
 //!
-//! Votes alone do not show every fault: an idle client asks for none, and a full Redis still renews locks.
-//! A server can also get an unsafe setting, such as eviction, after it was vetted. The same checks warn of
-//! outages that are still ahead, such as an expiring certificate.
+//! Votes alone do not show every fault: an idle client does not request any, and a full Redis still renews locks. A
+//! server can also get an unsafe setting, such as eviction, after it was vetted. The same checks warn of outages that
+//! are still ahead, such as an expiring certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,7 @@ async fn keep_reporting(
         let obstacles = report.readiness().obstacles;
 
         for (index, (node, status)) in driver.nodes().iter().zip(&mut statuses).enumerate() {
-            // A server that vetting has refused has no vote, and is logged there.
+            // Skip servers that failed vetting. They cannot vote, and vetting has already logged why.
             if !driver.checks.is_unfit(index) {
                 report_safety(&report, node.address(), status);
             }
@@ -91,7 +91,8 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
     status.set(Some(NodeFault::of(error.kind)));
 }
 
-/// A node is unsafe if it has an error that stops a new client, but not its votes. A node without a reply keeps its state.
+/// Flags a node as unsafe if it has a problem that would keep a new client from starting, but does not stop it from
+/// voting. A node that did not reply keeps its previous state.
 fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
     let mut findings = report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
     let is_unexamined = findings

@@ -1,6 +1,7 @@
 //! Decides whether a server may vote, and whether a reply counts.
 //!
-//! The rules are in `protocol::safety`. This folder gathers their evidence and keeps their results. It writes no marker.
+//! The rules are in `protocol::safety`. This folder gathers their evidence and keeps their results. It never writes
+//! markers.
 //!
 //! | a grant counts only if | evidence | rule |
 //! |---|---|---|

@@ -42,7 +42,7 @@ impl From<&Description> for Holder {
     }
 }
 
-/// Parses a description with a host, a process id and a start. Its text is optional.
+/// Parses a description with a host, a process id and a start time. Its text is optional.
 fn parse_fields(stored: &str) -> Option<Holder> {
     let mut fields = stored.splitn(4, ' ');
     let host = fields.next()?;
@@ -82,7 +82,7 @@ impl HolderInfo {
 
     /// The description of a hold that begins now.
     pub(crate) fn now(&self, env: &dyn Env) -> Self {
-        // The start is stored only together with the host.
+        // The start time is stored only together with the host.
         let since = if self.host_and_pid.is_some() { env.wall_micros() / 1_000 } else { 0 };
         Self { since, ..self.clone() }
     }

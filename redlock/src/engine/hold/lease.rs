@@ -39,7 +39,7 @@ pub use state::LockState;
 use subscription::Subscriber;
 use tokens::Tokens;
 
-/// One owner token on the nodes, from the first request until none of them holds anything of it.
+/// One owner token on the nodes, from the first request until all its keys are gone.
 #[derive(Debug)]
 pub(crate) struct Lease {
     pub(crate) driver: Arc<Driver>,
@@ -55,17 +55,17 @@ pub(crate) struct Lease {
     give_up_at: Option<Instant>,
     /// [`Driver::total_losses`] before the first request.
     total_losses: u64,
-    /// The entries of the ticket that the acquire carried.
+    /// The wait queue entries of the ticket that was sent with the acquire.
     queue: Option<Arc<QueueEntries>>,
     /// Whether a shutdown must wait for the release, once that has begun.
     delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
-    /// Signals a change of the state, a late reply to a failed acquire, the end of a guard that has tokens, and
-    /// the end of the last token.
+    /// Notified when the state changes, a failed acquire gets a late reply, a guard ends before its work tokens, or the
+    /// last work token is dropped.
     changed: Notify,
 }
 
-/// No waker, node or log subscriber runs while this is locked.
+/// The mutable state of a lease. Never call a waker, node or log subscriber while it is locked.
 #[derive(Debug)]
 struct Inner {
     machine: LeaseMachine,
@@ -74,11 +74,11 @@ struct Inner {
     info: HolderInfo,
     /// The replies to the last extension, if it has failed.
     failed_renewal: Option<Vec<NodeReport>>,
-    /// Whether the log has that failure, and so needs the recovery too.
+    /// Whether the failed renewal was logged, in which case the recovery is logged too.
     has_warned: bool,
-    /// The entry of a reader, until it is released or lost.
+    /// For a shared lock, counts this reader in its local queue until the lease ends.
     reader: Option<ReaderSlot>,
-    /// The raises and releases that the DEBUG log waits for.
+    /// The raises and releases whose replies are being collected for the DEBUG log.
     follow_ups: Option<Box<FollowUps>>,
     tokens: Tokens,
 }
@@ -87,7 +87,7 @@ struct Inner {
 enum Check<T> {
     /// The wait ends with this result.
     Done(T),
-    /// The condition may hold at this time, even without a change of the lease.
+    /// Check again at this time, even if the lease has not changed.
     RepeatAt(Instant),
 }
 
@@ -136,7 +136,7 @@ impl Lease {
         let now = self.now();
         let actions = inner.machine.step(event, now);
         if actions.begins_release {
-            // Another thread may settle the release as soon as the mutex is free.
+            // Count the release before unlocking, because another thread may settle it right afterwards.
             self.driver.count_release();
         }
         let result = record(&mut inner, actions.outcome);
@@ -151,7 +151,7 @@ impl Lease {
             self.carry_out(actions, now);
         }
 
-        // The request of the next reader must follow the release.
+        // Free the reader's slot only now, so that the next reader's request is sent after our release.
         drop(reader);
 
         if let Some(wakers) = &wakers {
@@ -215,14 +215,14 @@ impl Lease {
         }
     }
 
-    /// Counts an event, and returns whether it is within the limit of the log.
+    /// Counts an event, and returns whether it is within the log's rate limit.
     pub(crate) fn may_log(&self, event: LockEvent) -> bool {
-        // A thread of the parent may have held the mutex at the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
         self.is_forked() || self.driver.lock_log.allows(event, &self.name, self.now())
     }
 
-    /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped.
-    /// The slot counts the reader in its local queue. An ended lease drops it at once, because no later step would.
+    /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped. The slot counts the reader
+    /// in its local queue. If the lease has already ended, the slot is dropped immediately.
     pub(crate) fn keep_slot(&self, slot: ReaderSlot) {
         let mut inner = self.inner();
         if !matches!(inner.machine.state(), State::Lost { .. } | State::Released) {
@@ -237,7 +237,7 @@ impl Lease {
 
     /// The state of a hold, or of the current one. Exact, because it reads the clock.
     fn state_of(&self, hold: Option<usize>) -> LockState {
-        // A thread of the parent may have held the mutex at the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
         if self.is_forked() {
             return LockState::Lost(LostReason::Forked);
         }
@@ -256,8 +256,7 @@ impl Lease {
         self.state_of(None)
     }
 
-    /// Completes when the hold with this number has ended, or without a number the whole lease.
-    /// Returns `None` unless it was lost.
+    /// Completes when the given hold ends, or the whole lease if `hold` is `None`. Returns the reason if it was lost.
     pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
         self.until(|| {
             // The tick ends an expired lease, even if the scheduler is late.

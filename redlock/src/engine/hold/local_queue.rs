@@ -1,8 +1,8 @@
 //! The local queues of this process. Callers wait here in order and without requests, while the first few send rounds to
 //! the nodes.
 //!
-//! A name has a queue for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
-//! handed a shared lease. The queues differ only in their [`Rule`].
+//! A name has a queue for each kind of caller, because `try_acquire` must not wait behind a waiter, and a writer must
+//! not be handed a shared lease. The queues differ only in their [`Rule`].
 
 mod handoff;
 mod order;
@@ -34,7 +34,7 @@ use shedding::Shedding;
 use tries::Tries;
 pub(crate) use tries::Try;
 
-/// Identifies a lock. A lease is handed over only to a waiter with the same key.
+/// Identifies a lock. A lease is handed off only to a waiter with the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct LockKey {
     pub(crate) name: LockName,
@@ -48,20 +48,21 @@ pub(crate) enum LockKind {
     Exclusive,
     /// Many readers at a time, and no writer.
     Shared,
-    /// One of so many slots.
+    /// One of `permits` slots.
     Semaphore { permits: u32 },
 }
 
 /// The callers that share a local queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueueKind {
-    /// Callers without a limit of retries.
+    /// Callers without a retry limit.
     Waiters(LockKind),
-    /// Single rounds without a ticket, of callers with such a limit.
+    /// Individual rounds without a ticket, from callers with a retry limit.
     Tries(LockMode),
-    /// Rounds with the ticket of [`Retries`](Self::Retries). Their refusals do not apply to a round without it.
+    /// Individual rounds that carry the shared ticket of [`Retries`](Self::Retries). They have their own queue, because
+    /// their refusals do not apply to rounds without a ticket.
     QueuedTries(LockKind),
-    /// Callers with retries, for their whole call.
+    /// Callers with a retry limit, for their whole call.
     Retries(LockKind),
 }
 
@@ -70,7 +71,7 @@ pub(crate) enum QueueKind {
 enum Rule {
     /// Only the head sends rounds, or is handed a lease.
     Handoff(Handoff),
-    /// Readers send side by side while they are granted.
+    /// Readers send concurrently as long as their rounds succeed.
     Readers(ReaderWindow),
     /// A few send at a time, and the others share their refusals.
     Tries(Tries),
@@ -105,7 +106,7 @@ impl Rule {
 #[derive(Debug)]
 struct LocalQueue {
     name: LockName,
-    /// The places and slots that refer to the queue. It is removed with the last one.
+    /// The number of places and reader slots that refer to the queue. The queue is removed when this reaches zero.
     users: usize,
     order: Order,
     rule: Rule,
@@ -182,7 +183,7 @@ fn change<T>(mut state: MutexGuard<'_, State>, index: usize, apply: impl FnOnce(
     let queue = &mut state.queues[index];
     let result = apply(queue);
 
-    // A caller may have left, or the rule may allow another number of active ones.
+    // Update the active callers, because one may have left or the rule's limit may have changed.
     queue.order.resize(queue.rule.width());
     let woken = std::mem::take(&mut queue.order.woken);
     let removed = if queue.users == 0 { Some(state.remove(index)) } else { None };
@@ -190,7 +191,7 @@ fn change<T>(mut state: MutexGuard<'_, State>, index: usize, apply: impl FnOnce(
 
     woken.into_iter().for_each(Waker::wake);
 
-    // This releases the leases that nobody has taken, which takes the mutex again.
+    // Dropping the queue releases any unclaimed leases. That locks the mutex again, so it must happen last.
     drop(removed);
     result
 }
@@ -222,7 +223,7 @@ pub(crate) struct Place<'a> {
 }
 
 impl Place<'_> {
-    /// Accesses the queue, and wakes nobody.
+    /// Accesses the queue without waking any caller.
     fn with_queue<T>(&self, access: impl FnOnce(&mut LocalQueue) -> T) -> T {
         access(&mut self.local_queues.state().queues[self.queue])
     }
@@ -275,7 +276,7 @@ impl Place<'_> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        // The results are dropped outside of the mutex.
+        // Return the waker and the ticket, so that they are dropped outside the mutex.
         self.change(|queue| {
             queue.users -= 1;
             let waker = queue.order.leave(self.id);

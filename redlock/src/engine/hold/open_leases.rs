@@ -1,6 +1,6 @@
 //! Tracks the leases of a `Locks`, so that a shutdown reaches each of them.
 //!
-//! Their acquisitions cannot pass the shutdown on, because a future may never be polled again.
+//! A shutdown cannot rely on the acquisitions to release their leases, because their futures may never be polled again.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
@@ -11,7 +11,7 @@ use crate::engine::hold::renewal::{Renewal, RenewalTicket};
 use crate::env::lock;
 use crate::protocol::safety::lease::Event;
 
-/// Each lease has its ticket once it is renewed. `None` after a shutdown.
+/// The open leases, each with its renewal ticket once it is scheduled. `None` after a shutdown.
 type Leases = Option<Slab<(Arc<Lease>, Option<RenewalTicket>)>>;
 
 #[derive(Debug)]
@@ -32,7 +32,7 @@ impl OpenLeases {
         Some(OpenLease { registry: Arc::clone(self), id, lease: Arc::clone(lease) })
     }
 
-    /// Refuses new leases, and releases those that no caller has received. Holders keep theirs.
+    /// Refuses new leases, and releases those that have not been delivered to a caller. Holders keep theirs.
     pub(crate) fn shut_down(&self, schedule: &Renewal) {
         let leases = self.leases().take();
         let Some(leases) = leases else { return };
@@ -71,7 +71,7 @@ impl OpenLease {
 
 impl Drop for OpenLease {
     fn drop(&mut self) {
-        // A thread of the parent may have held the mutex at the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
         if self.lease.is_forked() {
             return;
         }

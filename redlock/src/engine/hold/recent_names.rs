@@ -12,11 +12,12 @@ use crate::protocol::own_slots::OwnSlots;
 use crate::protocol::spare::PermitUse;
 use crate::protocol::yielding::{MAX_GAP, Streak};
 
-/// The most names that a sweep keeps. Twice as many fit between two sweeps, and their table takes about 3 MB.
+/// The maximum number of names that a sweep keeps. The table can grow to twice that before the next sweep, which takes
+/// about 3 MB.
 const MAX_KEPT_NAMES: usize = 5_000;
-/// Fewer names are not worth a sweep.
+/// The table is not swept until it has this many names.
 const MIN_NAMES_TO_SWEEP: usize = 64;
-/// The time for which an idle semaphore is kept. A rarer caller can afford the inspection that a history would save.
+/// How long the history of an idle semaphore is kept. Callers that come less often can afford the extra inspection.
 const SEMAPHORE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The evidence that earlier callers of this client have left about one name.
@@ -26,19 +27,20 @@ pub(crate) struct NameHistory {
     pub(crate) hot_until: Instant,
     /// Until then the lock counts as polled by many. Its waiters then poll slowly.
     pub(crate) crowded_until: Instant,
-    /// The holds up to the latest release, if there is no wait queue.
+    /// The latest series of back-to-back holds. Only recorded if there is no wait queue.
     pub(crate) streak: Option<Streak>,
     /// The latest use of a permit.
     pub(crate) permit_use: Option<PermitUse>,
-    /// Only for a semaphore whose wait queue this client has met.
+    /// The slots that this client held before. Only tracked once the semaphore's wait queue has refused one of its
+    /// rounds.
     pub(crate) own_slots: Option<OwnSlots>,
     recorded_at: Instant,
-    /// The number of the latest record among those of all names. Their times can be equal.
+    /// Orders histories by their last update, because timestamps can be equal.
     sequence: u64,
 }
 
 impl NameHistory {
-    /// The time from which no caller needs this history.
+    /// When this history is no longer useful.
     fn expires_at(&self) -> Instant {
         let is_semaphore = self.permit_use.is_some() || self.own_slots.is_some();
         let lifetime = if is_semaphore { SEMAPHORE_LIFETIME } else { MAX_GAP };
@@ -59,7 +61,8 @@ struct State {
 }
 
 impl State {
-    /// The number of names at which a sweep is due. They double in between, so sweeps cost each name constant time.
+    /// The number of names at which a sweep is due. The table doubles between sweeps, so their amortised cost per name
+    /// is constant.
     fn sweep_at(&self) -> usize {
         MIN_NAMES_TO_SWEEP.max(2 * self.kept)
     }

@@ -1,4 +1,4 @@
-//! A single scheduler renews every lock of a `Locks`, so a guard needs no task of its own.
+//! A single scheduler renews every lock of a `Locks`, so a guard does not need a task of its own.
 //!
 //! The scheduler runs on the library's own I/O thread, so locks are renewed even if the caller's runtime is starved.
 //!
@@ -35,7 +35,8 @@ use plan::{Grid, Plan, Times};
 
 /// The shortest pause before a failed renewal is repeated.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// Covers the 2 s of a planned failover, and the pause before a retry.
+/// How much earlier a renewal may start if it must wait for replicas. This covers the 2 s of a planned failover, plus
+/// the pause before a retry.
 const MAX_REPLICA_RESERVE: Duration = Duration::from_secs(3);
 /// How many renewals may run at once while every waiting one has at least half of its TTL left.
 const MAX_EARLY_RENEWALS: usize = 256;
@@ -58,11 +59,11 @@ struct Schedule {
     grid: Grid,
     /// When the scheduler will wake up next.
     armed: Option<Instant>,
-    /// Whether leases are no longer renewed, and run out.
+    /// Whether renewals have stopped, leaving the leases to expire.
     frozen: bool,
     /// Whether the scheduler must end.
     closed: bool,
-    /// The number of leases whose last work token was dropped after their loss.
+    /// The number of leases whose last work token was dropped only after the lease was lost.
     ended_overruns: usize,
 }
 
@@ -84,7 +85,7 @@ enum RenewalResult {
     Renewed,
     /// Try again soon, until the lock is lost.
     Failed {
-        /// The pause begins by this time.
+        /// The retry pause is counted from this time at the latest.
         timeout_at: Instant,
         /// The nodes that had no connection.
         absent: NodeMask,
@@ -97,7 +98,7 @@ enum RenewalResult {
     Overrun,
 }
 
-/// A renewal whose successor is not scheduled yet.
+/// A finished renewal whose lease has not been rescheduled yet.
 struct Finished {
     ticket: RenewalTicket,
     result: RenewalResult,
@@ -117,7 +118,7 @@ impl TurnTimer {
         }
     }
 
-    /// Is ready once when the timer fires, and never while none is set.
+    /// Returns `Ready` once when the timer fires. Stays pending if the timer is not set.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some((_, sleep)) = &mut self.0 else { return Poll::Pending };
         std::task::ready!(sleep.as_mut().poll(context));
@@ -192,8 +193,8 @@ impl Renewal {
         }
     }
 
-    /// Stops renewing. Every lease is still watched until it runs out.
-    /// A shutdown calls this for open guards. A release would let others in while their holders may still act.
+    /// Stops renewing, but keeps watching each lease until it expires. A shutdown does this for guards that are still
+    /// alive, because releasing them would let others in while their holders may still be working.
     pub(crate) fn freeze(&self) {
         self.schedule().frozen = true;
     }
@@ -219,7 +220,7 @@ impl Renewal {
         self.leases().iter().filter(|lease| lease.has_work()).count()
     }
 
-    /// The number of leases whose last work token was dropped after their loss.
+    /// The number of leases whose last work token was dropped only after the lease was lost.
     pub(crate) fn ended_overruns(&self) -> usize {
         self.schedule().ended_overruns
     }
@@ -245,7 +246,8 @@ impl Renewal {
         self.wake.notify_one();
     }
 
-    /// Takes the renewals to start now. So many are `running`, and the nodes have `capacity` for more.
+    /// Takes the renewals to start now. `running` renewals are in progress, and the nodes have room for `capacity`
+    /// more.
     fn take_due(&self, now: Instant, running: usize, capacity: usize) -> DueWork {
         let mut schedule = self.schedule();
         schedule.plan.fall_due(now);
@@ -261,7 +263,7 @@ impl Renewal {
             begin.push((ticket, Arc::clone(lease)));
         }
 
-        // A reply can free capacity without ending its round, so a backlog is polled.
+        // Poll while there is a backlog, because a reply can free capacity without waking the scheduler.
         let has_backlog = schedule.plan.has_backlog();
         let next = if has_backlog { Some(now.next_tick(MIN_RETRY_PAUSE)) } else { schedule.plan.next_time() };
         schedule.armed = next;
@@ -308,7 +310,7 @@ impl Renewal {
                     return Poll::Ready(());
                 }
 
-                // The next batch needs no event, but the other tasks of the I/O thread run first.
+                // More renewals are due. Yield to the I/O thread's other tasks before starting the next batch.
                 if more {
                     return yield_once(&mut has_yielded, context);
                 }
@@ -340,7 +342,7 @@ impl Renewal {
                     schedule.plan.remove(renewal.ticket);
                     continue;
                 }
-                // A shutdown must wait for the work. The entry stays until that has ended, and is never due.
+                // Keep the entry without scheduling it, so that a shutdown waits until the work has ended.
                 RenewalResult::Overrun => continue,
             };
 
@@ -404,9 +406,9 @@ fn yield_once(has_yielded: &mut bool, context: &Context<'_>) -> Poll<()> {
 impl Schedule {
     /// The time of the renewal that follows a successful round.
     ///
-    /// After a third of the TTL, minus up to a sixth of that, so that locks acquired together are not renewed
-    /// together. Earlier if less than half of the TTL would be left by then: the round may have been slow, or its
-    /// caller blocked.
+    /// That is after a third of the TTL, minus a jitter of up to a sixth of that pause, so that locks acquired together
+    /// are not renewed together. For a TTL of 9 s, it is after 2.5 to 3 s. It is earlier if less than half of the TTL
+    /// would be left by then, for example after a slow round.
     fn after_success(&self, left: TimeLeft) -> Instant {
         let pause = renewal_pause(left.end.saturating_since(left.now), left.ttl, left.awaits_replicas);
         let due = left.now.saturating_add(jittered(pause, left.random));
@@ -454,14 +456,15 @@ impl TimeLeft {
     }
 }
 
-/// The longest time until the next renewal, if a successful round has left this validity.
+/// The longest pause before the next renewal, given the validity `left` after a successful round.
 pub(crate) fn renewal_pause(left: Duration, ttl: Duration, awaits_replicas: bool) -> Duration {
-    // A leader may stop when half of the TTL is left. A wait for a replica, or a planned failover, must end before that.
+    // A leader may stop when only half of the TTL is left, so renew early enough to wait for a replica or a planned
+    // failover before then.
     let reserve = if awaits_replicas { (ttl / 3).min(MAX_REPLICA_RESERVE) } else { Duration::ZERO };
     let until_half_is_left = left.saturating_sub(reserve).saturating_sub(ttl / 2);
     let usual_pause = ttl / 3;
 
-    // A short pause remains, so that a validity that is always short causes no busy loop.
+    // Always pause briefly, so that a consistently short validity does not cause a busy loop.
     let min_pause = left / 8;
     until_half_is_left.max(min_pause).min(usual_pause)
 }

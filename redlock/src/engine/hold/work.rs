@@ -1,7 +1,7 @@
 //! Keeps a hold while work runs that nobody can cancel.
 //!
-//! All tokens of a hold share one [`Work`]. A guard that ends before them leaves its lease there. The lease is still
-//! renewed, and the last token ends the hold in the guard's place.
+//! All work tokens of a hold share one [`Work`]. If the guard ends first, it moves its lease into the `Work`. The lease
+//! is still renewed, and dropping the last token ends the hold.
 
 use std::panic::Location;
 use std::sync::{Arc, Mutex};
@@ -13,13 +13,13 @@ use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::env::lock;
 use crate::telemetry::{LockEvent, events};
 
-/// The place in the program that took each living token.
+/// The source location at which each live work token was created.
 type Origins = Arc<Mutex<Slab<&'static Location<'static>>>>;
 
-/// The end that a guard has asked for.
+/// How the guard wanted the hold to end, to be applied once the work is done.
 #[derive(Clone, Copy)]
 pub(crate) enum DeferredEnd {
-    /// The lease is handed over or released.
+    /// The lease is handed off or released.
     Release,
     /// The keys stay until they expire.
     Expiry,
@@ -41,7 +41,7 @@ impl Work {
     pub(super) fn inherit(&self, lease: Box<LeaseGuard>, end: DeferredEnd) {
         *lock(&self.inherited) = Some((lease, end));
 
-        // The task has no reference to this value, which would count as a token.
+        // The task must not hold a reference to this `Work`, because that would count as a work token.
         let warning = warn_after_ttl(self.hold.clone(), Arc::clone(&self.origins));
         self.hold.lease.env().spawn(Box::pin(warning));
     }
@@ -54,7 +54,7 @@ impl Drop for Work {
             return;
         }
 
-        // This precedes the release, which lets a shutdown return its report.
+        // Count this before the release, because a shutdown may return its report as soon as the release is done.
         if matches!(self.hold.state(), LockState::Lost(_))
             && let Some(renewal) = self.hold.lease.driver.renewal()
         {
@@ -87,7 +87,7 @@ impl Origin {
 
 impl Drop for Origin {
     fn drop(&mut self) {
-        // A thread of the parent may have held the mutex at the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
         if !self.work.hold.lease.is_forked() {
             lock(&self.work.origins).try_remove(self.key);
         }
@@ -110,7 +110,7 @@ async fn warn_after_ttl(hold: Hold, origins: Origins) {
     }
 }
 
-/// Lists the places that took the living tokens, without duplicates.
+/// Lists the source locations of the live work tokens, without duplicates.
 fn describe(origins: &Origins) -> String {
     let mut locations = Vec::new();
     for (_, &location) in lock(origins).iter() {

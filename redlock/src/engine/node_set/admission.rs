@@ -8,7 +8,7 @@ use crate::protocol::Progress;
 use crate::protocol::safety::membership::change::{Quarantines, Refusal, Role, View};
 use crate::protocol::safety::membership::plan::Proposal;
 
-/// Whether clients of the new set get no lock without the added node, and it cannot grant yet.
+/// Whether the new set needs the added node for a quorum, and that node is not admitted yet.
 pub(super) fn needs_joining(view: &View<'_>) -> bool {
     let (node, Role::Joins) = view.plan.changed else { return false };
 
@@ -99,12 +99,13 @@ impl Call<'_> {
                 }
             }
 
-            // A quarantine is over, but no node has a floor.
+            // A quarantine is over, but too few nodes replied to compute a floor.
             if admissions.is_empty() && first_end <= now {
                 return Err(too_few);
             }
 
-            // Wait at most twice the time, for a node with a slow clock. A caller that was paused still tries once.
+            // Allow one extra quarantine for a node with a slow clock. If this process was paused beyond that, still
+            // try once.
             let give_up_at = *deadline.get_or_insert(last_end.saturating_add(new.quarantine));
             let is_late = now > give_up_at;
             if was_late || (is_late && admissions.is_empty()) {

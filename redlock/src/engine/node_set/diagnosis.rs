@@ -14,8 +14,8 @@ impl Call<'_> {
         let progress = progress(view);
         let lists = proposal.validate();
 
-        // A mistyped address is reported first, because it can be the cause of the other refusals.
-        // Without the old list, the command looks like the repetition of an earlier change. A typo looks the same.
+        // Report a mistyped address first, because it can cause the other refusals. If the operator's list already
+        // looks like the result of the change, the command is either a repeat or has a typo.
         let can_be_mistyped = !self.change.has_old_list && self.change.driver.protections.node_set_plan();
         if can_be_mistyped && is_mistyped(view, &proposal.known, progress.clone().ok(), &lists) {
             return Err(Refusal::Mistyped);
@@ -50,7 +50,8 @@ pub(super) fn progress(view: &View<'_>) -> Result<Progress, Refusal> {
     }
 }
 
-/// Whether the changed node is mistyped or repeated. That makes the operator's list look like one from after a change.
+/// Whether the operator mistyped the node to remove, or named an existing node to add. Either makes the list look as if
+/// the change had already happened.
 fn is_mistyped(
     view: &View<'_>,
     known: &Roster,
@@ -76,7 +77,8 @@ fn is_mistyped(
     seems_valid && !has_trace_of_removal(view, known, node)
 }
 
-/// Whether the roster reaches back two changes, as a replacement takes. A shorter one may have begun after a removal.
+/// Whether the roster covers the last two changes, which is what replacing a node takes. A shorter roster may not
+/// mention a node that really was removed.
 fn covers_replacement(known: &Roster) -> bool {
     match known.latest() {
         Some(latest) if latest >= 2 => known.set(latest - 2).is_some(),

@@ -29,7 +29,7 @@ impl Call<'_> {
         Ok(!planned.is_empty())
     }
 
-    /// Stores the plan on enough old nodes to exclude every other one, unless the new set is open already.
+    /// Stores the plan on enough old nodes to block all competing plans, unless the new set is open already.
     pub(super) async fn store_plan(&mut self, view: &View<'_>) -> Result<(), Refusal> {
         let proposal = Proposal::new(view)?;
         let Some(keepers) = proposal.keepers() else { return Ok(()) };
@@ -47,7 +47,7 @@ impl Call<'_> {
         proposal.validate_keepers(stored)
     }
 
-    /// Changes the roster of a node. Returns whether its marker may follow.
+    /// Changes the roster of a node. Returns whether that succeeded, in which case the marker may be written.
     pub(super) async fn store_list(
         &self,
         node: &SeenNode<'_>,
@@ -59,7 +59,8 @@ impl Call<'_> {
         Ok(false)
     }
 
-    /// Changes the roster of a node. Returns the node's failure, which the other nodes may make up for.
+    /// Changes the roster of a node. A node error is returned as `Ok(Some(_))`, because the change may still succeed on
+    /// the other nodes.
     async fn update(
         &self,
         node: &SeenNode<'_>,

@@ -1,6 +1,6 @@
 //! Copies all records to the nodes that lack them, during a change of the node set.
 //!
-//! This needs no lock: a node keeps the record with the greatest version, so a copy undoes no later write.
+//! This does not need a lock: a node keeps the record with the greatest version, so a copy cannot undo a later write.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +17,8 @@ use crate::id::LockName;
 use crate::node::NodeError;
 use crate::protocol::Quorum;
 
-/// Returns the number of running periods. The `required` nodes have their records afterwards, and so has
-/// every other one that has replied.
+/// Copies all records to the `required` nodes, and to every other node that replies. Returns the number of running
+/// periods.
 ///
 /// `is_old` selects the nodes of the set before the change, and `before` is their quorum.
 pub(crate) async fn copy_all(
@@ -30,14 +30,15 @@ pub(crate) async fn copy_all(
 ) -> Result<usize, PeriodError> {
     let copier = Copier { driver, before, required, timeout };
 
-    // Each node may have another prefix. The same name then has different keys.
+    // Copy our own records by name first, because each node may use a different key prefix.
     let own = copier.copy_scope(Scope::OwnPrefix, &is_old).await;
     // Only tests turn this safeguard off.
     if !driver.protections.copy_all_periods() {
         return own;
     }
 
-    // The records of other prefixes are copied even after a failure. The count of this pass includes our own.
+    // The records of other prefixes are copied even after a failure. The count from this pass includes the records with
+    // our own prefix.
     let all = copier.copy_scope(Scope::AllPrefixes, &is_old).await;
     own.and(all)
 }
@@ -117,8 +118,8 @@ impl Copier<'_> {
         listing
     }
 
-    /// Tries every record, so that a damaged or forbidden one stops no other. Returns the number of running periods,
-    /// or the first error.
+    /// Tries every record, so that a damaged or forbidden one does not stop the others. Returns the number of running
+    /// periods, or the first error.
     async fn copy_each(
         &self,
         scope: Scope,
@@ -152,7 +153,7 @@ impl Copier<'_> {
         let (reading, failed_reads) = register.read_awaiting(responsive).await?;
         let mut errors = register.repair(&reading).await;
 
-        // A node that could not be read has got no copy.
+        // A node that could not be read did not get a copy either.
         for (node, error) in failed_reads {
             if self.required.contains(&node) {
                 errors.push(error);

@@ -1,4 +1,4 @@
-//! Shows the periods that are running. Queries take no lock, and write nothing.
+//! Shows the periods that are running. These queries neither take a lock nor write anything.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::node::{Description, NodeError};
 use crate::protocol::safety::period::Reading;
 use crate::protocol::safety::validation::Purpose;
 
-/// The number of records that are read side by side.
+/// The number of records that are read concurrently.
 pub(super) const MAX_CONCURRENT_READS: usize = 64;
 
 /// A period of [`Lock::once_per`](crate::Lock::once_per) that has not ended: its job has started, and is not due.
@@ -92,7 +92,8 @@ impl Period {
     }
 }
 
-/// The running period of a name. Confirm the markers first, because a record does not reveal a node's data loss.
+/// The running period of a name. The caller must confirm the markers first, because a record does not reveal that a
+/// node lost its data.
 pub(crate) async fn inspect(
     driver: &Arc<Driver>,
     name: LockName,
@@ -139,14 +140,14 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
             Err(error) => replies.push((node, Err(error))),
         }
 
-        // These nodes together have every record, unless they have lost it. The others get one more timeout.
+        // Enough nodes have replied to cover every record, unless they lost data. Give the others one more timeout.
         if validator.count(&replies) >= validator.witnesses() {
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }
     }
     drop(lists);
 
-    // The deadline is set only when enough lists count.
+    // The deadline is only set once enough valid lists have arrived.
     let is_complete = deadline.is_some();
     let replies = validator.validate(replies);
     driver.log_list("list periods", started, is_complete, &replies);

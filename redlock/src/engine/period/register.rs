@@ -24,7 +24,7 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_m
 /// The record that each node has after a request, in order of arrival.
 type Replies = Vec<IndexedReply<Validated<Option<PeriodRecord>>>>;
 
-/// The records that a name can refer to.
+/// How a name maps to the key of its record.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Scope {
     /// Each node adds its prefix to the name.
@@ -102,8 +102,8 @@ impl Register {
         Ok((reading, failures))
     }
 
-    /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
-    /// Those have replied to the read before. So a silent node does not cost a second timeout.
+    /// Sends a record to all nodes. Waits for a quorum and for the `responsive` nodes, which answered the preceding
+    /// read. That way a silent node does not cost a second timeout.
     pub(super) async fn write(&self, record: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(record), responsive).await;
         self.confirm(
@@ -117,7 +117,7 @@ impl Register {
     pub(super) async fn cancel(&self, start: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(&cancellation(start)), responsive).await;
 
-        // Any later record ends the start, also that of another holder.
+        // Any later record ends the period, even one written by another holder.
         let detail = "the node has not stored the period record";
         self.confirm(replies, |stored| is_outranked(start, stored), detail)
     }
@@ -166,7 +166,7 @@ impl Register {
         self.run_round(&all, record, awaited).await
     }
 
-    /// As [`run_round_now`](Self::run_round_now). A caller without a lock first waits for capacity.
+    /// Like [`run_round_now`](Self::run_round_now). A caller without a lock first waits for capacity.
     fn run_round<'a>(
         &'a self,
         nodes: &'a [usize],
@@ -225,7 +225,7 @@ impl Register {
         };
         let Some(hold) = hold else { return reply };
 
-        // The node also repeats a write that it reports as unconfirmed, so the result does not matter.
+        // Delay shutdown whatever the result, because the node also repeats writes that it reported as unconfirmed.
         let driver = Arc::clone(&self.driver);
         Box::pin(async move {
             let result = reply.await;

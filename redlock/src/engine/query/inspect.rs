@@ -27,11 +27,11 @@ pub use holding::Holding;
 pub use list::ListError;
 pub(crate) use list::list;
 
-/// The pauses before a query with an unknown result is repeated. It may have met a round in flight, or a node
-/// that is reconnecting.
+/// The pauses before a query with an unknown result is repeated. It may have coincided with a round in flight, or a
+/// node that is reconnecting.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
-/// How often an inspection is repeated for nodes that have skipped it. A node that no quorum needs may skip requests
-/// for as long as the load lasts.
+/// How many times an inspection is repeated because flow control skipped a node. A slow node may be skipped for as long
+/// as the load lasts, so this needs a limit.
 const MAX_SKIPS: usize = 2;
 
 /// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for display
@@ -50,7 +50,7 @@ pub struct LockView {
     pub at: u64,
     /// Whether all nodes keep a wait queue.
     has_queue: bool,
-    /// The number of nodes that must lack an owner to rule it out, whichever node set it has.
+    /// How many nodes must lack an owner's key to prove that it does not hold the lock, whichever node set it uses.
     pub(crate) witnesses: usize,
 }
 
@@ -136,8 +136,9 @@ impl LockView {
         as_writer + self.votes_of_reader(owner) >= self.quorum.size()
     }
 
-    /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the nodes that
-    /// replied, or `None` if no quorum with a queue did. All tasks of one `Locks` count as one client.
+    /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the nodes that replied,
+    /// or `None` if fewer than a quorum replied or the nodes have no queue. All tasks of one `Locks` count as one
+    /// client.
     ///
     /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a semaphore are
     /// counted at its highest slot.
@@ -176,7 +177,8 @@ impl LockView {
         self.snapshot().is_held_by_nobody()
     }
 
-    /// Whether an owner that no reply names may have a quorum, for example in the fleet that had these addresses.
+    /// Whether an owner that does not appear in any reply may have a quorum, for example in the fleet that previously
+    /// had these addresses.
     pub(crate) fn may_hide_holder(&self) -> bool {
         self.snapshot().could_hold(None)
     }
@@ -186,9 +188,9 @@ impl LockView {
         self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()
     }
 
-    /// Whether `more` further replies could change neither the holder nor whether the lock is free.
+    /// Whether the holder and the lock's availability are certain, whatever the `more` outstanding replies say.
     fn is_settled(&self, more: usize) -> bool {
-        // One certain reader is not enough, because the result includes the number of readers.
+        // Knowing one reader is not enough, because the result includes the number of readers.
         if self.has_undecided_reader(more) {
             return false;
         }
@@ -196,7 +198,7 @@ impl LockView {
             return true;
         }
 
-        // Even without a holder, further replies matter while they can complete a free quorum.
+        // Even without a holder, keep waiting if further replies could show that the lock is free on a quorum.
         let could_be_free = self.count_free() + more >= self.quorum.size();
         self.is_held_by_nobody() && !could_be_free
     }
@@ -213,8 +215,8 @@ impl LockView {
 }
 
 impl NodeView {
-    /// The reply, if its keys count.
-    /// A node that has lost data, or has a doubtful clock, still shows real keys. It only cannot rule out others.
+    /// The reply, if its keys count. A node that has lost data, or has a doubtful clock, still shows real keys. It just
+    /// cannot prove that other keys are absent.
     fn reply(&self) -> Option<&Inspection> {
         match &self.status {
             ReplyStatus::Accepted(_) => self.answer.as_ref().ok(),
@@ -249,7 +251,7 @@ impl NodeView {
         if has_possible_holder { Some(of_another_set(self)) } else { None }
     }
 
-    /// The vote of a node that did not reply in time during a round, as this later inspection shows it.
+    /// Uses this inspection to explain why the node did not reply in time during an earlier round.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
         if !round.is_silent() {
             return round.vote.clone();
@@ -324,8 +326,8 @@ fn of_another_set(node: &NodeView) -> NodeError {
     NodeError::not_applied(&node.address, NodeErrorKind::NotReady, detail)
 }
 
-/// Inspects a name on every node, and waits for all of them.
-/// A report shows each node. A revocation must find each node that lacks its tombstone.
+/// Inspects a lock and waits for every node. Reports need this to show each node, and revocations to find each node
+/// that lacks a tombstone.
 pub(crate) async fn inspect_all_nodes(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inspection = async {
         let validator = driver.query_validator(Purpose::Query);
@@ -344,7 +346,7 @@ pub(crate) async fn inspect(driver: &Driver, name: LockName, timeout: Duration) 
     inspect_with_rank(Rank::Query, driver, name, timeout).await
 }
 
-/// As [`inspect`]. Repeats it up to `MAX_SKIPS` times if flow control has dropped a request that the result needs.
+/// Like [`inspect`]. Repeats it up to `MAX_SKIPS` times if flow control has dropped a request that the result needs.
 pub(crate) fn inspect_with_rank(
     mut rank: Rank,
     driver: &Driver,
@@ -400,7 +402,7 @@ fn is_decided(
     view(driver, name.clone(), replies.to_vec(), validator).is_settled(missing)
 }
 
-/// As [`inspect`], and repeats it a few times while the result is unknown.
+/// Like [`inspect`], and repeats it a few times while the result is unknown.
 pub(crate) fn inspect_with_retries(
     driver: &Driver,
     name: LockName,

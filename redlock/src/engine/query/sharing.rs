@@ -1,7 +1,8 @@
 //! Lets the callers of one query share its requests.
 //!
-//! A few callers run the query on their own tasks. All further ones share the next run, so no result is older than
-//! its call. Shared runs are in the background, where no blocked caller holds up the others.
+//! A few callers run the query on their own tasks. Further callers share the next run rather than the current one, so a
+//! result is never older than the call. Shared runs happen in the background, so that one blocked caller cannot hold up
+//! the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -18,11 +19,11 @@ use crate::env::lock;
 #[derive(Debug)]
 pub(super) struct Shared<K, V> {
     driver: Arc<Driver>,
-    /// The runs of one key on the callers' tasks.
+    /// How many callers may run the query for one key on their own tasks.
     max_direct: usize,
     /// The pause after a shared run, from its result and its duration.
     pause: fn(&K, &V, Duration) -> Duration,
-    /// A key is present while it runs.
+    /// The runs in progress, by key.
     keys: Mutex<HashMap<K, Runs<V>>>,
 }
 
@@ -139,7 +140,7 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
             };
 
             for caller in callers {
-                // The send fails if the caller has gone.
+                // The send fails if the caller was cancelled.
                 let _ = caller.send(Arc::clone(&result));
             }
 

@@ -9,7 +9,7 @@ use crate::engine::dispatch::Rank;
 use crate::engine::fleet::Driver;
 use crate::id::LockName;
 
-/// Comparing more readers than this keeps the I/O thread busy.
+/// An inspection with more readers than this counts as expensive, because comparing them keeps the I/O thread busy.
 const MAX_CHEAP_READERS: usize = 8;
 
 /// The view of one slot, which all callers of an inspection share.
@@ -20,13 +20,14 @@ pub(crate) struct SlotView {
 }
 
 impl SlotView {
-    /// As [`LockView::holder`], computed once. With many readers that costs far more than a round.
+    /// Like [`LockView::holder`], computed once. With many readers that costs far more than a round.
     pub(crate) fn holder(&self) -> Option<Holding> {
         self.holder.get_or_init(|| self.view.holder()).clone()
     }
 }
 
-/// Inspects the slots side by side. Their acquisition has begun, so they go first in an overload.
+/// Inspects the slots concurrently. These requests take priority under overload, because their acquisition is already
+/// under way.
 pub(super) async fn inspect_all(
     driver: Arc<Driver>,
     names: Vec<LockName>,
@@ -36,8 +37,8 @@ pub(super) async fn inspect_all(
     join_all(inspections).await.into_iter().map(|view| SlotView { view, holder: OnceLock::new() }).collect()
 }
 
-/// The pause after a shared inspection that took this long. After a costly one, it leaves the I/O thread time for
-/// other work.
+/// The pause after a shared inspection. Only expensive inspections get one, to leave the I/O thread time for other
+/// work.
 pub(super) fn pause_after(view: &LockView, took: Duration, timeout: Duration) -> Duration {
     let is_costly = view.replies().any(|reply| reply.readers.len() > MAX_CHEAP_READERS);
     if !is_costly {

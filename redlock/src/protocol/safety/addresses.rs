@@ -3,12 +3,12 @@
 //! A node can have several addresses: the members of an ensemble, sentinels, or the seeds of a Cluster. A client may
 //! use any of them. If they lead to two stores, each store grants the same lock.
 //!
-//! Two clients with one list cannot find a majority for different stores. So a majority overrules the other addresses.
-//! Without a majority, a store counts only while no address contradicts it. A client must start although members are
-//! down, so it cannot detect a second store that does not reply.
+//! Two clients with the same list cannot each find a majority of addresses for a different store, so a majority
+//! overrules the other addresses. Without a majority, a store is used only as long as no address leads elsewhere. A
+//! client must be able to start while members are down, so it cannot detect a second store that does not reply.
 //!
-//! The submodules remember where each address has led, so that a running client does not turn to a stray when the
-//! others fail.
+//! The submodules remember which store each address last led to, so that a running client does not switch to the wrong
+//! store when the other addresses fail.
 
 pub(crate) mod history;
 pub(crate) mod last_seen;
@@ -16,9 +16,10 @@ pub(crate) mod overruled;
 
 use crate::protections::Protections;
 
-/// The facts by which a reply identifies its store.
+/// The parts of a reply that identify the store it came from.
 pub(crate) trait StoreIdentity {
-    /// Whether both can belong to one store. Must be symmetric. Identities that a third one links count as one store.
+    /// Whether both can belong to one store. Must be symmetric. The relation is applied transitively: if A matches B
+    /// and B matches C, all three count as one store.
     fn is_same_store(&self, other: &Self) -> bool;
 }
 
@@ -27,7 +28,7 @@ pub(crate) trait StoreIdentity {
 pub(crate) enum Evidence<T> {
     /// Its reply is outstanding.
     Pending,
-    /// Its reply is outstanding, but another reply accounts for it as a member.
+    /// Its reply is outstanding, but another address lists it as a member.
     Listed,
     /// Its query has failed or timed out.
     Missing,
@@ -38,13 +39,13 @@ pub(crate) enum Evidence<T> {
 /// The result of a comparison. Addresses are indexes into the evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Agreement {
-    /// An outstanding reply must decide.
+    /// The result depends on a reply that is still outstanding.
     Undecided,
-    /// No address has shown a store.
+    /// None of the addresses has identified its store.
     Unknown,
     /// The node may use the `members`, of which there is at least one. It must not use the `strays`.
     Agreed { members: Vec<usize>, strays: Vec<usize> },
-    /// These two lead to different stores, and no store has a majority. The node must not vote.
+    /// These two addresses lead to different stores, and no store has a majority. The node must not vote.
     Conflict { first: usize, second: usize },
 }
 
@@ -65,7 +66,7 @@ impl Agreement {
             return Self::Undecided;
         }
 
-        // A listed member may be dead, so only a contradiction is a reason to wait for it.
+        // A listed member may be dead, so do not wait for it if the replies so far all lead to one store.
         let awaits_member = evidence.iter().any(|address| matches!(address, Evidence::Listed));
         match &stores[..] {
             [members] => Self::Agreed { members: members.clone(), strays: Vec::new() },
@@ -76,7 +77,7 @@ impl Agreement {
     }
 }
 
-/// The addresses of each store that the evidence shows. Each group begins with its first address.
+/// Groups the addresses by the store that they lead to. Each group begins with its first address.
 pub(crate) fn group_by_store<T: StoreIdentity>(evidence: &[Evidence<T>]) -> Vec<Vec<usize>> {
     let mut is_grouped = vec![false; evidence.len()];
     let mut stores = Vec::new();
@@ -86,7 +87,8 @@ pub(crate) fn group_by_store<T: StoreIdentity>(evidence: &[Evidence<T>]) -> Vec<
             continue;
         }
 
-        // Each new member can link further addresses, as while the members of a store are being replaced.
+        // An address may match only some members of a group, for example while a store's members are being replaced. So
+        // compare it with each one.
         let mut members = vec![first];
         is_grouped[first] = true;
         let mut compared = 0;

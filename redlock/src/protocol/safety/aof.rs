@@ -1,14 +1,15 @@
 //! `trustAof`: decides whether a restarted Redis keeps its marker, and so skips its quarantine.
 //!
-//! That is safe if the server has every lock that was granted at its address. Clients sign the append only file
-//! (AOF) of a [durable](AofMode::Durable) process with its id and its time. No replica or snapshot gets the
-//! signature. So a server that has it has read the AOF of that process.
+//! That is safe if the server has every lock that was granted at its address. Clients sign the append only file (AOF)
+//! of a [durable](AofMode::Durable) process with its id and its time. The signature is not copied to replicas or
+//! snapshots, so a server that has it must have replayed that process's AOF.
 //!
-//! Another process can have served at the address since then. It had a quarantine of `max_ttl` first, which began
-//! after the signature. So it has granted nothing while the signature is younger than that. The age counts until
-//! the verdict: a copy of a server can run for days before the address leads to it.
+//! Another process may have served at the same address since the AOF was signed. However, it would first have spent
+//! `max_ttl` in quarantine, so it cannot have granted anything while the signature is younger than `max_ttl`. The age
+//! is measured at the time of this check rather than at the restart, because a copy of a server can run for days before
+//! the address points to it.
 //!
-//! Three cases pass, and are duties of the operator:
+//! The check cannot detect three cases, which the operator must prevent:
 //! * The AOF was cut, repaired or copied, and its last signature is recent.
 //! * Another process served without the AOF, or evicted keys unseen by any client, for less than `max_ttl`.
 //! * A replica copied a restarted master before a client removed the signature from its memory.
@@ -32,7 +33,8 @@ pub(crate) enum AofMode {
 }
 
 impl AofMode {
-    /// The flag in the marker. It must mean the same in all versions, or their clients would keep overwriting it.
+    /// The value of the sync flag that is stored in the marker. It must mean the same in all releases, or their clients
+    /// would keep overwriting each other's value.
     pub(crate) fn is_synced(self) -> bool {
         self != Self::Unsynced
     }
@@ -56,13 +58,13 @@ pub(crate) struct AofEvidence<'a> {
     pub(crate) was_synced: bool,
     /// The marker's `maxExpiration`.
     pub(crate) max_ttl: Duration,
-    /// The mode of the present process.
+    /// The mode of the current process.
     pub(crate) mode: AofMode,
-    /// Whether the present process has been a replica.
+    /// Whether the current process has been a replica.
     pub(crate) was_promoted: bool,
     /// Whether the server's roster lacks the address at which it was reached.
     pub(crate) is_outside_roster: bool,
-    /// Whether the present process can evict keys, or has done so.
+    /// Whether the current process can evict keys, or has done so.
     pub(crate) may_evict: bool,
     /// The number of commands that failed in the replay, if the server reports it.
     pub(crate) dropped_commands: Option<u64>,
@@ -72,22 +74,22 @@ pub(crate) struct AofEvidence<'a> {
     pub(crate) now: u64,
 }
 
-/// The verdict on a restarted server. Each one except `Trusted` is a cause of a quarantine.
+/// The verdict on a restarted server. Every verdict except `Trusted` leads to a quarantine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AofVerdict {
     /// The server has all its locks, and keeps its marker.
     Trusted,
     /// The earlier process or the present one is not durable.
     NotDurable,
-    /// The server has the data of a member that may still run.
+    /// The server holds a copy of the data of another member, which may still be running.
     Copy,
     /// The server may lose locks that the earlier process has granted.
     Evicts,
     /// The replay dropped commands, or may have.
     IncompleteReplay,
-    /// The earlier process left no signature. A rewrite of the AOF drops it too.
+    /// The earlier process left no signature. An AOF rewrite also removes the signature.
     Unsigned,
-    /// The signature is `max_ttl` old or older, or its time has not come yet.
+    /// The signature is at least `max_ttl` old, or is dated in the future.
     Outdated,
 }
 

@@ -1,11 +1,11 @@
-//! Tells a restarted server from an address that leads to several servers, as that of a load balancer does.
+//! Distinguishes a restarted server from an address that leads to several servers, such as a load balancer.
 //!
-//! Each of those servers would grant the same lock. The evidence is the process that each connection reaches. A
-//! restart changes it too, but the earlier process never returns.
+//! Each of those servers would grant the same lock. We detect them by recording which process each connection reaches.
+//! A restart also changes the process, but the old one never comes back: A, B may be a restart, while A, B, A is not.
 
 use crate::protections::Protections;
 
-/// A server does not restart more often within one attempt, whose connections follow each other without a pause.
+/// The most restarts that are plausible during one connection attempt, which opens its connections back to back.
 const MAX_RESTARTS: usize = 2;
 /// After a conflict, this many connections in a row must reach one process. A balancer that chooses between two
 /// servers at random passes one of 32,768 attempts.
@@ -16,7 +16,7 @@ const CONFIRMATIONS: usize = 16;
 pub(crate) enum Destination<P> {
     /// Nothing suggests a second server.
     OneServer,
-    /// Another connection must decide.
+    /// Another connection is needed to decide.
     Unconfirmed,
     /// The address also leads to this other process. The attempt must fail.
     SharedWith(P),
@@ -25,7 +25,7 @@ pub(crate) enum Destination<P> {
 /// The processes that the connections to one address have reached.
 #[derive(Debug)]
 pub(crate) struct Sightings<P> {
-    /// The last process of the earlier attempts.
+    /// The last process that was reached before this attempt.
     earlier: Option<P>,
     /// The process of each connection of this attempt.
     attempt: Vec<P>,
@@ -49,7 +49,7 @@ impl<P: Copy + PartialEq> Sightings<P> {
             && previous != process
             && !self.may_be_restart(process)
         {
-            // The attempt fails without the safeguard too, because it would never end.
+            // Fail the attempt even if the safeguard is off, because it would otherwise never end.
             self.has_conflict = protections.one_store();
             return Destination::SharedWith(previous);
         }

@@ -5,10 +5,10 @@
 //! that is held now was granted or extended within the longest TTL. Within that time, the offset
 //! `node time - our time` must not change by more than the drift allowance of a lock.
 //!
-//! Only a certain move counts. If the round trip counted, a slow reply would quarantine a correct node. A
-//! move that cannot be attributed (one node of two) is forgotten after the longest TTL, or those nodes would
-//! never vote again. A client whose own clock seems wrong trusts no clock for that long, because all nodes
-//! may have been set forward instead.
+//! A clock counts as *moved* only if network delay cannot explain the change. Otherwise a slow reply would quarantine a
+//! healthy node. If we cannot tell which clock moved (for example, with only two nodes), the move is forgotten after
+//! the longest TTL, so that the node can vote again. A client whose own clock seems wrong distrusts all clocks for that
+//! long, because all nodes may have been set forward instead.
 
 #[cfg(test)]
 mod tests;
@@ -43,7 +43,7 @@ struct Median {
     valid_until: Instant,
 }
 
-/// How far a clock may move: as far as the drift allowance of locks covers it.
+/// How far a clock may move while staying within the drift allowance of locks.
 #[derive(Debug, Clone, Copy)]
 struct Budget {
     /// The allowance of a lock with the default TTL, in microseconds.
@@ -53,7 +53,7 @@ struct Budget {
 }
 
 impl Budget {
-    /// The largest change of the offset that two honest clocks can show after this time, in microseconds.
+    /// The largest change in offset that normal drift can cause over `time`, in microseconds.
     fn honest_change(&self, time: Duration) -> i64 {
         offset_micros(self.drift.share(time)).max(self.min_change)
     }
@@ -102,7 +102,7 @@ struct Slot {
     max_offset: i64,
 }
 
-/// A clock has moved further than honest clocks can.
+/// A change in a clock's offset that normal drift cannot explain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Moved {
     /// By how much the clock has moved ahead, in microseconds. Negative if it moved back.
@@ -137,8 +137,7 @@ pub(crate) enum ClockFault {
     None,
     /// Too few other clocks have been read since the move.
     Undecided,
-    /// The cause was never found, but everything that was held at the time has ended. These nodes are watched
-    /// anew.
+    /// The cause was never found, but all locks held at the time have expired. Monitoring of these nodes starts over.
     Past(Vec<(usize, Moved)>),
     /// Our own clock, because a quorum of the others has moved in the same direction.
     Own,
@@ -199,11 +198,14 @@ impl Clocks {
         Trust::Trusted
     }
 
-    /// Whether no reading of any clock certainly differs from the latest one of this clock.
+    /// Whether this clock's latest reading is consistent with every stored reading of every clock.
     ///
-    /// The median takes the middle of each round trip. Late replies of the other nodes shift it away from a correct clock.
-    /// A reading that is older than a TTL may also differ by the drift of our own clock. Its age counts only since this
-    /// clock is watched. An unseen step lies before that, so a lock that it shortens is older, and allows for more drift.
+    /// This is a fallback for the comparison with the median. The median assumes that a node reads its clock halfway
+    /// through the round trip, so slow replies from other nodes can pull it away from a correct clock.
+    ///
+    /// Older readings are allowed to differ more, because our own clock drifts. Their age is capped at the time for
+    /// which we have watched this clock: an undetected jump must have happened before that, so any lock that it
+    /// shortened is at least that old, and has a matching drift allowance.
     fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
         if watch.is_suspect {
             return false;
@@ -224,8 +226,8 @@ impl Clocks {
 
     /// The distance of a node's clock from the median, if it is more than `limit` in either direction.
     ///
-    /// Counters follow clocks. If a node forgets a counter, later ones are certainly greater only if its
-    /// clock was not too far from the others.
+    /// A lost fencing counter restarts from the time. New tokens are guaranteed to exceed the lost ones only if the
+    /// node's clock was close to the others.
     pub(crate) fn distance_if_above(&self, node: usize, now: Instant, limit: Duration) -> Option<i64> {
         let distance = self.distance_from_median(node, now)?;
         if distance == 0 || distance.abs() <= offset_micros(limit) {
@@ -235,9 +237,9 @@ impl Clocks {
         Some(distance)
     }
 
-    /// How far a node's clock is certainly ahead of the median of the known clocks. `None` if fewer than a
-    /// quorum are known. With an even number of clocks, the one of the two middle ones counts that is further
-    /// away. Otherwise a wrong clock could be its own median.
+    /// How far a node's clock is certainly ahead of the median of the known clocks. `None` if fewer than a quorum are
+    /// known. With an even number of clocks, this uses whichever of the two middle clocks is further away. Otherwise a
+    /// wrong clock could be its own median.
     fn distance_from_median(&self, node: usize, now: Instant) -> Option<i64> {
         let [low, high] = self.median(now)?.offsets;
         let reading = self.watches.get(node)?.latest?;
@@ -301,8 +303,7 @@ impl Clocks {
             return ClockFault::Own;
         }
 
-        // Our clock is right if it still agrees with a quorum of clocks that were read both before and after
-        // the move.
+        // If a quorum of clocks stayed steady across the move, our own clock must be right.
         let good_until = moves.iter().map(|(_, moved)| moved.good_until).min().unwrap_or(noticed_at);
         let steady = self.watches.iter().filter(|watch| watch.was_steady_between(good_until, noticed_at));
         if steady.count() >= self.quorum.size() {
@@ -324,7 +325,7 @@ impl Clocks {
         self.median.set(None);
         let Some(watch) = self.watches.get_mut(node) else { return };
 
-        // A watch that has seen the move has only later readings. Any other may still have earlier ones.
+        // A watch that detected the move has already dropped its earlier readings. Any other watch must drop them now.
         if watch.moved.is_none() {
             *watch = Watch::default();
         }
@@ -355,7 +356,8 @@ impl Watch {
         if let Some((by, before)) = self.jump(&new, budget) {
             let good_until = self.previous.map_or(new.from, |previous| previous.to);
 
-            // After a long silence, a change says nothing about locks that are held now.
+            // If the previous reading is older than the window, the jump may predate all current locks, so do not
+            // record it as a move.
             let is_recent = new.to.saturating_since(good_until) <= budget.window;
             if is_recent && self.moved.is_none() {
                 self.moved = Some(Moved { by, at: new.to, good_until, before });
@@ -393,7 +395,8 @@ impl Watch {
 
     /// The earlier readings that a new one is compared with.
     fn earlier(&self) -> impl Iterator<Item = &Slot> {
-        // A slot merges several readings. `previous` keeps its exact time, so it allows for less drift.
+        // A slot merges several readings. `previous` is a single recent one, so comparing with it gives a tighter
+        // bound.
         self.slots.iter().chain(&self.previous)
     }
 
@@ -405,16 +408,16 @@ impl Watch {
 
     /// Whether the clock may be so far ahead that locks which are held now are in danger.
     ///
-    /// The uncertainty of the latest reading does no harm. If the clock is ahead by that much more, the node
-    /// has replied that much earlier than we assume. The uncertainty of the earlier reading does matter.
+    /// Only the uncertainty of the earlier reading matters. If the latest reading underestimates the clock by some
+    /// amount, the node must also have replied that much earlier than we assume, and the two errors cancel out.
     fn may_have_jumped(&self, budget: &Budget) -> bool {
         let Some(new) = self.latest else { return true };
 
         self.earlier().any(|old| new.is_unsafely_ahead_of(old, budget))
     }
 
-    /// Whether the clock was read before everything that is held now was granted, and again within the window.
-    /// The comparison of those readings would have shown a jump that shortens such a lock.
+    /// Whether the clock was first read at least a window ago, before any current lock was granted, and again within
+    /// the window. The comparison of those readings would have shown a jump that shortens such a lock.
     fn is_mature(&self, now: Instant, window: Duration) -> bool {
         let covers_window =
             self.slots.front().is_some_and(|first| now.saturating_since(first.from) >= window);
@@ -432,14 +435,14 @@ impl Slot {
         self.min_offset.saturating_sub(other.max_offset)
     }
 
-    /// The certain distance from an offset, negative if this one is lower. Zero if the bounds include the offset.
+    /// The minimum distance from `offset`, negative if this reading is lower. Zero if the bounds include the offset.
     fn distance_from(&self, offset: i64) -> i64 {
         let ahead = self.min_offset.saturating_sub(offset).max(0);
         let behind = self.max_offset.saturating_sub(offset).min(0);
         ahead + behind
     }
 
-    /// The certain move since `old` and the offset before it, if drift cannot explain that move.
+    /// If drift cannot explain the change since `old`, returns the minimum size of the jump and the offset before it.
     fn jump_since(&self, old: &Self, budget: &Budget) -> Option<(i64, i64)> {
         let ahead = self.lead_over(old);
         let behind = old.lead_over(self);
@@ -478,8 +481,8 @@ impl Slot {
         self.min_offset.saturating_add(self.max_offset.saturating_sub(self.min_offset) / 2)
     }
 
-    /// Merges a later reading. If the clock drifts, the bounds can cross, because each belongs to its own
-    /// moment.
+    /// Merges a later reading. With drift, the lower bound can end up above the upper one, because they come from
+    /// different moments.
     fn narrow(&mut self, other: &Self) {
         self.min_offset = self.min_offset.max(other.min_offset);
         self.max_offset = self.max_offset.min(other.max_offset);

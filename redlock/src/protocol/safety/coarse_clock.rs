@@ -6,11 +6,11 @@
 
 use crate::protections::Protections;
 
-/// The greatest distance of a usable wall clock from the estimate of the node's time, in microseconds. The estimate
-/// errs by less than 3 s, and the machines' clocks may differ by 1 s.
+/// How far the client's wall clock may be from the estimated node time and still be used, in microseconds. The estimate
+/// is off by less than 3 s, and the machines' clocks may differ by another 1 s.
 const MAX_DISTANCE_MICROS: u64 = 4_000_000;
 
-/// The time that tokens follow. All times are microseconds since 1970.
+/// The time from which fencing tokens are derived. All times are microseconds since 1970.
 pub(crate) fn token_time(node_time: u64, wall_time: u64, protections: &Protections) -> u64 {
     if !protections.fence_coarse_clock() || wall_time.abs_diff(node_time) > MAX_DISTANCE_MICROS {
         return node_time;
@@ -19,10 +19,10 @@ pub(crate) fn token_time(node_time: u64, wall_time: u64, protections: &Protectio
     wall_time
 }
 
-/// How far ahead of that time a counter starts, in microseconds. A missing counter is 0.
+/// How far ahead of [`token_time`] a counter starts, in microseconds. A missing counter is 0.
 ///
-/// A lost counter may have followed a client whose clock is up to a second ahead of ours. A stored counter gets no
-/// lead, so the time catches up with it before the next loss.
+/// A lost counter may have been set by a client whose clock is up to a second ahead of ours. An existing counter does
+/// not get this lead, which lets the time catch up with it before the next data loss.
 #[cfg(feature = "memcached")]
 pub(crate) fn lead(counter: u64, protections: &Protections) -> u64 {
     if counter == 0 && protections.fence_coarse_clock() { 1_000_000 } else { 0 }

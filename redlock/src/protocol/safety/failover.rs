@@ -8,8 +8,8 @@
 //! 2. A renewal also waits until each replica has acknowledged it, or has left. Otherwise a renewal at the moment of
 //!    the promotion would move the validity beyond the end of the key on the new master.
 //!
-//! A failing replica must not stop a healthy master, so both waits are limited. A grant that counts without its
-//! evidence names the [`Gap`] in its protection.
+//! A failing replica must not stop a healthy master, so both waits are limited. If a grant is accepted without that
+//! evidence, the decision reports a [`Gap`] in its protection.
 //!
 //! The type parameter `A` is the address of a server.
 //!
@@ -40,9 +40,9 @@ use suspect::{Inquiry, MAX_SILENCE, SentinelReport, Suspect};
 
 /// The maximum number of replicas that are tracked.
 pub(crate) const MAX_REPLICAS: usize = 64;
-/// A renewal waits for the replicas for this part of its TTL.
+/// A renewal waits for the replicas for at most its TTL divided by this.
 const ACK_PART_OF_TTL: u32 = 6;
-/// A replica that needs longer is not merely distant.
+/// The longest wait for an acknowledgement. Network latency alone would not explain a longer delay.
 const MAX_ACK_WAIT: Duration = Duration::from_secs(1);
 
 /// The longest time for which a replica that hangs or has stopped delays a renewal.
@@ -78,7 +78,7 @@ pub(crate) struct Position {
     pub(crate) reached_at: Instant,
 }
 
-/// A grant that the master has made before its latest listing.
+/// A grant that awaits a decision. The master made it before the latest listing.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingGrant {
     /// Zero for a release or a period record.
@@ -100,14 +100,14 @@ pub(crate) enum Decision<A> {
     Refuse(Objection<A>),
 }
 
-/// The reason why no grant counts now.
+/// Why the master's grants are currently rejected.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Objection<A> {
-    /// This replica says that it has succeeded its master.
+    /// This replica reports that it was promoted to master.
     Promoted(A),
     /// This replica has left, and a sentinel reports a failover.
     Reported(A),
-    /// This replica has left, and nothing excludes its promotion.
+    /// This replica has left, and we cannot rule out that it was promoted.
     Silent(A),
 }
 
@@ -118,7 +118,7 @@ pub(crate) enum Gap<A> {
     Lagging(A),
     /// It runs, but does not receive the master's writes.
     NotReplicating(A),
-    /// It has left, and neither it nor all sentinels reply.
+    /// It has left and does not reply, and the sentinels cannot rule out a promotion.
     Unexplained(A),
 }
 
@@ -127,11 +127,12 @@ pub(crate) enum Gap<A> {
 #[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 struct Follower<A> {
     listed: ListedReplica<A>,
-    /// The earliest position of a renewal that it has yet to acknowledge.
+    /// The position of the oldest renewal that the replica has not acknowledged yet.
     outstanding: Option<Position>,
 }
 
-/// The replicas of one master. It outlasts a connection, so that a reconnect to an old master forgets no promotion.
+/// The replicas of one master. This state survives reconnects, so that a client that reconnects to an old master still
+/// knows about a promotion.
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 pub(crate) struct ReplicaSet<A> {
@@ -173,7 +174,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         let mut all_gaps = Vec::new();
         for decision in by_suspects.chain(by_followers) {
             match decision {
-                // A known promotion takes precedence, because releases must then follow it.
+                // Report a known promotion in preference to silence, because releases must then go to the new master.
                 Decision::Refuse(objection @ Objection::Silent(_)) => silence = silence.or(Some(objection)),
                 Decision::Refuse(objection) => return Decision::Refuse(objection),
                 Decision::Wait => must_wait = true,
@@ -187,7 +188,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         if must_wait { Decision::Wait } else { Decision::Count(all_gaps) }
     }
 
-    /// Records a replica that a sentinel names. A new client must know of one that has left already.
+    /// Records a replica that a sentinel lists. This is how a new client learns about a replica that left before it
+    /// connected.
     pub(crate) fn announce(&mut self, address: A, silence: Duration) {
         if let Some((_, known)) = self.announced.iter_mut().find(|(known, _)| *known == address) {
             // Any sentinel that still reaches the replica can promote it.
@@ -207,7 +209,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 
         self.listed_at = listing.requested_at;
 
-        // A listed replica follows this master, so it is no suspect any more.
+        // A listed replica follows this master, so it is no longer a suspect.
         for listed in listing.replicas {
             self.suspects.retain(|suspect| suspect.address != listed.address);
             self.followers.push(Follower::new(listed, &earlier_followers));
@@ -216,7 +218,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 
         let known_suspects = self.suspects.len();
         for follower in earlier_followers {
-            // The lag has whole seconds and is 1 for many healthy replicas, so only a long one shows silence.
+            // The lag is reported in whole seconds and is often 1 for a healthy replica, so only a long lag counts as
+            // silence.
             let silence = if follower.has_stalled() { MAX_SILENCE } else { Duration::ZERO };
             self.suspect_if_missing(follower.listed.address, silence, now);
         }
@@ -242,7 +245,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
     pub(crate) fn await_acks(&mut self, position: Position) -> bool {
         let mut is_outstanding = false;
         for follower in &mut self.followers {
-            // No renewal waits for a replica that still copies the master's data. `decide` reports a gap for it.
+            // Renewals do not wait for a replica that is still copying the master's data. `decide` reports a gap for
+            // it.
             if follower.listed.acknowledged.is_some_and(|offset| offset < position.offset) {
                 follower.outstanding.get_or_insert(position);
                 is_outstanding = true;
@@ -257,8 +261,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.update_suspect(address, |suspect| suspect.record_inquiry(inquiry));
     }
 
-    /// Records each sentinel's report on a suspect, from queries that have run for `waited`. They must have begun
-    /// after it had left.
+    /// Records each sentinel's report on a suspect, from queries that have run for `waited`. The queries must have been
+    /// sent after the replica left.
     pub(crate) fn record_sentinels(&mut self, address: &A, reports: &[SentinelReport], waited: Duration) {
         self.update_suspect(address, |suspect| suspect.record_sentinels(reports, waited));
     }
@@ -291,7 +295,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 }
 
 impl<A: Clone + PartialEq> Follower<A> {
-    /// Carries over the position that the replica owed in the earlier listing, unless it has acknowledged that by now.
+    /// Creates a follower, carrying over any position from the previous listing that the replica still has not
+    /// acknowledged.
     fn new(listed: ListedReplica<A>, earlier_followers: &[Self]) -> Self {
         let earlier = earlier_followers.iter().find(|earlier| earlier.listed.address == listed.address);
         let outstanding = earlier.and_then(|earlier| earlier.outstanding);
@@ -319,11 +324,11 @@ impl<A: Clone + PartialEq> Follower<A> {
             return Decision::Count(Vec::new());
         }
 
-        // A replica that hangs delays only the first renewals: later ones count its silence since then.
+        // Measure from the oldest unacknowledged renewal, so that a hung replica delays only the first few renewals.
         let oldest = self.outstanding.unwrap_or(position);
         let behind_since = oldest.reached_at.min(position.reached_at);
 
-        // The time of the listing counts, because this process may have been paused since then.
+        // Use the time of the listing rather than the current time, because this process may have been paused since.
         let behind_for = listed_at.saturating_since(behind_since);
         if behind_for >= max_wait(grant.ttl) || self.has_stalled() {
             return Decision::Count(vec![Gap::Lagging(self.listed.address.clone())]);

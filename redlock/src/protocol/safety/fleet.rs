@@ -1,15 +1,17 @@
-//! Keeps a running client with its fleet, and decides the terms on which it follows another one.
+//! Tracks which fleet a running client uses, and decides how it can safely switch to another one.
 //!
 //! A fleet is the nodes that vote together. Each node stores the fleet's id in its marker, and the members' addresses
 //! in its roster. An incarnation is the id of a node's data, and changes when the node may have lost locks.
 //!
-//! Only votes of the client's *home* fleet count. The home changes when a quorum of the addresses shows another fleet:
+//! The fleet that a client currently uses is its *home*, and only votes from that fleet count. The home changes when a
+//! quorum of the addresses lead to another fleet. A fleet is *founded in place* if it was created directly at the old
+//! fleet's addresses, for example after all nodes were flushed:
 //!
 //! | the new fleet | held leases | new locks |
 //! |---|---|---|
 //! | was founded in place, and is in quarantine | are restored there | after that quarantine |
 //! | was founded in place by `init` | are lost | at once |
-//! | existed elsewhere, and got the addresses | are lost if it has an admitted node | after the time of a quarantine, above the old tokens |
+//! | existed elsewhere, and the addresses now point to it | are lost if it has an admitted node | after the length of a quarantine, with higher tokens |
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +22,7 @@ use super::membership::is_same_member;
 use super::restart::{MAX_TOKEN_SPAN, RestartGuard};
 use crate::id::{Instant, Marker, Members, micros};
 
-/// The reply to a probe that has confirmed a node's marker, and has read its roster.
+/// A node's marker, as confirmed by a probe that also read its roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ProbedMarker {
     pub(crate) marker: Marker,
@@ -37,7 +39,8 @@ impl ProbedMarker {
     fn is_younger_than(&self, then: Instant, quarantine: Duration) -> bool {
         let Some(node_time) = self.time else { return false };
 
-        // A marker stores only the end of its quarantine. An admitted marker is assumed to come from `init`.
+        // A marker stores only the end of its quarantine. For an admitted marker, assume that `init` wrote it, with a
+        // quarantine of length zero.
         let is_admitted = self.marker.floor.is_some();
         let quarantine_length = if is_admitted { 0 } else { micros(quarantine) };
         let written_at = self.marker.until.saturating_sub(quarantine_length);
@@ -47,15 +50,16 @@ impl ProbedMarker {
         marker_age <= micros(self.at.saturating_since(then))
     }
 
-    /// An upper bound for the tokens that the node can have given by `now`.
+    /// An upper bound on the tokens that the node may have issued by `now`.
     fn token_bound_at(&self, now: Instant) -> u64 {
-        // Counters follow the time. A grant shows only the last token of its span, so that is added too.
+        // Counters advance with the time. Add a margin for spans, because a grant reports only the last token of its
+        // span.
         let elapsed = micros(now.saturating_since(self.at));
         self.counter_bound.saturating_add(elapsed).saturating_add(2 * MAX_TOKEN_SPAN)
     }
 }
 
-/// The fleet that the markers favour now.
+/// The fleet that the nodes' markers currently point to, which may become the client's home.
 #[derive(Debug)]
 pub(super) struct Candidate {
     pub(super) fleet: u64,
@@ -63,7 +67,7 @@ pub(super) struct Candidate {
     pub(super) nodes: Vec<Option<ProbedMarker>>,
     /// For each node, its marker if that names the fleet. A probe need not have confirmed it.
     pub(super) markers: Vec<Option<Marker>>,
-    /// The number of marked nodes in a quorum. Nodes without markers serve every fleet.
+    /// How many nodes with a marker are needed for a quorum. Nodes that do not keep markers count towards every fleet.
     pub(super) needed: usize,
     /// The client's node set in that fleet's roster.
     pub(super) roster: Option<Members>,
@@ -84,12 +88,13 @@ pub(super) enum Leases {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Home {
     pub(super) fleet: Option<u64>,
-    /// For each address, its latest probed marker in a home fleet. Empty until a quorum was seen in one fleet.
+    /// For each address, the last marker that was probed while its fleet was the home. Empty until a quorum has been
+    /// seen in one fleet.
     probed_markers: Vec<Option<ProbedMarker>>,
     roster: Option<Members>,
-    /// Locks of an earlier home may be valid until this time.
+    /// Locks of a previously used fleet may be valid until this time.
     pub(super) waits_until: Instant,
-    /// No token of an earlier home exceeds this value.
+    /// An upper bound on the tokens issued by previously used fleets.
     pub(super) token_floor: u64,
 }
 
@@ -103,19 +108,20 @@ impl Home {
         self.fleet
     }
 
-    /// The latest marker of a home fleet that a probe has confirmed at this address.
+    /// The last marker that was probed at this address while its fleet was the home.
     pub(super) fn probed(&self, node: usize) -> Option<ProbedMarker> {
         *self.probed_markers.get(node)?
     }
 
-    /// Records the candidate's nodes, and makes it the home if it has a quorum or there is no other.
+    /// Switches to the candidate fleet if it has a quorum or the client has no established fleet yet, and records its
+    /// nodes.
     pub(super) fn follow(&mut self, new: Candidate, guard: &RestartGuard, now: Instant) -> Leases {
         let has_quorum = new.nodes.iter().flatten().count() >= new.needed;
         let is_established = self.established().is_some();
         let is_other_fleet = self.fleet.is_some_and(|fleet| fleet != new.fleet);
 
         if is_other_fleet && is_established {
-            // A minority does not move the client away from its home.
+            // A minority of nodes is not enough to switch fleets.
             if !has_quorum {
                 return Leases::Kept;
             }
@@ -130,7 +136,8 @@ impl Home {
 
         self.fleet = Some(new.fleet);
 
-        // The first record establishes the home, so it needs a quorum. Until then the client follows any candidate.
+        // Recording members for the first time commits the client to this fleet, so it requires a quorum. Until then
+        // the client follows any candidate.
         if has_quorum || is_established {
             self.record_members(new);
         }
@@ -138,7 +145,7 @@ impl Home {
         if are_leases_lost { Leases::Lost } else { Leases::Kept }
     }
 
-    /// Stores the candidate's markers and roster. Where it has none, the earlier ones stay.
+    /// Stores the candidate's markers and roster, keeping the previous values where the candidate has none.
     fn record_members(&mut self, new: Candidate) {
         self.probed_markers =
             new.nodes.iter().enumerate().map(|(node, probed)| probed.or(self.probed(node))).collect();
@@ -148,8 +155,8 @@ impl Home {
         }
     }
 
-    /// Whether a node of the new fleet may have granted our locks to others. An incarnation that we know in that very
-    /// fleet has kept its keys.
+    /// Whether a node of the new fleet may have granted our locks to others. A node cannot have done so if we already
+    /// knew it in that fleet with the same incarnation, because it still has our keys.
     fn may_have_granted(&self, new: &Candidate) -> bool {
         for (node, marker) in new.markers.iter().enumerate() {
             let Some(marker) = marker else { continue };
@@ -167,12 +174,13 @@ impl Home {
     /// Whether a quorum went straight from the old fleet to the new one. Its quarantine then covers the old locks, or
     /// the caller of `init` has stated that there are none.
     fn is_founded_in_place(&self, new: &Candidate, guard: &RestartGuard) -> bool {
-        // Young markers alone prove nothing: a script may run `init` on other servers just before the move.
-        // Nor does one of our addresses, because the first client after the move adds its list to the roster.
+        // Recent markers alone are not enough, because a script may run `init` on other servers just before the
+        // addresses move to them. Finding our addresses in the roster is not enough either, because the first client
+        // after the move adds its list. So the roster must not contain any other address.
         let known_lists = [&new.list, self.roster.as_ref().unwrap_or(&new.list)];
         let has_our_addresses = new.roster.as_ref().is_none_or(|roster| roster.is_within(&known_lists));
 
-        // The latest probe stands in for an address at which the old fleet was never seen.
+        // If the old fleet was never seen at an address, compare with its most recent probe at any address.
         let latest_probe = self.probed_markers.iter().flatten().max_by_key(|old| old.at).copied();
 
         let mut successors = 0;
@@ -190,7 +198,7 @@ impl Home {
         successors >= new.needed
     }
 
-    /// Makes new locks wait for those of the old fleet, and puts their tokens above its tokens.
+    /// Delays new locks until those of the old fleet have expired, and makes new tokens exceed the old fleet's.
     ///
     /// The old fleet has no quorum from now on. So its locks end within a quarantine, and its tokens stop rising.
     fn outlast_old_fleet(&mut self, guard: &RestartGuard, now: Instant) {

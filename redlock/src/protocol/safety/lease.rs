@@ -1,14 +1,15 @@
-//! The life of a lease: one owner token, from its first request until no caller has it.
+//! The life cycle of a lease, which is the use of one owner token from its first request until its last holder is done.
 //!
 //! ```text
 //! Acquiring --Conclude--> Undelivered --Deliver--> Held --Release, Drop, LetExpire--> Released
 //!                              ^                     |
 //!                              +--Begin-- Offered <--+ Offer
 //! ```
-//! An undelivered lease is also offered by `SetAside`, if it was acquired for another waiter.
-//! An undelivered, held or offered lease can become `Lost`. A lost or released one never becomes valid again.
-//! The holders of one process may have a lease in turn. Each has a *hold* with a fencing token of its own.
-//! The acquisition reserves these tokens at once. They are its *span*.
+//! `SetAside` also moves an undelivered lease to `Offered`, if it was acquired for another waiter. An undelivered, held
+//! or offered lease can become `Lost`. A lost or released one never becomes valid again.
+//!
+//! Callers in one process may use a lease in turn. Each turn is a *hold*, with its own fencing token. The acquisition
+//! reserves all these tokens up front, as a range called the *span*.
 
 mod event;
 mod handover;
@@ -44,7 +45,7 @@ pub(crate) struct Terms {
     /// The minimum time that nodes keep the key, even after a release.
     pub(crate) at_least: Option<Duration>,
     pub(crate) renew_limit: Option<Duration>,
-    /// The number of further holders in this process; `None` for no handoff.
+    /// The maximum number of handoffs within this process, or `None` if they are disabled.
     pub(crate) handoff: Option<u32>,
     pub(crate) is_shared: bool,
     pub(crate) is_fenced: bool,
@@ -55,13 +56,13 @@ pub(crate) struct Terms {
 pub(crate) enum State {
     /// The first round is open.
     Acquiring,
-    /// A hold has begun, and its caller does not have it yet.
+    /// A hold has begun, but the guard has not been returned to the caller yet.
     Undelivered,
     /// A caller has the guard.
     Held,
-    /// The nodes have granted, and the next hold has not begun.
+    /// The lease is valid on the nodes, and is waiting for its next holder.
     Offered,
-    /// The lease has ended against the will of its holder.
+    /// The lease ended before its holder released it.
     Lost {
         reason: LostReason,
         /// Whether a caller has received it, and so may still be at work.
@@ -82,7 +83,7 @@ impl State {
 pub(crate) enum End {
     /// The lease was lost during the hold.
     Lost(LostReason),
-    /// The hold was released or handed over.
+    /// The hold was released or handed off.
     Released,
 }
 
@@ -97,12 +98,12 @@ enum Renewal {
     Stalled,
 }
 
-/// The way in which the keys leave the nodes, from the earliest to the latest.
+/// How the keys are removed from the nodes, ordered from earliest removal to latest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Removal {
     /// The client deletes them.
     Release,
-    /// The client deletes them when the holder has stopped, and not at a loss.
+    /// The client deletes them only once the holder has stopped, even if the lease is lost earlier.
     AfterStop,
     /// They stay until they expire, because the work of the holder may still take effect.
     Expiry,
@@ -130,7 +131,8 @@ pub(crate) struct LeaseMachine {
     top: Option<FencingToken>,
     /// The number of holds that may follow; `None` for no handoff.
     handovers: Option<u32>,
-    /// The last validity of each hold that was handed over. The length is the number of the current hold.
+    /// For each earlier hold, the end of its validity when it was handed off. The length is the index of the current
+    /// hold.
     former: Vec<Instant>,
 }
 
@@ -149,7 +151,7 @@ impl LeaseMachine {
         let change = self.change_since(old_state, old_held_since);
         let begins_release = !was_closing && self.session.is_closing();
 
-        // The requests come first. Otherwise a release that has sent nothing yet would count as stalled.
+        // Collect the requests first. Otherwise a release that has not sent anything yet would count as stalled.
         let requests = self.session.next_requests(now);
         let release = self.session.advance_release(now);
 
@@ -225,7 +227,7 @@ impl LeaseMachine {
             Event::Drop => self.drop_guard(now),
             Event::LetExpire => self.let_expire(now),
             Event::Abandon => self.abandon(),
-            // A holder may still be at work, so its lease is left to it.
+            // The holder may still be working, so only stop further handoffs.
             Event::Shutdown if self.is_delivered() => self.handovers = None,
             Event::Shutdown => self.abandon(),
         }
@@ -305,8 +307,8 @@ impl LeaseMachine {
         self.drop_guard(now);
     }
 
-    /// Ends the current hold. Returns whether the keys may be released: the minimum hold time binds only a
-    /// lease that a caller has received.
+    /// Ends the current hold. Returns whether the keys may be released. The minimum hold time applies only if the lease
+    /// was delivered to a caller.
     fn end_hold(&mut self, now: Instant) -> bool {
         // A hold that has outlived its validity ends as lost, even if no timer has noticed that yet.
         self.expire(now);
@@ -321,7 +323,7 @@ impl LeaseMachine {
         !must_keep_keys
     }
 
-    /// Releases a lease that no caller will receive. No minimum hold time applies to it.
+    /// Releases a lease that will never be delivered. The minimum hold time does not apply.
     fn abandon(&mut self) {
         if self.state != State::Released {
             self.state = State::Released;
@@ -371,7 +373,7 @@ impl LeaseMachine {
         LostReason::Expired
     }
 
-    /// The end of a hold; `None` while its holder may act. The result needs no earlier [`Event::Tick`].
+    /// How a hold ended, or `None` while its holder may still act. Detects expiry even without an [`Event::Tick`].
     pub(crate) fn end_of(&self, hold: usize, now: Instant) -> Option<End> {
         // A former holder must not act on the validity of its successor.
         let was_handed_over = hold < self.hold();

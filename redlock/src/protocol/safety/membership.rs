@@ -6,13 +6,14 @@
 //! The proofs assume that each address is one distinct server with continuous data. These rules check that:
 //! * A server without a valid marker becomes a member only at an address in the [`Roster`]. Otherwise one edited
 //!   address gives two lists whose quorums do not intersect. An admitted server votes under any address.
-//! * The marker of a server that a change adds or removes serves both sets. Its roster names the one that it is
-//!   outside of, and it never votes there.
-//! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
-//!   that was granted meanwhile.
+//! * During a change, the marker of the added or removed server is valid for both sets. Its roster records which set it
+//!   does not belong to, and it never votes in that set.
+//! * A server that returns to an address, after another one has served there, gets a quarantine. It lacks the locks
+//!   that were granted in the meantime.
 //! * A server with two addresses counts once for floors. `validate_reply` does the same for votes.
-//! * A node of another fleet is divided from the others, is a stray member, or shows a mixed list ([`strays`]).
-//! * Each number of a node set has one list ([`plan`]), and follows the one before it by the steps of [`change`].
+//! * A node of another fleet means that our fleet is divided, that one member has strayed, or that the client's list
+//!   mixes two fleets ([`strays`]).
+//! * Each node set number identifies exactly one list ([`plan`]). [`change`] has the steps from one set to the next.
 
 pub(crate) mod change;
 pub(crate) mod plan;
@@ -34,7 +35,7 @@ pub(crate) enum RosterCopy {
     /// The node has not replied yet.
     #[default]
     Unread,
-    /// The node keeps no roster that this client may change.
+    /// The node does not keep a roster, or keeps one that this client must not change.
     NotKept,
     /// The stored text, and its content if it is a roster.
     Stored(Vec<u8>, Option<Roster>),
@@ -60,18 +61,18 @@ impl RosterCopy {
         }
     }
 
-    /// Whether the server itself says that it is no member of this set.
+    /// Whether the server's own roster says that it is not a member of this set.
     pub(crate) fn is_outside(&self, fleet: u64, number: u64) -> bool {
         self.roster().is_some_and(|roster| roster.fleet == fleet && roster.outside == Some(number))
     }
 
-    /// Whether the server knows no other list than this one. The fleet of the roster does not matter: of several
-    /// clients that found one together, the first marker stays, but the last roster.
+    /// Whether the server's roster contains exactly this list. The roster's fleet id is ignored: when several clients
+    /// create a fleet concurrently, a node keeps the first client's marker but the last client's roster.
     pub(crate) fn is_only(&self, number: u64, list: &Members) -> bool {
         self.roster().is_some_and(|roster| roster.is_only(number, list))
     }
 
-    /// Whether the node stores a text that lacks some of `known`.
+    /// Whether the node's stored roster is missing any part of `known`.
     pub(crate) fn lacks(&self, known: &Roster) -> bool {
         let Self::Stored(_, stored) = self else { return false };
 
@@ -107,13 +108,13 @@ impl Entry<'_> {
         self.seen.status != MemoryStatus::Unknown
     }
 
-    /// Whether the present server is back at this address after another one has served there.
+    /// Whether the current server is back at this address after another one has served there.
     fn has_returned(&self, protections: &Protections) -> bool {
         self.history.has_returned(self.seen.status.incarnation(), protections)
     }
 
-    /// Whether `copy` was not read from the present incarnation and fleet. Unlike a verdict, a roster stays valid when
-    /// only the node set changes.
+    /// Whether the node's incarnation or fleet has changed since its roster was read. Unlike a verdict, a roster stays
+    /// valid when only the node set changes.
     fn has_stale_roster(&self) -> bool {
         let Some(present) = self.seen.status.marker() else { return false };
         let Some(probed) = self.probed else { return true };
@@ -131,14 +132,15 @@ pub(crate) struct Judgement {
     pub(crate) steps: Vec<Step>,
     /// For each node, why its replies must not count.
     pub(crate) exclusions: Vec<Option<ConfigMismatch>>,
-    /// A node that shows that the list mixes two fleets. No reply counts then.
+    /// The node, if any, that reveals that the list mixes two fleets. In that case all replies are rejected.
     pub(crate) mixed: Option<usize>,
 }
 
-/// The state that replaces that of a non-member, so that it has no influence on the fleet or on a floor.
+/// The state substituted for a non-member, so that it cannot influence the choice of fleet or a floor.
 const UNREACHABLE: ObservedNode = ObservedNode { status: MemoryStatus::Unknown, counter_bound: None };
 
-/// Decides what to do about each node. `wanted` is the client's own configuration, and `home` its fleet so far.
+/// Decides what to do about each node. `wanted` is the client's own configuration, and `home` is the fleet that it has
+/// used so far.
 pub(crate) fn judge(
     wanted: NodeSetConfig,
     home: Option<u64>,
@@ -153,18 +155,18 @@ pub(crate) fn judge(
     let mixed = find_mixed(&strays, protections);
     hide_strays(&mut seen, &strays);
 
-    // The roster names the members, but each fleet has its own. So a preliminary agreement, which may still include
-    // non-members, chooses the fleet.
+    // Each fleet has its own roster, so the fleet must be chosen before we know its members. This preliminary choice
+    // may still include non-members.
     let preliminary = restart::agree(wanted, &seen, sets);
     let preliminary_steps = restart::steps(&seen, preliminary, sets);
     let roster = RosterCheck::new(preliminary.ours, &preliminary_steps, list, protections);
     hide_non_members(&mut seen, list, &roster, protections);
 
-    // The members alone agree again, so that no other server decides the content of new markers.
+    // Repeat the agreement with members only, so that other servers cannot influence new markers.
     let mut agreed = restart::agree(wanted, &seen, sets);
     let awaits_roster = roster.is_missing && may_have_unread_roster(agreed.ours.fleet, list);
 
-    // The client writes no marker while its list may be wrong. An unread roster may exclude one of its addresses.
+    // The client must not write markers while its list may be wrong. An unread roster may exclude one of its addresses.
     if mixed.is_some() || awaits_roster {
         agreed.marks = None;
     }
@@ -199,7 +201,7 @@ fn hide_strays(seen: &mut [ObservedNode], strays: &[Option<Stray>]) {
     }
 }
 
-/// Makes the servers that the roster excludes appear as unreachable, and also each further address of one server.
+/// Makes servers that the roster excludes appear unreachable. The same goes for duplicate addresses of one server.
 fn hide_non_members(
     seen: &mut [ObservedNode],
     list: &[Entry<'_>],
@@ -225,7 +227,7 @@ struct RosterCheck {
 
 impl RosterCheck {
     fn new(ours: NodeSetConfig, steps: &[Step], list: &[Entry<'_>], protections: &Protections) -> Self {
-        // An admitted server votes under any address. So addresses matter only if a node needs a step.
+        // An admitted server may vote under any address, so addresses only matter if some node needs action.
         let are_all_at_rest = steps.iter().all(|&step| step == Step::Rest);
         if !protections.roster() || are_all_at_rest {
             return Self { ours, members: None, is_missing: false };
@@ -240,7 +242,8 @@ impl RosterCheck {
         self.members.as_ref().is_some_and(|members| !members.has(entry.address))
     }
 
-    /// Whether the server is no member: its own roster states that, or it awaits admission at an unlisted address.
+    /// Whether the server is not a member, either because its own roster says so, or because it awaits admission at an
+    /// unlisted address.
     fn excludes(&self, entry: &Entry<'_>, protections: &Protections) -> bool {
         if !protections.roster() || !entry.is_reachable() {
             return false;
@@ -257,7 +260,8 @@ impl RosterCheck {
 fn comparable_members<'r>(roster: &'r Roster, number: u64, list: &[Entry<'_>]) -> Option<&'r Members> {
     let members = roster.set(number)?;
 
-    // A client behind proxies shares no address with the roster. Its restarted nodes could never return.
+    // A client behind proxies has no address in common with the roster. Comparing them would keep it from ever
+    // readmitting a restarted node.
     if !list.iter().any(|entry| members.has(entry.address)) {
         return None;
     }
@@ -282,7 +286,7 @@ struct Findings<'a> {
     agreed: Agreed,
     /// The steps before the roster was checked.
     preliminary_steps: Vec<Step>,
-    /// The steps by the agreement of the members.
+    /// The steps computed from the members alone.
     member_steps: Vec<Step>,
 }
 
@@ -292,7 +296,7 @@ impl Findings<'_> {
         let entry = &self.list[node];
         let stray = self.strays[node];
 
-        // A list stays mixed while the node that has shown it is unreachable.
+        // The list still counts as mixed if the node that revealed it becomes unreachable.
         if let Some(Stray::Mixed(mismatch)) = stray {
             return exclude(mismatch);
         }
@@ -329,7 +333,8 @@ impl Findings<'_> {
         }
     }
 
-    /// Brings a node of a divided fleet into ours by a quarantine, once that takes no quorum from other clients.
+    /// Moves a node of a divided fleet into ours through a quarantine, but only if that cannot cost other clients their
+    /// quorum.
     fn step_in_division(&self, node: usize) -> Step {
         let Some(config) = self.agreed.marks else { return Step::Wait };
         if !may_unite(node, &config, self.list) {
@@ -341,7 +346,7 @@ impl Findings<'_> {
 
     /// Quarantines a server that has returned to its address. It lacks the locks that were granted there meanwhile.
     fn step_after_return(&self, marker: Marker) -> Step {
-        // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
+        // A quarantine started by this client would have the wrong length for clients with a different `max_ttl`.
         if marker.charter.max_ttl != self.agreed.ours.max_ttl {
             return Step::Wait;
         }
@@ -353,7 +358,7 @@ impl Findings<'_> {
 /// Whether a node of a divided fleet may lose its vote. The latest replies must show that its own fleet has no quorum.
 /// A silent node counts for that fleet, because other clients may reach it.
 ///
-/// A quorum must reply, and the rosters that show the division must be those of the present servers.
+/// A quorum must reply, and the rosters that show the division must be those of the current servers.
 fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     let quorum = config.quorum as usize;
     let seen: Vec<_> = list.iter().map(|entry| entry.seen).collect();
@@ -373,11 +378,11 @@ fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     !awaits_probe
 }
 
-/// Whether the latest reply of a distinct server shows that it gives no vote to this fleet.
+/// Whether the latest reply proves that this node does not vote for `fleet`. A duplicate address does not count.
 fn is_outside_fleet(node: usize, fleet: Option<u64>, seen: &[ObservedNode]) -> bool {
     let observed = &seen[node];
 
-    // Only a node that has just replied has a counter bound. A node that keeps no marker serves every fleet.
+    // Only a node that has just replied has a counter bound. A node that does not keep markers votes for every fleet.
     if observed.counter_bound.is_none() || observed.status == MemoryStatus::Unguarded {
         return false;
     }
@@ -396,13 +401,13 @@ fn members_of(list: &[Entry<'_>]) -> Members {
 
 /// The roster that this client must copy to its members. `None` if it must write nothing.
 ///
-/// The client adds its own list when it founds the fleet, or if another founder with that list has overwritten the
-/// fleet's roster. It also does when all its addresses are admitted, distinct members.
-/// Otherwise a renamed node would never return from a restart.
+/// The client adds its own list when it creates the fleet, or when another client that was creating a fleet from the
+/// same list overwrote the roster. It also adds the list when all its addresses are distinct, admitted members.
+/// Otherwise a node with a new address could never be readmitted after a restart.
 pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Option<Roster> {
     let Judgement { seen, agreed, exclusions, .. } = judgement;
 
-    // A client that may write no marker writes no roster either.
+    // A client that must not write markers must not write rosters either.
     agreed.marks?;
 
     let mut roster = merged(agreed.ours.fleet, list);
@@ -432,7 +437,8 @@ fn has_member_with_our_list(list: &[Entry<'_>], judgement: &Judgement) -> bool {
     false
 }
 
-/// The number of a set and its servers, if they are more than its size. Two changes have opened that number then.
+/// Returns the latest set's number and servers if it has more servers than its recorded size. That means that two
+/// different changes used the same number.
 pub(crate) fn overfull_set<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<(u64, Vec<&'a str>)> {
     let roster = merged(fleet, list);
     let number = roster.latest()?;
@@ -457,14 +463,14 @@ pub(crate) fn overfull_set<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<(u64, V
     Some((number, servers))
 }
 
-/// The plan of a set that is not open yet. It excludes every other change.
+/// The planned set that has not been opened yet, if any. It blocks all other changes.
 pub(crate) fn pending_plan<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<&'a (u64, Members)> {
     let latest_open = merged(fleet, list).latest();
 
     for roster in list.iter().filter_map(|entry| entry.copy.roster()) {
         let Some((number, _)) = &roster.plan else { continue };
 
-        // A node that has missed the opening still stores the plan, so the union of all rosters decides.
+        // A node that missed the opening still stores the plan, so compare with the latest set in any roster.
         if roster.fleet == fleet && Some(*number) > latest_open {
             return roster.plan.as_ref();
         }
@@ -478,7 +484,7 @@ pub(super) fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
     Roster::merged(fleet, list.iter().filter_map(|entry| entry.copy.roster()))
 }
 
-/// Whether markers of this fleet are known, but none of their nodes has shown its roster yet.
+/// Whether some nodes have a marker of this fleet, but we have not read the roster from any of them yet.
 fn may_have_unread_roster(fleet: u64, list: &[Entry<'_>]) -> bool {
     let mut marked = list
         .iter()

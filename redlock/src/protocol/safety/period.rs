@@ -9,10 +9,11 @@ use crate::id::{FencingToken, PeriodRecord, micros};
 use crate::protections::Protections;
 use crate::protocol::{LostReason, Quorum};
 
-/// A reset is kept at least this long, to outrank a record that no replying node had.
+/// A reset is kept at least this long, so that it still overrides an older record on a node that was unreachable.
 const RESET_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
-/// Whether so many nodes are enough to read or store a record. Each read then meets each earlier write.
+/// Whether `nodes` replies are enough to read or store a record. A quorum ensures that every read overlaps every
+/// earlier write.
 pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, protections: &Protections) -> bool {
     let needed = if protections.period_quorum() { quorum.size() } else { 1 };
     nodes >= needed
@@ -42,7 +43,7 @@ pub(crate) fn validate_lock(lost: Option<LostReason>, protections: &Protections)
 /// The records of one name on at least a quorum of nodes.
 #[derive(Debug)]
 pub(crate) struct Reading {
-    /// By node, for those that replied.
+    /// The index and record of each node that replied.
     replies: Vec<(usize, Option<PeriodRecord>)>,
     /// The median time of the nodes after the replies, in microseconds.
     pub(crate) now: u64,
@@ -78,7 +79,8 @@ impl Reading {
         self.records().max_by_key(|record| record.version)
     }
 
-    /// The record whose period has not ended. One node is enough, because the others may have lost it.
+    /// The latest record, if its period is still running. Finding it on one node is enough, because the others may have
+    /// lost it.
     pub(crate) fn current(&self) -> Option<&PeriodRecord> {
         let latest = self.latest()?;
         if self.now >= latest.due {
@@ -114,16 +116,16 @@ impl Reading {
         let version = self.next_version(token);
         let due = self.now.saturating_add(micros(length));
 
-        // An older record would count again if it outlived this one.
+        // Keep this record at least as long as all older ones, or they would take effect again when it expires.
         let expires = self.records().map(|record| record.expires).fold(due, u64::max);
 
         PeriodRecord { version, started: self.now, due, expires, holder }
     }
 
-    /// The version of a new start. It is even, because each odd version cancels the one before it.
+    /// The version of a new start. Starts have even versions, and the next odd version cancels them: 15 cancels 14.
     fn next_version(&self, token: Option<FencingToken>) -> u64 {
-        // A lock with `once_per` has a token even if the settings turn fencing off.
-        // Tokens order the holders, even those whose record no reply has shown.
+        // A lock with `once_per` has a token even if the settings turn fencing off. Tokens order the holders, including
+        // those whose records we did not see.
         let by_token = match token {
             Some(token) if self.protections.period_token() => token.get(),
             _ => 0,
@@ -142,9 +144,11 @@ impl Reading {
     }
 }
 
-/// The record that outranks this start, and no later one. It rolls a start back, or gives its period back.
+/// The record that overrides this start without affecting later ones. It is used to roll back a failed start, or to end
+/// its period early.
 ///
-/// It follows from the holder's own record alone, never from a read. So it needs no lock, and may arrive at any time.
+/// It is derived from the holder's own record rather than from a read, so it does not need the lock and is safe however
+/// late it arrives.
 pub(crate) fn cancellation(start: &PeriodRecord) -> PeriodRecord {
     // A start has an even version, so this is the next one. With `due` 0, the period is over at any time.
     PeriodRecord { version: start.version | 1, due: 0, ..start.clone() }

@@ -1,4 +1,5 @@
-//! Binds the preflight checks to the server processes that have passed them. A restart can change any setting.
+//! Tracks which server processes passed the preflight checks. A new process must be checked again, because a restart
+//! can change any setting.
 
 use crate::id::Incarnation;
 use crate::protections::Protections;
@@ -6,9 +7,9 @@ use crate::protections::Protections;
 /// The processes behind one address.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Processes<'a> {
-    /// Several for a Cluster. Empty if the node names none.
+    /// The process ids. A Cluster has several, and some nodes do not report any.
     pub(crate) ids: &'a [Incarnation],
-    /// The node's incarnation. It stands for a process that has no id.
+    /// The node's incarnation. It is used instead when there are no process ids.
     pub(crate) incarnation: Option<Incarnation>,
 }
 
@@ -28,7 +29,8 @@ pub(crate) fn is_checked(
         return passed.incarnation == reply.incarnation;
     }
 
-    // One master of a Cluster can reply alone, so a subset is enough. A flush changes the incarnation, but no setting.
+    // One master of a Cluster can reply alone, so a subset is enough. The incarnation is ignored, because a flush
+    // changes it without changing any setting.
     reply.ids.iter().all(|id| passed.ids.contains(id))
 }
 

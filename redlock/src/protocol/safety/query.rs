@@ -14,7 +14,7 @@ pub(crate) struct Key {
     pub(crate) remaining: Option<Duration>,
 }
 
-/// The content of a node under one name.
+/// What a node stores for one lock name.
 #[derive(Debug, Clone)]
 pub(crate) enum Content {
     /// The reply is missing, or its keys [do not count](Rejection::keeps_keys).
@@ -33,9 +33,9 @@ pub(crate) enum Content {
 #[derive(Debug, Clone)]
 pub(crate) struct NodeReply {
     pub(crate) content: Content,
-    /// Whether the node has shown a key, even if its keys do not count.
+    /// Whether the node reported a key, even if its reply was rejected.
     pub(crate) is_held: bool,
-    /// With a rejection, the reply rules out no key.
+    /// Why the reply was rejected. A rejected reply cannot prove that a key is absent.
     pub(crate) rejection: Option<Rejection>,
     pub(crate) status: MemoryStatus,
 }
@@ -54,10 +54,10 @@ impl NodeReply {
         self.keys().iter().copied().find(|key| key.owner.is_same_lease(owner))
     }
 
-    /// Whether the node may have granted to a holder whose quorum need not meet the other nodes at all.
+    /// Whether the node may have granted the lock to a client whose quorum does not overlap our other nodes.
     fn may_serve_other_list(&self) -> bool {
         match self.rejection {
-            // The node serves another fleet. Only a key on it is a sign of a holder there.
+            // The node serves another fleet. We only assume a holder there if the node has a key.
             Some(Rejection::Foreign(mismatch)) if mismatch.hides_holders() => self.is_held,
             // A mismatch that is not tolerable shows that this client's own configuration may be wrong.
             Some(Rejection::Foreign(mismatch)) => !mismatch.is_tolerable(),
@@ -66,7 +66,7 @@ impl NodeReply {
         }
     }
 
-    /// Whether the node may have granted to this owner. `None` stands for an owner that no reply names.
+    /// Whether the node may have granted to this owner. `None` stands for an owner that does not appear in any reply.
     fn may_have_granted(&self, owner: Option<OwnerId>) -> bool {
         let rules_out_nobody =
             self.rejection.is_some() || matches!(self.content, Content::Unknown | Content::Anonymous);
@@ -82,7 +82,8 @@ impl NodeReply {
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
     pub(crate) quorum: Quorum,
-    /// The number of nodes that must lack an owner to rule it out, from [`witnesses`](super::validation::witnesses).
+    /// The number of nodes that must lack an owner's key to prove that it does not hold the lock, from
+    /// [`witnesses`](super::validation::witnesses).
     pub(crate) witnesses: usize,
     pub(crate) nodes: Vec<NodeReply>,
 }
@@ -92,7 +93,8 @@ impl Snapshot {
         self.nodes.iter().filter(|node| is_counted(node)).count()
     }
 
-    /// The number of nodes that may have granted to this owner. `None` stands for an owner that no reply names.
+    /// The number of nodes that may have granted to this owner. `None` stands for an owner that does not appear in any
+    /// reply.
     pub(crate) fn possible_votes(&self, owner: Option<OwnerId>) -> usize {
         self.count(|node| node.may_have_granted(owner))
     }
@@ -114,7 +116,7 @@ impl Snapshot {
             return false;
         }
 
-        // An owner that no reply names may have its keys on the nodes whose content is unknown.
+        // An owner that we have not seen could still have keys on the nodes whose content is unknown.
         if self.could_hold(None) {
             return false;
         }

@@ -1,7 +1,8 @@
-//! Keeps a running client from granting the locks that a store without a marker has lost.
+//! Detects data loss in stores that have no marker, so that a running client does not acquire a lock that the store has
+//! forgotten.
 //!
-//! The evidence is the client's own memory of the store, so a new client has none. The old store may have granted
-//! locks until the client notices the change. So the quarantine counts from then.
+//! Detection relies on what the client saw earlier, so a newly started client cannot notice a loss. The old store may
+//! have granted locks right up to the moment the client notices, so the quarantine starts at that moment.
 
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use super::restart::DEFAULT_MAX_TTL;
 use crate::id::{Instant, Ttl};
 use crate::protocol::DriftFactor;
 
-/// The time in which a client takes no new lock from a replaced store.
+/// The period during which a client does not acquire new locks from a replaced store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct QuarantineTimer {
     length: Duration,
@@ -17,7 +18,7 @@ pub(crate) struct QuarantineTimer {
 }
 
 impl QuarantineTimer {
-    /// A timer that has not begun. It outlasts every lock, also by a slower clock.
+    /// Creates a timer that is not running yet. Its length covers the longest TTL plus clock drift.
     pub(crate) fn new(max_ttl: Ttl, drift: DriftFactor) -> Self {
         Self { length: max_ttl.get().saturating_add(drift.allowance(max_ttl)), ends: Instant::from_nanos(0) }
     }
@@ -31,7 +32,7 @@ impl QuarantineTimer {
         self.ends = now.saturating_add(self.length);
     }
 
-    /// `None`: the store may grant.
+    /// The remaining quarantine, or `None` if the store may grant locks.
     pub(crate) fn left(&self, now: Instant) -> Option<Duration> {
         (now < self.ends).then(|| self.ends.saturating_since(now))
     }
@@ -60,7 +61,8 @@ impl<S: Copy + PartialEq> Timeline<S> {
 
     /// Records a linearizable reply, and returns whether it shows a loss of data.
     ///
-    /// Replies overtake each other. So the revision is compared with `at_request`, a copy from before the request.
+    /// Replies can arrive out of order, so the revision is compared with `at_request`, a copy of this timeline from
+    /// before the request was sent.
     pub(crate) fn record(&mut self, at_request: Self, reply: Position<S>, has_written: bool) -> bool {
         let found_revision = reply.revision.saturating_sub(i64::from(has_written));
         let has_fallen = at_request.latest.is_some_and(|known| found_revision < known.revision);

@@ -80,11 +80,11 @@ pub(crate) enum ConfigMismatch {
     LaterNodeSet { theirs: u64, ours: u64 },
     /// The marker names an earlier node set. The node has missed a change, or the change has not begun.
     EarlierNodeSet { theirs: u64, ours: u64 },
-    /// The node is admitted in another fleet, which a client with the earlier node set `theirs` has founded.
+    /// The node is admitted in another fleet, created by a client with the earlier node set `theirs`.
     SecondFleet { fleet: u64, theirs: u64 },
     /// The address is that of a member, but its server is now in this other fleet. The other nodes still serve.
     JoinedOtherFleet { fleet: u64 },
-    /// The client's own list has founded several fleets, and this node is not in the one that goes on.
+    /// Several fleets were created from the client's list, and this node is not in the one that is kept.
     DividedFleet,
     /// The roster excludes the server from the client's node set, which has the number `ours`.
     NotInRoster { ours: u64 },
@@ -93,7 +93,8 @@ pub(crate) enum ConfigMismatch {
 }
 
 impl ConfigMismatch {
-    /// Whether a client works beside such a node. Any other mismatch shows that its own configuration may be wrong.
+    /// Whether the client can keep working without this node. Any other mismatch shows that its own configuration may
+    /// be wrong.
     pub(crate) fn is_tolerable(self) -> bool {
         matches!(
             self,
@@ -106,12 +107,12 @@ impl ConfigMismatch {
         )
     }
 
-    /// Whether clients end it themselves, by a quarantine.
+    /// Whether clients resolve this mismatch automatically, by quarantining the node.
     pub(crate) fn is_transient(self) -> bool {
         matches!(self, Self::DividedFleet | Self::ReturnedServer)
     }
 
-    /// Whether the node may have holders in another fleet, of which no other node knows.
+    /// Whether the node may hold locks for another fleet, which our other nodes would not know about.
     pub(crate) fn hides_holders(self) -> bool {
         matches!(self, Self::SecondFleet { .. } | Self::JoinedOtherFleet { .. } | Self::DividedFleet)
     }
@@ -129,9 +130,9 @@ pub(crate) struct Agreed {
 
 /// Determines what a client agrees on with its nodes. `wanted` is the client's own configuration.
 ///
-/// Nodes out of quarantine decide about the fleet. If there are none, clients that start at the same time
-/// agree on the smallest fleet number; nodes in quarantine have enough time to join it. During a change of
-/// the node set, new markers get the furthest stage at which this client may still work.
+/// The admitted nodes determine the fleet. If there are none, clients that start at the same time agree on the smallest
+/// fleet number; nodes in quarantine have enough time to join it. During a change of the node set, new markers get the
+/// furthest stage at which this client may still work.
 pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Agreed {
     let admitted: Vec<_> = seen.iter().filter_map(|node| node.status.admitted()).collect();
     let not_admitted: Vec<_> =
@@ -153,9 +154,9 @@ pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets
     Agreed { ours, marks: config_for_new_markers(ours, in_fleet, sets) }
 }
 
-/// Lets a client that sees no marker found its own fleet, once a majority has replied.
+/// Lets a client create a new fleet if it finds no markers and a majority of nodes has replied.
 fn agree_on_new_fleet(wanted: NodeSetConfig, seen: &[ObservedNode]) -> Agreed {
-    // A few empty nodes may belong to a fleet whose settings only the others know.
+    // A minority of empty nodes may belong to an existing fleet whose other nodes have not replied yet.
     let replied = seen.iter().filter(|node| node.status != MemoryStatus::Unknown).count();
     if replied <= seen.len() / 2 {
         return Agreed { ours: wanted, marks: None };
@@ -182,13 +183,14 @@ fn config_for_new_markers<'a>(
         }
     }
 
-    // The latest set wins. Within it, a change counts as running while any marker is not settled.
+    // Prefer the latest set. Within it prefer an unsettled marker, because the change is still running as long as one
+    // exists.
     let furthest = serving_us.into_iter().max_by_key(|config| (config.epoch, config.stage != Stage::Settled));
     if furthest.is_some() {
         return furthest;
     }
 
-    // Only a change of the node set may open the client's set.
+    // The nodes are still in an earlier set. Only an explicit node set change may move them to the client's set.
     if has_earlier_set {
         return None;
     }
@@ -196,7 +198,7 @@ fn config_for_new_markers<'a>(
     Some(ours)
 }
 
-/// The fleet that most nodes belong to. Of equally frequent ones, that with the latest set, then the smallest.
+/// The fleet that most nodes belong to. Ties go to the latest node set, and then to the smallest fleet id.
 pub(crate) fn most_frequent(known: &[NodeSetConfig]) -> Option<u64> {
     let winner = known.iter().max_by_key(|config| {
         let nodes_in_fleet = known.iter().filter(|other| other.fleet == config.fleet).count();
@@ -236,7 +238,8 @@ fn step(status: MemoryStatus, agreed: Agreed, sets: NodeSets) -> Step {
 
 /// Begins the quarantine of a node without a valid marker. `earlier` is the configuration in its outdated one.
 fn step_without_marker(earlier: Option<NodeSetConfig>, agreed: Agreed, sets: NodeSets) -> Step {
-    // The configuration outlives its incarnation. A client with other settings must not start the node anew.
+    // An outdated marker still records the node's configuration. A client with different settings must not overwrite
+    // it.
     if let Some(earlier) = earlier
         && let Some(mismatch) = mismatch_except_fleet(&earlier, &agreed.ours, sets)
     {
@@ -246,7 +249,8 @@ fn step_without_marker(earlier: Option<NodeSetConfig>, agreed: Agreed, sets: Nod
     agreed.marks.map_or(Step::Wait, Step::Quarantine)
 }
 
-/// Leads a node with a fitting marker from its quarantine to a final floor, and leaves a foreign one alone.
+/// The step for a node with a valid marker. A matching node progresses from quarantine to a final floor, and a foreign
+/// one is left alone.
 fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
     let is_admitted = marker.floor.is_some();
     let fleet = marker.charter.fleet;
@@ -256,11 +260,11 @@ fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
         None if marker.provisional => Step::Confirm,
         None => Step::Rest,
 
-        // A node in quarantine has granted no new lock, so it may still change its fleet.
+        // A node in quarantine has not granted any new locks, so it may still change its fleet.
         Some(ConfigMismatch::OtherFleet { .. }) if !is_admitted => {
             agreed.marks.map_or(Step::Wait, Step::Join)
         }
-        // A client with a replaced list has founded this fleet. No change of our node set moves the node.
+        // A client with an outdated list created this fleet. Changing our node set would not bring the node back.
         Some(ConfigMismatch::EarlierNodeSet { theirs, .. }) if is_admitted && fleet != agreed.ours.fleet => {
             Step::Foreign(ConfigMismatch::SecondFleet { fleet, theirs })
         }
@@ -268,7 +272,7 @@ fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
     }
 }
 
-/// The reason why a marker does not serve this client. Another fleet is the reason only if everything else fits.
+/// The reason why a marker does not serve this client. A different fleet is reported only if everything else matches.
 fn mismatch(theirs: &NodeSetConfig, ours: &NodeSetConfig, sets: NodeSets) -> Option<ConfigMismatch> {
     if let Some(mismatch) = mismatch_except_fleet(theirs, ours, sets) {
         return Some(mismatch);

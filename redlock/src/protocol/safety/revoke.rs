@@ -1,8 +1,9 @@
 //! Decides whom a revocation stops, which tombstones it writes, and when the lock has ended.
 //!
 //! The owner token on the nodes is replaced by its tombstone. The holder finds the tombstone with its next renewal, and
-//! others find a lock that is taken until the holder's validity has ended (docs/protocol.md, "Revoking").
-//! Each reader of a shared lock is revoked in this way. Only replies show the end; time alone never does.
+//! others find a lock that is taken until the holder's validity has ended (docs/protocol.md, "Revoking"). Each reader
+//! of a shared lock is revoked in this way. The end of the lock is always confirmed by replies, never inferred from
+//! elapsed time.
 
 #[cfg(test)]
 mod tests;
@@ -13,9 +14,10 @@ use super::query::{Content, Key, NodeReply, Snapshot};
 use super::validation::Rejection;
 use crate::id::{Incarnation, Instant, OwnerId, OwnerToken};
 
-/// The number of snapshots that must show the end. The nodes are not read at one instant, so one can miss a late renewal.
+/// How many snapshots must show that the lock has ended. The nodes are not all read at the same instant, so a single
+/// snapshot can miss a late renewal.
 const CONFIRMATIONS: usize = 2;
-/// A node without a key gets no tombstone for less than this time.
+/// The shortest TTL for which it is worth writing a tombstone to a node that lacks the owner's key.
 const MIN_TOMBSTONE: Duration = Duration::from_millis(50);
 
 /// The owners to revoke.
@@ -27,7 +29,7 @@ pub(crate) enum Targets {
     Writer(OwnerId),
     /// Every reader that may have a quorum.
     Readers(Vec<OwnerId>),
-    /// The nodes that have replied cannot stop each owner and confirm its end. Nothing must be written.
+    /// Too few nodes replied to stop every owner and confirm that its lock ended. The caller must not write anything.
     TooFewNodes,
 }
 
@@ -37,7 +39,7 @@ pub(crate) fn targets(snapshot: &Snapshot, has_writer: bool) -> Targets {
         return Targets::Nobody;
     }
 
-    // No reader can have a quorum beside that of a writer.
+    // If a writer has a quorum, readers cannot have one.
     if !has_writer {
         let readers = possible_readers(snapshot);
         if !readers.is_empty() {
@@ -53,7 +55,7 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
     let shared = snapshot.nodes.iter().filter(|node| matches!(node.content, Content::Readers(_)));
     let named = shared.flat_map(NodeReply::keys).map(|key| key.owner);
 
-    // Tombstones come last: one represents its owner only if no node names the owner itself.
+    // Prefer the owner token, and use a tombstone only if none of the nodes still has the token itself.
     let (tombstones, owners): (Vec<_>, Vec<_>) = named.partition(OwnerId::is_tombstone);
 
     let mut readers: Vec<OwnerId> = Vec::new();
@@ -69,10 +71,10 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
 
 /// Selects all these readers, or none if a holder could survive the revocation.
 ///
-/// One reader at least must have a possible quorum of our nodes. The caller otherwise needs the list of another set.
-/// `can_stop` rules out only a quorum of our own set. `Revocation::has_ended` confirms the end for other sets too.
+/// At least one reader must be able to have a quorum in our node set. Otherwise the caller needs to use the other set's
+/// list. `can_stop` only rules out a quorum in our set, but `Revocation::has_ended` also covers neighbouring sets.
 fn target_readers(snapshot: &Snapshot, readers: Vec<OwnerId>) -> Targets {
-    // A reader that no reply names would get no tombstone.
+    // We cannot write a tombstone for a reader that does not appear in any reply.
     let may_miss_reader = snapshot.could_hold(None);
     let can_stop_all = readers.iter().all(|&reader| can_stop(snapshot, reader, accepts_reader));
     let is_any_in_our_set = readers.iter().any(|&reader| may_hold_in_our_set(snapshot, reader));
@@ -88,7 +90,7 @@ fn target_writer(snapshot: &Snapshot) -> Targets {
     let exclusive = snapshot.nodes.iter().filter(|node| matches!(node.content, Content::Writer(_)));
     let writers = exclusive.flat_map(NodeReply::keys).map(|key| key.owner);
 
-    // An owner and its tombstone have the same votes. The owner wins, because only it has the whole token.
+    // An owner and its tombstone tie on votes. Prefer the owner, because a tombstone contains only part of the token.
     let leading = writers.max_by_key(|&writer| {
         let votes = snapshot.count(|node| node.key_of(writer).is_some());
         (votes, !writer.is_tombstone())
@@ -102,7 +104,7 @@ fn target_writer(snapshot: &Snapshot) -> Targets {
     Targets::Writer(writer)
 }
 
-/// Whether so many nodes can store the owner's tombstone that no quorum is left for a renewal.
+/// Whether enough nodes can store the owner's tombstone to keep its renewals from reaching a quorum.
 fn can_stop(snapshot: &Snapshot, owner: OwnerId, accepts_new_key: fn(&NodeReply) -> bool) -> bool {
     let tombstones = snapshot.count(|node| node.key_of(owner).is_some() || accepts_new_key(node));
     snapshot.quorum.blocked_by(tombstones)
@@ -126,11 +128,11 @@ fn may_hold_in_our_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
 /// The result of one snapshot for a [`Revocation`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RevocationState {
-    /// The owner may be valid, or its tombstones keep others out.
+    /// The owner may still hold the lock, or its tombstones still block others.
     Open,
-    /// The snapshot shows the end, and another one must confirm it.
+    /// The lock appears to have ended, but another snapshot must confirm that.
     Unconfirmed,
-    /// Enough snapshots have shown the end.
+    /// Enough snapshots have confirmed that the lock ended.
     Ended,
 }
 
@@ -140,7 +142,8 @@ pub(crate) struct Revocation {
     pub(crate) token: OwnerToken,
     /// The latest expiry of the owner's key that was seen. Tombstones last until then.
     pub(crate) expires: Instant,
-    /// For each node, the incarnation in which the owner's key was seen. That one has not lost it, even in quarantine.
+    /// For each node, the incarnation in which the owner's key was seen. If the key later disappears from the same
+    /// incarnation, data loss was not the cause, even if the node is in quarantine.
     had_key: Vec<Option<Incarnation>>,
     confirmations: usize,
 }
@@ -174,7 +177,7 @@ impl Revocation {
         self.record_keys(snapshot, now, max_ttl);
 
         if !self.has_ended(snapshot) {
-            // A key refutes the earlier confirmations. Missing replies do not.
+            // Start counting again if the owner's key is seen, but not if replies are merely missing.
             if snapshot.nodes.iter().any(|node| self.key(node).is_some()) {
                 self.confirmations = 0;
             }
@@ -206,23 +209,25 @@ impl Revocation {
         }
     }
 
-    /// Whether the owner cannot be valid any more, and nothing of it keeps others out.
+    /// Whether the owner can no longer hold the lock, and its keys and tombstones no longer block others.
     fn has_ended(&self, snapshot: &Snapshot) -> bool {
         let nodes = snapshot.nodes.iter().zip(&self.had_key);
         let confirming = nodes.filter(|&(node, &had_key)| self.confirms_end(node, had_key)).count();
 
-        // `witnesses` nodes share a node with every quorum that the owner could have.
+        // Any set of `witnesses` nodes overlaps every quorum that the owner could have.
         if confirming < snapshot.witnesses {
             return false;
         }
 
-        // Half of an even number of nodes can stop the owner, while the other half still keeps others out.
+        // Others need a full quorum of clear nodes. For example, two of four are enough to stop the owner, but not to
+        // acquire the lock.
         let quorum = snapshot.quorum.size();
         if snapshot.count(|node| self.is_clear(node)) < quorum {
             return false;
         }
 
-        // A node in quarantine is of no use to the next holder. But with no key left, there is nothing to wait for.
+        // Prefer to wait until a quorum of clear nodes is out of quarantine, so that the next holder can acquire. If no
+        // key or tombstone is left, however, waiting is pointless.
         let can_grant = snapshot.count(|node| self.is_clear(node) && node.status.may_grant()) >= quorum;
         let is_nothing_left = snapshot.nodes.iter().all(|node| self.key_or_tombstone(node).is_none());
         can_grant || is_nothing_left
@@ -241,7 +246,7 @@ impl Revocation {
 
         match node.rejection {
             None => true,
-            // An incarnation that has shown the key has lost no data since.
+            // We saw the key in this same incarnation, so it did not disappear through data loss.
             Some(Rejection::Forgetful) => had_key.is_some() && had_key == node.status.incarnation(),
             Some(_) => false,
         }
@@ -256,7 +261,7 @@ impl Revocation {
     }
 
     fn needs_tombstone(&self, node: &NodeReply, ttl: Duration) -> bool {
-        // A tombstone that was seen is left alone: stores that count in seconds would prolong it with each write.
+        // Do not rewrite an existing tombstone, because stores that round to seconds would prolong it each time.
         if let Some(key) = self.key_or_tombstone(node) {
             return !key.owner.is_tombstone();
         }

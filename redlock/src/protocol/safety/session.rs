@@ -1,7 +1,7 @@
-//! One owner token on the nodes, from its first request until every node is certain to hold nothing of it.
+//! Tracks one owner token on the nodes, from its first request until all its keys are known to be gone.
 //!
-//! The session sends nothing itself. It names the requests that are due, records their replies, and decides.
-//! Methods that depend on the time take it as an argument.
+//! The session does not send anything itself. It returns the requests that are due, records their replies, and decides
+//! each round. Methods that depend on the time take it as an argument.
 
 mod account;
 mod release;
@@ -26,9 +26,9 @@ use round::{Kind, Round};
 pub(crate) struct LockSession {
     quorum: Quorum,
     pub(super) protections: Protections,
-    /// The account of each node.
+    /// What this owner may have left on each node.
     nodes: Box<[NodeAccount]>,
-    /// Undecided rounds: one while it is acquired, none while it is just held.
+    /// The undecided rounds: usually one during an acquire or extension, and none otherwise.
     rounds: Vec<Round>,
     /// How many rounds were begun.
     begun: u32,
@@ -71,7 +71,7 @@ pub(crate) enum NextRequest {
 pub(crate) enum Conclusion {
     /// A quorum has granted. After a fenced acquire, a quorum also stores `token`.
     Held { valid_until: Instant, token: Option<u64> },
-    /// So many nodes lack the owner's key that no quorum is left.
+    /// Too many nodes lack the owner's key for a quorum to remain.
     Lost(LostReason),
     /// The round has changed nothing.
     Failed,
@@ -118,8 +118,8 @@ impl LockSession {
         self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeMask::default() })
     }
 
-    /// Lets the next extension restore the key on nodes that have granted nothing for a whole TTL. The validity
-    /// does not rest on them, so they are like nodes that never voted.
+    /// Lets the next extension restore the key on nodes whose last grant has expired. The current validity does not
+    /// depend on them, so they can be treated like nodes that never voted.
     pub(crate) fn lapse_grants(&mut self, now: Instant) {
         self.nodes.iter_mut().for_each(|node| node.lapse(self.valid_until, now));
     }
@@ -187,7 +187,8 @@ impl LockSession {
             self.record_key_effect(node, key_effect);
         }
 
-        // The round of a late reply is forgotten, so the latest validity of any round stands in for its own.
+        // A late reply's round may already be gone, so use the latest validity requested by any round as an upper
+        // bound.
         let has_key = vote == Vote::Granted || matches!(key_effect, Some(KeyEffect::Key(_)));
         if has_key && let Some(account) = self.nodes.get_mut(node) {
             account.record_grant(self.requested_until);
@@ -196,7 +197,7 @@ impl LockSession {
         self.on_vote(round, node, vote, counter.map(Validated::into_inner));
     }
 
-    /// Ends a request that could create a key, in the node's account.
+    /// Records in the node's account whether a finished request created a key.
     pub(crate) fn record_key_effect(&mut self, node: usize, effect: KeyEffect) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.record_reply(effect);
@@ -211,7 +212,7 @@ impl LockSession {
         reply: &Evidence,
     ) -> Result<Validated, Rejection> {
         let Some(round) = self.rounds.iter_mut().find(|open| open.id == round) else {
-            // A round that has ended counts no servers. The other checks still apply.
+            // The round has ended, so there is no need to detect duplicate servers. The other checks still apply.
             return validate_reply(node, reply, &mut Servers::default(), &self.protections);
         };
 
@@ -228,8 +229,7 @@ impl LockSession {
         }
     }
 
-    /// Records a node's counter after a raise.
-    /// A raise lifts the fencing counter of a node that has granted to the lock's token.
+    /// Records a node's counter after a raise. A raise brings a granting node's counter up to the lock's token.
     pub(crate) fn on_raise(&mut self, round: RoundId, node: usize, counter: Option<u64>) {
         if let Some(round) = self.round(round) {
             round.record_reply(node, counter);
@@ -248,7 +248,7 @@ impl LockSession {
             round.raise(now, &self.protections, &mut due);
         }
 
-        // Most steps send no release, and must not allocate for one.
+        // Avoid allocating in the common case where no release is due.
         if !self.is_closing() || !self.nodes.iter().any(|node| node.is_due(now)) {
             return due;
         }
@@ -272,7 +272,7 @@ impl LockSession {
 
     /// Takes the result of a round; `None` while it is open. The validity moves only here, and only if `may_hold`.
     pub(crate) fn conclude(&mut self, id: RoundId, may_hold: bool, now: Instant) -> Option<Conclusion> {
-        // A round that was cancelled or concluded before gives no validity.
+        // A round that was already cancelled or concluded cannot extend the validity.
         let Some(round) = self.rounds.iter().find(|round| round.id == id) else {
             return Some(Conclusion::Failed);
         };
@@ -301,16 +301,17 @@ impl LockSession {
             "a late quorum grants the lock"
         );
 
-        // A round can ask for less than is left. Nodes never shorten a key's time, so the longer validity stays.
+        // An extension may request less time than remains. Nodes never shorten a key's TTL, so keep the longer
+        // validity.
         self.valid_until = self.valid_until.max(valid_until);
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
 
-    /// Drops a round that no caller waits for. Its requests stay in the accounts.
+    /// Drops a round that nobody is waiting for. The node accounts keep tracking its requests.
     pub(crate) fn forget(&mut self, id: RoundId) {
         self.rounds.retain(|round| round.id != id);
 
-        // A held lock usually has no open round, and should keep no memory for one.
+        // Free the memory, because a held lock usually has no open round.
         self.rounds.shrink_to_fit();
         if !self.protections.adopt_stragglers() {
             self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);

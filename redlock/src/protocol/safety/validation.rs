@@ -12,7 +12,7 @@ use crate::id::{Incarnation, MemoryStatus};
 use crate::protections::Protections;
 use crate::protocol::{Quorum, Trust};
 
-/// The use of a reply.
+/// What a reply is used for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// A vote in a round, or the reply to a release.
@@ -23,16 +23,16 @@ pub(crate) enum Purpose {
     Record,
 }
 
-/// The verdict on the marker under which a node has replied. `verdict::Verdicts::of` gives it.
+/// Whether a node counts as a member, given the marker that it had when it replied. See `verdict::Verdicts::of`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Membership {
     /// The client has no verdict on this marker yet.
     Unjudged,
-    /// The server is no member of the client's node set, for this reason.
+    /// The server is not a member of the client's node set, for this reason.
     Excluded(ConfigMismatch),
     /// The node with this index shows that the client's list mixes two fleets.
     MixedList(usize),
-    /// The node keeps no marker, or the restart guard is off.
+    /// The node does not keep a marker, or the restart guard is off.
     Unguarded,
     /// The server belongs to the client's fleet and node set.
     Member {
@@ -43,10 +43,10 @@ pub(crate) enum Membership {
     },
 }
 
-/// The known facts about a reply and its node. No fact has a default.
+/// The known facts about a reply and its node. There are deliberately no defaults, so callers must supply every fact.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Evidence {
-    /// The incarnation that has replied, or its process if it keeps no marker.
+    /// Identifies the server that replied: its incarnation, or its process id if it does not keep a marker.
     pub(crate) server: Option<Incarnation>,
     pub(crate) facts: Facts,
 }
@@ -54,7 +54,7 @@ pub(crate) struct Evidence {
 /// The facts that each kind of reply needs.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Facts {
-    /// A reply that gives no validity: a refusal, a release, or a raise after a grant that has counted.
+    /// A reply that cannot extend the validity: a refusal, a release, or a raise that follows an accepted grant.
     NoValidity,
     /// A granted acquire or extension.
     Grant(GrantFacts),
@@ -68,7 +68,7 @@ pub(crate) enum Facts {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GrantFacts {
     pub(crate) membership: Membership,
-    /// Whether the process that has granted has passed the preflight checks.
+    /// Whether the granting process passed the preflight checks.
     pub(crate) is_checked: bool,
     pub(crate) is_extension: bool,
     /// The node's fencing counter, if the grant has one.
@@ -120,9 +120,9 @@ pub(crate) enum Rejection {
     Unchecked,
     /// The marker has no verdict yet.
     Unjudged,
-    /// The node with this index belongs to another fleet, and is no member of ours.
+    /// The node with this index belongs to another fleet, and is not a member of ours.
     MixedList(usize),
-    /// The client has followed another fleet. Locks of the old one may be valid for this long.
+    /// The client has switched to another fleet. Locks of the old one may be valid for this long.
     NewFleet(Duration),
     /// The counter is not above the tokens of the client's earlier fleet.
     LowToken,
@@ -131,7 +131,8 @@ pub(crate) enum Rejection {
 }
 
 impl Rejection {
-    /// Whether the keys in the reply to a query still count. The reply then only fails to rule out other keys.
+    /// Whether the keys in a rejected query reply still count. If so, the reply proves that those keys exist, but not
+    /// that others are absent.
     pub(crate) fn keeps_keys(self) -> bool {
         matches!(
             self,
@@ -166,7 +167,7 @@ impl Servers {
     }
 }
 
-/// A value from a reply that has passed [`validate_reply`]. Without a value, it is just the proof of that.
+/// A value from a reply that has passed [`validate_reply`]. `Validated<()>` is just the proof of validation.
 ///
 /// Rounds and queries count only this type, and no other module can construct it. Code that skips the validation
 /// therefore does not compile.
@@ -217,7 +218,7 @@ pub(crate) fn validate_reply(
         }
     }
 
-    // This check comes last. The keys in a reply that fails it still count, so its server must be counted too.
+    // This check must follow the duplicate check, because the keys in a reply still count if it fails here.
     if let Facts::Query(query) = &reply.facts {
         validate_absence(query, protections)?;
     }
@@ -237,7 +238,7 @@ fn validate_grant(grant: &GrantFacts, protections: &Protections) -> Result<(), R
     Ok(())
 }
 
-/// Applies the verdict on the marker under which the node has granted.
+/// Checks that the node was a member, according to the marker that it had when it granted.
 fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<(), Rejection> {
     match grant.membership {
         Membership::Excluded(mismatch) => Err(Rejection::Foreign(mismatch)),
@@ -250,13 +251,14 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
     }
 }
 
-/// Accepts a new lock only after the locks of the client's earlier fleet, and above their tokens.
+/// After a switch of fleets, accepts a new lock only once the old fleet's locks have expired, and only with a higher
+/// token.
 fn validate_after_earlier_fleet(
     grant: &GrantFacts,
     wait: Duration,
     token_floor: u64,
 ) -> Result<(), Rejection> {
-    // A lease that has survived the change of the fleet is one of those that new locks wait for.
+    // Only new locks must wait. A lease that survived the switch may still be extended.
     if grant.is_extension {
         return Ok(());
     }
@@ -273,7 +275,7 @@ fn validate_after_earlier_fleet(
 
 /// Rejects a clock that may have expired another holder's key early, or may break the order of fencing tokens.
 fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
-    // The order only selects the reported reason.
+    // The order of these checks only affects which reason is reported.
     if let Trust::Moved(moved) = grant.clock {
         return Err(Rejection::ClockMoved(moved.by));
     }
@@ -305,7 +307,8 @@ fn validate_sender(
         return Err(Rejection::MixedList(stray));
     }
 
-    // The server is read before the request and after the reply. If it has changed, either one may have replied.
+    // The server's identity is read before the request and after the reply. If it changed, we cannot tell which server
+    // replied.
     if let Some(before) = query.earlier_server
         && let Some(after) = server
         && before != after
@@ -358,10 +361,11 @@ pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bo
     }
 }
 
-/// The number of a client's nodes that must lack an owner to rule out that it holds a lock.
+/// How many nodes must lack an owner's key to prove that it does not hold the lock.
 ///
-/// If the node set can change, the holder may have the set before or after, with one node more or less. Its quorum
-/// then needs only half of an even number of our nodes. No marker rules that out: a node can miss a change.
+/// If the node set can change, the holder may be using the previous or the next set, with one node more or less. For
+/// example, a quorum of three out of five may include only two of our four nodes, so we need three witnesses instead of
+/// two. The markers cannot rule this out, because a node can miss a change.
 pub(crate) fn witnesses(quorum: Quorum, has_markers: bool, protections: &Protections) -> usize {
     let majority = quorum.nodes() / 2 + 1;
 

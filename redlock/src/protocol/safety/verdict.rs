@@ -1,7 +1,9 @@
-//! Judges the server behind each address, and lets a reply count only under the verdict on its own marker.
+//! Decides whether the server behind each address is a member. This *verdict* applies only to replies that carry the
+//! marker that was judged.
 //!
-//! A probe reads a server's marker and roster. [`Verdicts::judge`] then applies `membership` and `fleet` to all
-//! nodes. The path is the same at the start, for a late node and after a reconnect. A server has no vote before that.
+//! A probe reads a server's marker and roster. [`Verdicts::judge`] then applies `membership` and `fleet` to all nodes.
+//! The path is the same at the start, for a late node and after a reconnect. A server cannot vote until it has been
+//! judged.
 
 #[cfg(test)]
 mod tests;
@@ -12,19 +14,20 @@ use super::restart::{ConfigMismatch, NodeSets, ObservedNode, RestartGuard, misma
 use super::validation::Membership;
 use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
 
-/// The incarnation and the configuration in the marker under which a node has replied.
+/// The incarnation and configuration from the marker that a node had when it replied.
 pub(crate) type MarkerId = (Incarnation, NodeSetConfig);
 
 pub(crate) fn marker_id(status: MemoryStatus) -> Option<MarkerId> {
     status.marker().map(|marker| (marker.incarnation, marker.charter))
 }
 
-/// The parts of a marker that a verdict names.
+/// The parts of a marker that a verdict applies to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Subject {
     incarnation: Incarnation,
     fleet: u64,
-    /// A later set than the client's counts as its own. Each reply shows whether that is still open.
+    /// The node set number, capped at the client's own. Whether a later set is still open to the client is checked for
+    /// each reply.
     set: u64,
 }
 
@@ -34,7 +37,7 @@ enum Verdict {
     /// The server has no vote yet: it awaits a marker or a probe, or must join our fleet.
     #[default]
     Unjudged,
-    /// The node keeps no marker, so there is nothing to judge.
+    /// The node does not keep a marker, so there is nothing to judge.
     Unguarded,
     /// Replies under this marker count.
     Member(Subject),
@@ -47,7 +50,7 @@ enum Verdict {
 struct Record {
     address: String,
     roster: RosterCopy,
-    /// The marker that `roster` was read under.
+    /// The marker that the node had when `roster` was read.
     probed: Option<ProbedMarker>,
     history: ServerHistory,
     verdict: Verdict,
@@ -61,7 +64,7 @@ pub(crate) struct Probe {
     /// The known status of the node before the request, and after the reply.
     pub(crate) status: (MemoryStatus, MemoryStatus),
     pub(crate) roster: RosterCopy,
-    /// `None` if the server has another marker than the known one.
+    /// `None` if the server's marker differs from the one that the client knows.
     pub(crate) counter_bound: Option<u64>,
     pub(crate) sent: Instant,
     /// The node's own time at `sent`, in microseconds.
@@ -71,9 +74,9 @@ pub(crate) struct Probe {
 /// The actions that a judgement asks for.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Effects {
-    /// All leases end, also those that are being acquired.
+    /// All leases end, including those that are being acquired.
     pub(crate) ends_leases: bool,
-    /// A new server has got a vote. It lacks the keys of held locks.
+    /// A new server may now vote. It lacks the keys of held locks.
     pub(crate) has_new_voter: bool,
     /// A verdict has changed, so a marker may need a change.
     pub(crate) has_changed: bool,
@@ -83,12 +86,13 @@ pub(crate) struct Effects {
 #[derive(Debug)]
 pub(crate) struct Verdicts {
     guard: RestartGuard,
-    /// A client that only reads cannot quarantine a server that returns. It would exclude it for ever.
+    /// Whether to detect servers that return to an address. This is off for read-only clients, which cannot quarantine
+    /// such a server and would exclude it forever.
     keeps_history: bool,
     nodes: Vec<Record>,
     /// The fleet whose votes count. A fleet is the nodes that vote together.
     home: Home,
-    /// The fleet whose roster has decided the latest judgement.
+    /// The fleet whose roster was used for the latest judgement.
     judged_by: Option<u64>,
     /// The node that shows that the list is mixed.
     mixed: Option<usize>,
@@ -105,7 +109,7 @@ impl Verdicts {
         Self { guard, keeps_history, nodes, home: Home::default(), judged_by: None, mixed: None }
     }
 
-    /// The verdict on a reply under this marker. It needs no request.
+    /// Looks up the verdict for a reply with this marker, without contacting the node.
     pub(crate) fn of(&self, node: usize, marker_id: Option<MarkerId>, now: Instant) -> Membership {
         let protections = &self.guard.protections;
         let verdict = self.nodes[node].verdict;
@@ -147,7 +151,8 @@ impl Verdicts {
         status.marker().is_some() && self.probed(node, status).is_none()
     }
 
-    /// Records a probe. Its roster belongs to the known marker only if that has not changed meanwhile.
+    /// Records a probe. The roster is attributed to the known marker only if the marker did not change during the
+    /// probe.
     pub(crate) fn record_probe(&mut self, node: usize, probe: Probe) {
         let (before, after) = probe.status;
 
@@ -165,7 +170,7 @@ impl Verdicts {
             self.nodes[node].probed =
                 Some(ProbedMarker { marker, counter_bound, at: probe.sent, time: probe.time });
         } else {
-            // This probe confirms nothing. An earlier one stays if it has shown the present marker.
+            // This probe did not confirm the marker. Keep the previous probe if it saw the current one.
             self.nodes[node].probed = self.probed(node, after);
         }
 
@@ -181,7 +186,7 @@ impl Verdicts {
         let judgement = self.judgement(seen);
         self.judged_by = Some(judgement.agreed.ours.fleet);
 
-        // The home comes first, because only its servers are members.
+        // Update the client's current fleet first, because the verdicts below depend on it.
         let candidate = self.candidate(seen, &judgement);
         let leases = self.home.follow(candidate, &self.guard, now);
 
@@ -233,7 +238,8 @@ impl Verdicts {
         Members::of(self.nodes.iter().map(|node| node.address.as_str()))
     }
 
-    /// The verdict on a reachable node. A member has no `exclusion`, was probed, and is in the home fleet.
+    /// The verdict on a reachable node. To be a member, it must have been probed, belong to the client's current fleet,
+    /// and not be excluded.
     fn verdict(&self, node: usize, status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Verdict {
         let subject = self.subject(marker_id(status));
         if let Some(mismatch) = exclusion {
@@ -257,7 +263,7 @@ impl Verdicts {
             return Verdict::Unjudged;
         }
 
-        // The same list in another fleet shows that it has founded both. Clients end that by a quarantine.
+        // The other fleet has our list, so both were created from it. Clients resolve this by quarantining the node.
         let has_our_list = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
         if has_our_list {
             return Verdict::Excluded(Some(subject), ConfigMismatch::DividedFleet);
@@ -266,7 +272,7 @@ impl Verdicts {
         Verdict::Excluded(Some(subject), ConfigMismatch::OtherFleet { theirs: subject.fleet, ours: home })
     }
 
-    /// Collects the evidence about the fleet of this judgement, by which [`Home::follow`] decides.
+    /// Collects what [`Home::follow`] needs to know about the fleet that this judgement chose.
     fn candidate(&self, seen: &[ObservedNode], judgement: &Judgement) -> Candidate {
         let fleet = judgement.agreed.ours.fleet;
 
@@ -279,12 +285,12 @@ impl Verdicts {
             }
             markers[node] = Some(marker);
 
-            // The present marker replaces the probed one, because the node may have been admitted since.
+            // The current marker replaces the probed one, because the node may have been admitted since.
             nodes[node] = self.probed(node, member.status).map(|probed| ProbedMarker { marker, ..probed });
         }
 
-        // Nodes that keep no markers count towards the quorum of every fleet.
-        // They name no fleet, so at least one marker is still needed.
+        // Nodes that do not keep markers count towards every fleet's quorum. At least one marker is still needed to
+        // identify the fleet.
         let unguarded = seen.iter().filter(|node| node.status == MemoryStatus::Unguarded).count();
         let needed = self.guard.quorum.size().saturating_sub(unguarded).max(1);
 
@@ -292,7 +298,7 @@ impl Verdicts {
         Candidate { fleet, nodes, markers, needed, roster, list: self.members() }
     }
 
-    /// The decisions of `membership`. Changes no verdict.
+    /// Runs the rules of `membership` without changing any verdict.
     pub(crate) fn judgement(&self, seen: &[ObservedNode]) -> Judgement {
         membership::judge(
             self.guard.wanted,
@@ -302,7 +308,7 @@ impl Verdicts {
         )
     }
 
-    /// Combines the present state of each node with the record of its address, as input for `membership`.
+    /// Combines the current state of each node with the record of its address, as input for `membership`.
     pub(crate) fn list(&self, seen: &[ObservedNode]) -> Vec<Entry<'_>> {
         let entries = self.nodes.iter().zip(seen).enumerate().map(|(node, (record, &seen))| Entry {
             address: &record.address,
@@ -315,7 +321,7 @@ impl Verdicts {
         entries.collect()
     }
 
-    /// Forgets the home, because this client has run `init` itself. Its caller states that nobody holds a lock.
+    /// Forgets the previous fleet after this client has run `init`, whose caller guarantees that nobody holds a lock.
     pub(crate) fn forget_home(&mut self) {
         self.home = Home::default();
     }
@@ -342,7 +348,7 @@ impl Verdicts {
             ConfigMismatch::LaterNodeSet { theirs, .. } => {
                 self.find_set(theirs, [fleet_of_node, self.judged_by])
             }
-            // A list without any member has no fleet. Only the node's own roster knows the set then.
+            // If none of the listed nodes is a member, only the node's own roster may describe the set.
             ConfigMismatch::EarlierNodeSet { ours, .. } | ConfigMismatch::NotInRoster { ours } => {
                 self.find_set(ours, [self.judged_by, fleet_of_node])
             }
@@ -372,7 +378,7 @@ impl Verdicts {
         if matches!(self.nodes[node].verdict, Verdict::Member(_)) { self.home.token_floor } else { 0 }
     }
 
-    /// The node's latest probe, if it has shown this marker.
+    /// The node's latest probe, if it saw this marker.
     fn probed(&self, node: usize, status: MemoryStatus) -> Option<ProbedMarker> {
         let probed = self.nodes[node].probed?;
         if !self.has_same_subject(MemoryStatus::Marked(probed.marker), status) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::id::Instant;
 
-/// A reconnect gets this time for its pause, and [`RECONNECT_ROUND_TRIPS`] on top.
+/// The time allowed for the backoff before a reconnect. [`RECONNECT_ROUND_TRIPS`] are added to it.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// The round trips of TCP, TLS, the handshake of a store, and the repeated request.
 const RECONNECT_ROUND_TRIPS: u32 = 6;
@@ -13,7 +13,7 @@ const RECONNECT_ROUND_TRIPS: u32 = 6;
 enum Presence {
     /// The time of the node's latest reply.
     RepliedAt(Instant),
-    /// No request that was sent from `since` on got a reply. The time to reconnect counts from `awaited_from`.
+    /// All requests sent from `since` onwards went unanswered. The time to reconnect counts from `awaited_from`.
     Absent { since: Instant, awaited_from: Instant },
 }
 
@@ -39,7 +39,7 @@ impl Absences {
         self.0[node] = Presence::RepliedAt(now);
         let Presence::Absent { since: failed_at, .. } = before else { return };
 
-        // Nodes that have failed together with this one get new time, because their common cause has just ended.
+        // Nodes that failed at the same time probably had the same cause, so give them another chance to reconnect.
         for other in &mut self.0 {
             if let Presence::Absent { since, awaited_from } = other
                 && failed_at.saturating_since(*since) < RECONNECT_PAUSE

@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Attempts {
     Single,
-    /// The first attempt, and so many more.
+    /// The first attempt, plus up to `retries` more.
     Limited {
         retries: NonZeroU32,
     },
@@ -14,7 +14,7 @@ pub(crate) enum Attempts {
 }
 
 impl Attempts {
-    /// Converts a limit of retries. `None` is no limit.
+    /// Converts a retry limit. `None` means unlimited.
     pub(crate) fn with_retries(max_retries: Option<u32>) -> Self {
         let Some(retries) = max_retries else { return Self::Unlimited };
 
@@ -44,11 +44,11 @@ impl Attempts {
 pub(crate) enum CallerKind {
     /// Waits for a lock or a permit, behind the earlier writers of its client.
     Writer,
-    /// Waits for a shared lock, beside the other readers of its client.
+    /// Waits for a shared lock, concurrently with the other readers of its client.
     Reader,
-    /// Needs its own entry on the nodes, even while its client holds the lock.
+    /// Has a priority, so it needs its own entry in the wait queue, even while its client holds the lock.
     Prioritized,
-    /// Has a limit of retries. Behind other callers it would make no attempts, and could wait for ever.
+    /// Has a retry limit. It bypasses the local queue, where it would not use up its attempts and could wait forever.
     Retrier,
     /// Makes a single attempt.
     Try,

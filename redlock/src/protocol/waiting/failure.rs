@@ -1,8 +1,8 @@
 //! Classifies a failed round of acquire: a holder, earlier waiters, a split vote, or too few nodes.
 //!
-//! A failed round in which no owner has a quorum is a *split vote*. `try_acquire` and the last attempt of
-//! `retries(n)` repeat such a round several times, so that one of the rivals wins. They report "busy" earlier on
-//! evidence of a holder.
+//! A failed round in which no owner has a quorum is a *split vote*. `try_acquire` and the last attempt of `retries(n)`
+//! repeat such a round several times, so that one of the contenders wins. They stop and report "busy" as soon as they
+//! find evidence of a holder.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub(crate) enum RoundFailure {
     },
     /// No owner was seen on a quorum. Contenders have split the votes, or a holder is only partly visible.
     Split,
-    /// Earlier waiters are in the wait queue on so many nodes that no quorum is left.
+    /// Too many nodes have earlier waiters in their queues for this caller to reach a quorum.
     Queued,
     /// Too few nodes can grant.
     Unreachable,
@@ -74,7 +74,7 @@ fn refusals<O: Copy>(votes: &[AcquireVote<O>]) -> impl Iterator<Item = (Option<O
 fn nodes_held_by<O: Copy + Eq>(candidate: Option<O>, votes: &[AcquireVote<O>]) -> usize {
     let named = refusals(votes).filter(|&(owner, _)| owner.is_some() && owner == candidate).count();
 
-    // Unnamed owners count as the holder, unless a grant shows that the name was free somewhere.
+    // Attribute keys with an unknown owner to the candidate, unless a grant shows that the lock was free on some node.
     if votes.contains(&AcquireVote::Granted) {
         return named;
     }

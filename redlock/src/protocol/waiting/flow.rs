@@ -4,7 +4,7 @@
 //! skips the requests that expire in its outbox, and a later renewal restores the lock there. A skipped request is
 //! a missing vote, so nothing here can grant a lock.
 //!
-//! A round that fails because of skipped requests counts as no attempt.
+//! A round that fails because of skipped requests does not count as an attempt.
 //!
 //! **Limit:** within one node timeout, a node must reply to the first window of each busy client. That is 32 requests
 //! for a near node, and up to 200 for one that is 80 ms away. A process that saturates the nodes delays all others by
@@ -27,37 +27,38 @@ use crate::protocol::Quorum;
 use outbox::Outbox;
 pub(crate) use outbox::{Departures, Envelope, RequestKind, Sent};
 
-/// A node whose vote did not count adds no capacity for this long.
+/// How long a node's capacity is ignored after one of its votes was rejected.
 const ABSTENTION_TIME: Duration = Duration::from_secs(1);
-/// A node cannot keep up if it still skips requests after this time. Before, its window may just be growing.
+/// A node counts as too slow once it has been skipping requests for this long. Until then, its window may still be
+/// growing.
 const MIN_LAG_TIME: Duration = Duration::from_secs(1);
 /// A lag is over after this time without a skipped request.
 const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 /// The shortest time between two early renewals of all locks.
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
-/// The number of waiting callers from which one without time for a round is shed.
+/// Callers that lack the time for a round are shed only if at least this many are waiting.
 pub(crate) const MIN_WAITERS_TO_SHED: usize = 8;
-/// The wake-ups for which a call on a busy runtime must have time. Each shed head of a queue wastes one, so the reserve
-/// lasts for several turns.
+/// How many task wake-up delays a call must have time for on a busy runtime. Shedding the head of a queue costs one
+/// such delay, so the reserve covers several in a row.
 const WAKEUPS_IN_RESERVE: u32 = 16;
 
-/// The end of a request that was sent.
+/// How a sent request ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestEnd {
     /// The node has replied.
     Replied,
     /// No reply has come in time.
     TimedOut,
-    /// The request has ended with another error than a timeout.
+    /// The request failed with an error other than a timeout.
     Failed,
 }
 
-/// The state of a node, by its latest request.
+/// The state of the connection to a node, based on its latest request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
     /// The node replies, or has not failed yet.
     Replying,
-    /// Requests fail at once, so the outbox is empty and says nothing.
+    /// Requests fail immediately, so an empty outbox does not mean that the node has capacity.
     Failing,
     /// A request has timed out, and no other one got a reply meanwhile.
     Silent,
@@ -84,7 +85,8 @@ impl Budget {
         let for_rounds = per_lock.saturating_mul(self.locks.saturating_add(1));
         let needed = for_rounds.saturating_add(lag.saturating_mul(WAKEUPS_IN_RESERVE));
 
-        // However slow the nodes are, a call is in time during the first half of one lock's share of its limit.
+        // Cap the estimate, so that slow nodes cannot make a call late from the start. For example, a call for two
+        // locks within 1 s is never late in its first 250 ms.
         let wait_limit = self.deadline.saturating_since(self.started);
         let max_needed = wait_limit - wait_limit / 2 / self.locks.max(1);
 
@@ -105,11 +107,11 @@ struct NodeFlow<T> {
     outbox: Outbox<T>,
     link: Link,
     replied_at: Instant,
-    /// The time at which the first request was sent that has timed out since then.
+    /// The send time of the first request that timed out after the latest reply.
     unanswered_at: Option<Instant>,
     /// The end of the latest gap: a period in which the node owed a reply, and sent none for unusually long.
     gap_ended_at: Instant,
-    /// That gap, unless another one came just before it.
+    /// The latest gap, if it was an isolated one. Empty if it closely followed another gap.
     stall: Range<Instant>,
     abstains_until: Instant,
     lag: Option<Lag>,
@@ -137,12 +139,12 @@ impl<T> Flow<T> {
         }
     }
 
-    /// Counts a request as sent, unless it must wait. [`push`](Self::push) it then.
+    /// Counts a request as sent if it can go out now. On `None`, the caller must [`push`](Self::push) it.
     pub(crate) fn try_send(&mut self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         self.nodes[node].outbox.try_send(envelope, now)
     }
 
-    /// Stores a request. Returns the requests that are dropped instead.
+    /// Queues a request. If it is a release whose acquire is still unsent, both are returned as dropped.
     pub(crate) fn push(
         &mut self,
         node: usize,
@@ -153,7 +155,7 @@ impl<T> Flow<T> {
         self.nodes[node].outbox.push(name, envelope, request)
     }
 
-    /// Takes the requests that have expired, and those that have capacity now.
+    /// Removes and returns the requests that have expired or can be sent now.
     pub(crate) fn advance(&mut self, node: usize, now: Instant) -> Departures<T> {
         let outbox = &mut self.nodes[node].outbox;
 
@@ -168,9 +170,10 @@ impl<T> Flow<T> {
         self.nodes.iter().filter_map(|node| node.outbox.next_expiry()).min()
     }
 
-    /// Frees the capacity of a request. Returns the releases of a silent node, whose callers would wait for a TTL.
+    /// Frees the capacity of a request. If the node has gone silent, returns its unsent releases as dropped, so that
+    /// their callers do not wait for a whole TTL.
     pub(crate) fn on_end(&mut self, node: usize, sent: Sent, end: RequestEnd, now: Instant) -> Departures<T> {
-        // The window measures a load that includes this request.
+        // Read the count first, because the load that the window measures includes this request.
         let flow = &mut self.nodes[node];
         let in_flight = flow.outbox.in_flight();
         flow.outbox.on_end(&sent);
@@ -195,7 +198,7 @@ impl<T> Flow<T> {
         dropped
     }
 
-    /// Records the reply to a probe. A node without a clock shows no round trip.
+    /// Records the reply to a probe. `round_trip` is `None` for a node that does not report its clock.
     pub(crate) fn on_probe(&mut self, node: usize, round_trip: Option<Duration>, now: Instant) {
         self.absences.on_reply(node, now);
         if let Some(round_trip) = round_trip {
@@ -207,7 +210,8 @@ impl<T> Flow<T> {
         self.absences.on_failure(node, sent);
     }
 
-    /// The time from which all these nodes count as dead. `None` if one of them replies, or no quorum does.
+    /// The time from which all these nodes count as dead. `None` if one of them is replying, or if fewer than a quorum
+    /// of all nodes are.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
         if self.has_outage() {
             return None;
@@ -228,7 +232,8 @@ impl<T> Flow<T> {
         self.nodes[node].abstains_until = now.saturating_add(ABSTENTION_TIME);
     }
 
-    /// Records a skipped request. Returns `true` once for each lag, when it shows that the node cannot keep up.
+    /// Records a skipped request. Returns `true` when it becomes clear that the node cannot keep up, once for each
+    /// period of lag.
     pub(crate) fn on_skip(&mut self, node: usize, now: Instant) -> bool {
         let lag = self.nodes[node].lag.get_or_insert(Lag { first: now, latest: now, is_reported: false });
         let since_last_skip = now.saturating_since(lag.latest);
@@ -250,7 +255,8 @@ impl<T> Flow<T> {
         true
     }
 
-    /// Whether all locks are to be renewed now, because this node has failed and another one has skipped some.
+    /// Whether to renew all locks now, because this node has failed and another one skipped requests and may lack their
+    /// keys.
     pub(crate) fn must_restore(&mut self, failed: usize, now: Instant) -> bool {
         if self.nodes[failed].is_replying() || now.saturating_since(self.restored_at) < RESTORE_PAUSE {
             return false;
@@ -304,7 +310,7 @@ impl<T> Flow<T> {
             return capacity;
         }
 
-        // Without a quorum of voters, calls must still start in order to get their errors.
+        // Without a quorum of voters, still let calls start, so that they fail with a useful error.
         self.of_quorum(|_| true, |outbox| self.limited_capacity(outbox)).unwrap_or(0)
     }
 
@@ -313,7 +319,8 @@ impl<T> Flow<T> {
         outbox.capacity_for_calls().min(self.max_calls.saturating_sub(outbox.open_calls()))
     }
 
-    /// The number of renewals that may start now. In an outage all do, so that every holder learns of it.
+    /// The number of renewals that may start now. There is no limit during an outage, so that every holder finds out
+    /// about it.
     pub(crate) fn capacity_for_renewals(&self, now: Instant) -> usize {
         let of_voters =
             self.of_quorum(|node| node.is_replying() && !node.abstains(now), Outbox::capacity_for_renewals);
@@ -321,13 +328,14 @@ impl<T> Flow<T> {
             return capacity;
         }
 
-        // A node that abstains because of a quarantine still renews.
+        // Fall back on all nodes that reply, because quarantined nodes still accept renewals.
         self.of_quorum(NodeFlow::is_replying, Outbox::capacity_for_renewals).unwrap_or(usize::MAX)
     }
 
     /// Whether a call has too little time left for its rounds.
     ///
-    /// The first of a long line is always close to its deadline. If each sent its round, none would get a reply in time.
+    /// The head of a long queue is always close to its deadline. If every head sent its round anyway, none would get a
+    /// reply in time.
     pub(crate) fn is_too_late(&self, budget: Budget, now: Instant) -> bool {
         budget.is_too_late(self.typical_round(), Duration::ZERO, now)
     }
@@ -385,7 +393,7 @@ impl<T> NodeFlow<T> {
     fn on_reply(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
         let silent_since = self.unanswered_at.unwrap_or(sent.at).max(self.replied_at);
         if self.outbox.window.is_gap(now.nanos_since(silent_since)) {
-            // Gaps that repeat come from the requests of other processes.
+            // Repeated gaps indicate load from other processes rather than a stall.
             let is_first_gap = silent_since.nanos_since(self.gap_ended_at) > sent.node_timeout;
             self.stall = if is_first_gap { silent_since..now } else { Range::default() };
             self.gap_ended_at = now;
@@ -404,7 +412,7 @@ impl<T> NodeFlow<T> {
         self.unanswered_at.get_or_insert(sent.at);
         self.outbox.window.on_timeout(sent, in_flight, now);
 
-        // A wait limit may have left the node no time.
+        // A short wait limit may have ended the request before the node had a fair chance to reply.
         let had_time = now.nanos_since(sent.at) >= sent.node_timeout / 2;
         let has_replied_meanwhile = self.replied_at > sent.at;
         if !had_time || has_replied_meanwhile {

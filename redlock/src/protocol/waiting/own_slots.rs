@@ -1,14 +1,15 @@
-//! Remembers the slots of a contended semaphore that a client has had.
+//! Remembers which slots of a contended semaphore this client has held before.
 //!
-//! A wrong guess costs an inspection of all slots, and a queue forms meanwhile. Clients that return to their own slots
-//! seldom meet. But a queue refuses every ticket, so its waiters would keep it alive. A [spare](super::spare) slot
-//! therefore stays spare for a moment, in which the queue can drain.
+//! Asking for a taken slot costs an inspection of all slots, during which a queue forms. Clients rarely collide if each
+//! returns to its previous slot. However, once a queue exists, every new ticket has to join it, so it would never
+//! empty. A client may therefore briefly reuse a [spare](super::spare) slot without a ticket, which lets the queue
+//! drain.
 
 use std::time::Duration;
 
 use crate::id::Instant;
 
-/// Handoffs keep a permit from other processes just as long.
+/// How long a spare slot may be reused without a ticket. It matches the time limit for handoffs.
 pub(crate) const SPARE_TIME: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -48,7 +48,8 @@ impl NodeMonitor<'_> {
         let are_lost = self.health.guard.after_own_clock_move(&mut self.health.state().clocks, now);
         // This is false only in tests that switch the safeguard off.
         if are_lost {
-            // Acquisitions are voided first, so that none becomes a lease after the leases have ended.
+            // Void pending acquisitions first, so that none of them succeeds just after we have ended the existing
+            // leases.
             self.health.void_acquisitions(&mut self.health.state(), LostReason::ClockMoved);
             self.driver.lose_leases(LostReason::ClockMoved);
         }
@@ -86,8 +87,8 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// Forgets clock changes that could not be explained, once everything that was held at that time has
-    /// ended. Counters must still begin above the time that the nodes had before.
+    /// Forgets unexplained clock jumps once all locks held at the time have expired. If a clock was set back, the
+    /// node's floor is still raised above its earlier time.
     async fn forget_past_moves(
         &self,
         moved: &[(usize, Moved)],
@@ -95,14 +96,14 @@ impl NodeMonitor<'_> {
         timeout: Duration,
         now: Instant,
     ) {
-        // A clock that was set forward needs no quarantine any more, because the locks that it shortened have ended.
+        // A clock that was set forward no longer needs a quarantine, because the locks that it shortened have ended.
         let set_back = moved.iter().copied().filter(|(_, moved)| moved.by < 0);
         let requests = self.marks_for(set_back, seen, now);
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
         }
 
-        // `forget` ignores a clock's agreement with the others for one quarantine. That time has passed already.
+        // `forget` distrusts the clock for the length of a quarantine. That time has already passed, so backdate it.
         let quarantine_ago = now.saturating_sub(self.health.guard.quarantine);
         let mut state = self.health.state();
         for &(node, _) in moved {

@@ -20,7 +20,7 @@ const MAX_PASSES: u32 = 50;
 const PAUSE: Duration = Duration::from_millis(4);
 
 impl NodeMonitor<'_> {
-    /// Whether `init` would change a marker, by what is known without a request.
+    /// Whether `init` would change a marker, judging by the cached state.
     pub(crate) fn needs_init(&self) -> bool {
         let statuses = self.driver.statuses();
         let mut guarded = statuses.iter().filter(|&&status| status != MemoryStatus::Unguarded);
@@ -31,7 +31,8 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// This client's configuration, in the fleet of most nodes that are admitted with it.
+    /// This client's configuration, with the fleet id that is most common among admitted nodes that have the same
+    /// settings.
     fn existing_fleet(&self, statuses: &[MemoryStatus]) -> Option<NodeSetConfig> {
         let wanted = self.health.guard.wanted;
         let admitted = statuses.iter().filter_map(|status| status.admitted());
@@ -44,14 +45,15 @@ impl NodeMonitor<'_> {
     pub(crate) fn init(&self) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let env = &self.driver.env;
-            // The errors to return if no pass is left.
+            // The errors to return if we run out of passes.
             let mut unfinished = Vec::new();
 
             for pass in 1..=MAX_PASSES {
                 match self.init_pass().await {
                     // A pass without a write shows that all nodes are admitted.
                     Ok(marked) if marked.is_empty() => {
-                        // The home is the fleet that this client has used so far. Nobody holds a lock there any more.
+                        // The operator guarantees that nobody holds a lock, so there is no need to wait for the
+                        // previous fleet.
                         self.health.state().verdicts.forget_home();
                         let has_changed_markers = pass > 1;
                         return self.start_roster(has_changed_markers).await;
@@ -72,7 +74,8 @@ impl NodeMonitor<'_> {
         })
     }
 
-    /// Makes this client's list the only one of the fleet, if it has new members or a change of the node set is left.
+    /// Resets the roster to this client's list, if the list has new members or the roster has leftovers from a node set
+    /// change.
     async fn start_roster(&self, has_changed_markers: bool) -> Result<(), Vec<NodeError>> {
         let nodes = self.driver.nodes();
         let Some(marker) = nodes.iter().find_map(|node| node.standing().marker()) else { return Ok(()) };
@@ -86,7 +89,8 @@ impl NodeMonitor<'_> {
         let known = Roster::merged(fleet, &copies);
 
         let has_later_set = known.latest() > Some(number);
-        // `plan` is a node set that is not open yet. `outside` would keep its server from voting in this set.
+        // An unfinished change can leave a `plan` for a set that was never opened, or an `outside` mark that keeps a
+        // server from voting.
         let has_trace_of_change =
             copies.iter().any(|copy| copy.plan.is_some() || copy.outside == Some(number));
         let is_list_known = known.set(number).is_some_and(|members| members.covers(&list));
@@ -137,7 +141,7 @@ impl NodeMonitor<'_> {
         if errors.is_empty() { Ok(marked) } else { Err(errors) }
     }
 
-    /// The requests that admit these nodes to the existing fleet, or that found one.
+    /// The requests that admit these nodes to the existing fleet, or create a fleet if there is none.
     fn init_requests(&self, nodes: impl Iterator<Item = usize>, floor: u64) -> Vec<(usize, MarkRequest)> {
         let statuses = self.driver.statuses();
         let mut guarded = nodes.filter(|&node| statuses[node] != MemoryStatus::Unguarded);
@@ -155,7 +159,7 @@ impl NodeMonitor<'_> {
                 continue;
             }
 
-            // A node leaves another fleet only for a request that names its incarnation.
+            // To move a node out of another fleet, the request must name its current incarnation.
             let incarnation = statuses[node].incarnation().unwrap_or_else(|| new_incarnation(self.driver));
             requests.push((node, MarkRequest::new(config, Mark::Init { incarnation, floor })));
         }

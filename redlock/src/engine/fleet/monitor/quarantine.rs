@@ -27,15 +27,17 @@ impl NodeMonitor<'_> {
         let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
         self.detect_replaced_set(&judgement.steps);
 
-        // While locks of an earlier fleet may be valid, the roster is written only for a new marker. Our addresses in it
-        // would make other clients assume that the new fleet was founded in place.
+        // While locks of an earlier fleet may be valid, the roster is written only for a new marker. Otherwise other
+        // clients would find our addresses in it, assume that the new fleet was created at those addresses, and skip
+        // the wait.
         let awaits_old_fleet = self.health.state().verdicts.is_waiting(now);
         let has_new_marker = requests.iter().any(|(_, request)| !matches!(request.mark, Mark::Raise { .. }));
         let may_spread = !awaits_old_fleet || has_new_marker;
         if may_spread && let Some(roster) = roster {
             self.spread(&roster, &judgement, &mut requests, timeout).await;
 
-            // A request replaces the marker that is known when it is sent. Another client may have changed that.
+            // Drop the requests for nodes whose marker changed in the meantime, because they would overwrite the new
+            // marker.
             requests.retain(|&(node, _)| self.current_status(node) == seen[node].status);
         }
 
@@ -55,7 +57,7 @@ impl NodeMonitor<'_> {
         quarantine_over: &[bool],
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
-        // The first new marker may get a special incarnation, which shows other clients that the nodes were unused.
+        // If the nodes are unused, the first new marker gets a special incarnation that tells other clients so.
         let mut founding = self.health.usage.take_founding_incarnation(self.health.guard.wanted.fleet);
         let mut requests = Vec::new();
 
@@ -92,7 +94,8 @@ impl NodeMonitor<'_> {
         RestartGuard::raise_floor(status, floor)
     }
 
-    /// Records that this client's node set is replaced, once so many nodes have a later one that no quorum is left.
+    /// Records that this client's node set has been replaced, once too many nodes have a later set for it to reach a
+    /// quorum.
     fn detect_replaced_set(&self, steps: &[Step]) {
         let mut later_sets = Vec::new();
         for &step in steps {
@@ -111,8 +114,8 @@ impl NodeMonitor<'_> {
         self.health.guard.effective(self.driver.nodes()[node].standing())
     }
 
-    /// The state of a node's clock. `was_due` says that its quarantine was over before the probes.
-    /// Such a clock is judged by its latest reading.
+    /// The state of a node's clock. `was_due` says that its quarantine was over before the probes. In that case the
+    /// latest clock reading is checked first.
     fn timing(&self, node: usize, was_due: bool, now: Instant) -> NodeTiming {
         let reading = self.driver.nodes()[node].clock();
         let is_watched = self.health.is_watched(node);

@@ -12,10 +12,11 @@ use crate::protocol::safety::membership::Judgement;
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
-    /// Writes the roster before each marker, and to every member that lacks some of it. Drops the requests for
-    /// nodes that did not reply.
+    /// Writes the roster to each node whose marker is about to change, and to each member with an incomplete copy.
+    /// Drops the requests for nodes that did not reply.
     ///
-    /// A client that finds no roster does not check its list of nodes. So a marker alone would let a wrong list pass.
+    /// The roster must be written first: a client that found a marker without a roster would not check its list of
+    /// nodes.
     pub(super) async fn spread(
         &self,
         known: &Roster,
@@ -30,14 +31,16 @@ impl NodeMonitor<'_> {
         for (node, error) in self.write_rosters(nodes, timeout, |stored| known.added_to(stored)).await {
             events::marker_not_changed(&error);
 
-            // A node that refuses writes keeps its request, because it must report that refusal for its marker.
+            // Still send the marker request to a node that refuses writes, so that the refusal is reported for the
+            // marker too.
             if error.kind.is_transient() && error.kind != NodeErrorKind::ReadOnly {
                 requests.retain(|&(marked, _)| marked != node);
             }
         }
     }
 
-    /// Whether a node gets the roster now: its marker is about to change, or it is a reachable member that lacks a part.
+    /// Whether a node gets the roster now: its marker is about to change, or it is a reachable member with an
+    /// incomplete copy.
     fn needs_roster(
         &self,
         node: usize,

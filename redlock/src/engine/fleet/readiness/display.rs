@@ -38,7 +38,7 @@ struct Group<'a> {
     nodes: Vec<&'a str>,
 }
 
-/// Whether the only group is a quarantine whose text shows this wait already.
+/// Whether the message already mentions this wait, because its only obstacle is a quarantine at least that long.
 fn is_stated(wait: Duration, groups: &[Group<'_>]) -> bool {
     let [group] = groups else { return false };
     let ObstacleKind::Quarantined { left, .. } = *group.text.kind else { return false };
@@ -70,7 +70,7 @@ impl ObstacleKind {
 }
 
 impl Readiness {
-    /// Writes the whole text for nodes that can grant.
+    /// Writes the message for the case that a quorum can grant.
     fn write_ready(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = self.quorum.nodes();
         if nodes == 1 {
@@ -82,7 +82,7 @@ impl Readiness {
         write!(f, "{} of {nodes} nodes can grant, and {size} {verb} needed", self.granting())
     }
 
-    /// Writes the numbers that precede the obstacles. A single node needs none.
+    /// Writes the node counts that precede the list of obstacles. They are omitted for a single node.
     fn write_shortfall(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = self.quorum.nodes();
         let size = self.quorum.size();
@@ -159,7 +159,7 @@ impl Readiness {
         }
         f.write_str(", or finish the change of the node set (`redlock nodes status`)")?;
 
-        // Only now has every lock ended that the nodes have forgotten.
+        // Suggest `init` only after the quarantines, when all forgotten locks have expired.
         if self.granting() == 0 && self.obstacles.iter().all(Obstacle::is_quarantine_over) {
             f.write_str("; if every node has lost its data, stop all clients and then run `redlock init` (in Rust: `.init()`, once)")?;
         }
@@ -266,7 +266,7 @@ impl fmt::Display for List<'_> {
     }
 }
 
-/// A remaining time in whole seconds, rounded up, so that it has passed by then.
+/// A remaining time in whole seconds, rounded up so that the wait is never understated.
 struct WholeSeconds(Duration);
 
 impl WholeSeconds {

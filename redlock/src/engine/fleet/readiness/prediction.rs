@@ -16,7 +16,8 @@ use crate::protocol::safety::restart::{self, NodeSets, ObservedNode, Step};
 pub(crate) enum Usage {
     /// No evidence either way, for example if a client that was already running has begun all quarantines.
     Unknown,
-    /// This client or their founder has found them empty, and this client has seen no use since.
+    /// The nodes were empty when this client, or the one that created the fleet, first saw them. This client has not
+    /// seen them used since.
     New,
     /// Clients may hold locks that the nodes have forgotten.
     Used,
@@ -38,7 +39,7 @@ pub(crate) struct NodeSnapshot {
     pub(crate) status: MemoryStatus,
     /// The node's own time in microseconds.
     pub(crate) clock: Option<u64>,
-    /// A quarantine ends only by a clock that is trusted.
+    /// Whether its clock is trusted, which is required for its quarantine to end.
     pub(crate) is_clock_trusted: bool,
 }
 
@@ -56,7 +57,7 @@ impl NodeSnapshot {
             return ObservedNode { status: self.status, counter_bound: Some(0) };
         }
 
-        // Its settings can keep this client from admitting any node.
+        // Keep a node with conflicting settings visible, because it can stop this client from admitting other nodes.
         if failure == Some(NodeErrorKind::Foreign) && self.has_other_settings(wanted) {
             return ObservedNode { status: self.status, counter_bound: None };
         }
@@ -90,7 +91,8 @@ impl FleetSnapshot {
         }
 
         for at in self.deadlines() {
-            // One node at a time is the worst case: each admission can make the next one wait for silent nodes.
+            // Admit one node at a time, which is the worst case: each admission can make the next node wait for silent
+            // ones.
             while let Some((node, marker)) = self.next_admission(quorum, &seen, at) {
                 seen[node].status = MemoryStatus::Marked(marker);
                 waits[node].get_or_insert(at);

@@ -54,12 +54,12 @@ pub(crate) async fn held_locks(
     nodes: &[Arc<dyn Node>],
     node_timeout: Duration,
 ) -> Vec<Result<Vec<LockName>, NodeError>> {
-    // The list and the inspections follow each other.
+    // Allow one timeout for listing the names, and one for inspecting them.
     let timeout = node_timeout.saturating_mul(2).max(MIN_TIMEOUT);
     join_all(nodes.iter().map(|node| held_on(env, node, timeout))).await
 }
 
-/// As [`find_held`], within a timeout.
+/// Like [`find_held`], within a timeout.
 async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Result<Vec<LockName>, NodeError> {
     let held = Box::pin(find_held(env, node));
     let timer = env.sleep_until(env.now().saturating_add(timeout));
@@ -93,7 +93,7 @@ async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>,
         match reply {
             Ok(found) if found.held => held.push(name),
             Ok(_) => {}
-            // The key is no lock.
+            // The key is not a lock.
             Err(error) if error.kind == NodeErrorKind::WrongType => {}
             Err(error) => return Err(error),
         }

@@ -10,7 +10,7 @@ use crate::node::{Identity, NodeError};
 use crate::protections::Protections;
 use crate::protocol::safety::process::{Processes, is_checked};
 
-/// A server as a probe has shown it.
+/// A server's identity, as reported by a probe.
 #[derive(Debug, Clone)]
 pub(crate) struct Probed {
     pub(crate) identity: Identity,
@@ -31,7 +31,7 @@ pub(crate) enum CheckState {
     Due,
     /// The node did not reply to the checks.
     Away(NodeError),
-    /// Somebody must change a setting. The checks are repeated, but no caller waits for them.
+    /// Somebody must change a setting. The checks are repeated, but callers do not wait for them.
     Unfit(NodeError),
     /// The process may vote.
     Passed,
@@ -40,7 +40,7 @@ pub(crate) enum CheckState {
 /// The results of the checks at one address.
 #[derive(Debug, Default)]
 struct Record {
-    /// The latest server that has passed. Another one may have replaced it since.
+    /// The last server that passed the checks. Another one may have replaced it since.
     passed: Option<Probed>,
     /// The server that the latest checks have refused.
     refused: Option<Probed>,
@@ -70,7 +70,7 @@ impl Checks {
         }
     }
 
-    /// Whether a reply comes from processes that have passed. If they are new, their checks become due.
+    /// Whether a reply comes from processes that passed the checks. Schedules the checks if the processes are new.
     pub(crate) fn observe(&self, node: usize, reply: Processes<'_>) -> bool {
         let mut records = lock(&self.records);
         let record = &mut records[node];
@@ -79,7 +79,7 @@ impl Checks {
         match record.state {
             // Another process has replaced the one that passed.
             CheckState::Passed if !has_passed => {}
-            // A refusal does not apply to the server's successor.
+            // The server that failed the checks has been replaced, so check the new one.
             CheckState::Unfit(_) if self.is_from_successor(record.refused.as_ref(), reply) => {
                 record.refused = None;
             }
@@ -98,12 +98,13 @@ impl Checks {
         is_checked(server.map(Probed::processes), reply, &self.protections)
     }
 
-    /// Whether a server is known, and the reply comes from another one.
+    /// Whether `server` is known and the reply comes from a different server.
     fn is_from_successor(&self, server: Option<&Probed>, reply: Processes<'_>) -> bool {
         server.is_some() && !self.is_from(server, reply)
     }
 
-    /// Lets the votes of a server count. Fails with the index of another node, if the same server has passed there.
+    /// Records that a server passed the checks, so its votes count. If it already passed under another address, fails
+    /// with that node's index.
     pub(crate) fn pass(
         &self,
         node: usize,
@@ -133,7 +134,7 @@ impl Checks {
         lock(&self.records)[node].refused = Some(server);
     }
 
-    /// Records a failed attempt, unless the latest process needs no check.
+    /// Records a failed attempt, unless the current process has already passed.
     pub(crate) fn fail(&self, node: usize, result: CheckState) {
         let state = &mut lock(&self.records)[node].state;
         if *state != CheckState::Passed {

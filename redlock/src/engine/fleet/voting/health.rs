@@ -1,6 +1,6 @@
 //! The health of the nodes: their markers and clocks, and whether their grants count.
 //!
-//! This module sends nothing. The monitor inspects the nodes, and records its results here.
+//! This module does not send requests. The monitor inspects the nodes, and records its results here.
 
 mod evidence;
 mod mismatches;
@@ -40,7 +40,7 @@ pub(crate) struct NodeHealth {
     pub(crate) closed: AtomicBool,
     /// The number of times that this client has given up all its leases.
     total_losses: AtomicU64,
-    /// The node set that has replaced this client's. Once it is set, the client gets no locks any more.
+    /// The node set that has replaced this client's. Once it is set, the client can no longer acquire locks.
     pub(crate) replaced: OnceLock<u64>,
     pub(crate) usage: UsageRecord,
 }
@@ -72,7 +72,7 @@ pub(crate) struct NodeRecord {
 /// The state of a node in the log. A new incarnation makes it a new state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoggedState {
-    /// The node has a marker, but grants no new locks yet.
+    /// The node has a marker, but may not grant new locks yet.
     Quarantined(Incarnation),
     /// The node grants locks.
     Admitted(Incarnation),
@@ -83,7 +83,7 @@ pub(crate) enum LoggedState {
 }
 
 impl NodeHealth {
-    /// `fleet` is a random number for nodes that belong to no fleet yet.
+    /// `fleet` is a random id to use if the nodes do not belong to a fleet yet.
     pub(crate) fn new(
         quorum: Quorum,
         settings: &Settings,
@@ -132,8 +132,8 @@ impl NodeHealth {
         self.state().total_loss
     }
 
-    /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes
-    /// refuse this client that it can get no lock any more.
+    /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes refuse this
+    /// client that it can no longer reach a quorum.
     pub(crate) fn replaced(&self) -> Option<(u64, u64)> {
         self.replaced.get().map(|&theirs| (self.guard.wanted.epoch, theirs))
     }

@@ -86,7 +86,7 @@ pub(crate) enum Depth {
 struct ExaminedNode {
     address: Arc<str>,
     has_settable_clock: bool,
-    /// Its identity and configuration, or why it gave none.
+    /// Its identity and configuration, or the error from reading them.
     reply: Result<(Identity, Examination), NodeError>,
 }
 
@@ -116,7 +116,7 @@ pub(crate) async fn run_on_probed(
     report(&examined, costs, criteria)
 }
 
-/// As [`run_on_probed`], for one node. Its clock is compared with the known clocks of the others.
+/// Like [`run_on_probed`], for one node. Its clock is compared with the known clocks of the others.
 pub(crate) async fn run_on_one(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
@@ -127,7 +127,7 @@ pub(crate) async fn run_on_one(
     let (mut examined, costs) =
         examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
 
-    // The other nodes get no request. Their entries only carry their clocks.
+    // The other nodes are not contacted. Their entries only supply their clocks.
     for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
         let reading = other.clock();
         let clock = if other.abilities().settable_clock { reading } else { None };
@@ -138,8 +138,8 @@ pub(crate) async fn run_on_one(
     report(&examined, costs, criteria).about(nodes[index].address())
 }
 
-/// As [`run_on_probed`], for connections that only read. They skip the checks of `trust_aof`, so a node that
-/// would fail those is reported as a client would find it.
+/// Like [`run_on_probed`], for read-only connections. Those skip the `trust_aof` checks when they connect, so this adds
+/// the error that a real client would get.
 pub(crate) async fn run_for_client(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
@@ -155,7 +155,8 @@ pub(crate) async fn run_for_client(
 
     for (node, cost) in examined.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
-            // These warn of certificates that expire soon. Only operators get them, so that they stop no strict client.
+            // These warn of certificates that expire soon. Only operators get them, so that they cannot keep a strict
+            // client from starting.
             examination.findings.append(&mut examination.expiring.findings);
         }
         if cost.effect == RestartEffect::Unusable {
@@ -164,7 +165,7 @@ pub(crate) async fn run_for_client(
         }
     }
 
-    // Findings about the whole fleet build on the passed checks, so those are removed last.
+    // Remove the doubtful checks only afterwards, because the fleet-wide findings depend on them.
     let mut findings = findings::judge(&examined, criteria);
     findings.retain(|finding| !unproven.iter().any(|passed| is_same_check(passed, finding)));
     Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
@@ -185,8 +186,8 @@ async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
     // Only a node behind Sentinel has a diagnosis. Its master is not independent, because a replica can replace it.
     let mut unproven = vec![FindingKind::IndependentMaster];
     if !problems.is_empty() {
-        // The check of the permissions omits the commands that protect a failover. A problem may come from a denied
-        // command or from another cause. So the report must not say that all commands are allowed.
+        // The permission check does not cover the commands used for failover protection. A denied command may have
+        // caused this problem, so the report must not claim that all commands are allowed.
         unproven.push(FindingKind::Permitted);
     }
 
@@ -214,7 +215,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         let outlooks = examined.iter().map(|node| Outlook::of(node, &examined, criteria)).collect();
         let mut report = report(&examined, costs, criteria);
 
-        // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
+        // The probes may have revealed new servers. Wait until they are vetted, unless they could not grant anyway.
         let readiness = report.readiness();
         let healthy: Vec<_> =
             (0..nodes.len()).filter(|&node| !readiness.has_obstacle(nodes[node].address())).collect();
@@ -228,7 +229,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
             report = report.hindered_by(health.assess(&**env, nodes).await);
         }
 
-        // A server that vetting has refused has no vote, also after its quarantine.
+        // A server that failed vetting cannot vote, even after its quarantine.
         for (index, node) in nodes.iter().enumerate() {
             let seems_usable = healthy.contains(&index) || is_quarantined(&**node);
             if seems_usable && let CheckState::Unfit(error) = driver.checks.state(index) {
@@ -239,7 +240,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
     })
 }
 
-/// The report for a forked child, which must take no mutex of its parent.
+/// The report for a forked child, which must not lock its parent's mutexes.
 fn report_fork(driver: &Driver, criteria: Criteria) -> Report {
     let mut examined = Vec::new();
     let mut costs = Vec::new();
@@ -251,12 +252,12 @@ fn report_fork(driver: &Driver, criteria: Criteria) -> Report {
     report(&examined, costs, criteria)
 }
 
-/// A marker gets the floor of its fencing counters only when a client ends its quarantine.
+/// Whether the node is in quarantine, which is the case until its marker has a floor.
 fn is_quarantined(node: &dyn Node) -> bool {
     node.standing().marker().is_some_and(|marker| marker.floor.is_none())
 }
 
-/// Examines all nodes side by side, and predicts the cost of each one's restart.
+/// Examines all nodes concurrently, and predicts the cost of each one's restart.
 fn examine<'a>(
     env: &'a Arc<dyn Env>,
     nodes: &'a [Arc<dyn Node>],

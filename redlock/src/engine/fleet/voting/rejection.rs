@@ -9,23 +9,23 @@ use crate::node::{Cause, Effect, Node, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::validation::{Purpose, Rejection};
 
-/// The reference for the clock of a node.
+/// What a node's clock is compared with, as worded in messages.
 const MEDIAN: &str = "the median of the nodes' clocks";
 
 /// The detail for a grant whose process has yet to pass the checks.
 const UNCHECKED: &str = "its vote counts once it has passed the preflight checks";
 /// The detail for a grant whose marker has yet to be probed.
 const UNJUDGED: &str = "its marker is new to this client, and is being checked";
-/// The detail for a grant of a user's store that has a clock to watch, and does not show it.
+/// The error detail for a custom store that declares a settable clock, but does not report its time.
 const NO_CLOCK: &str = "it has not reported its time, so its vote does not count; return the store's time from \
     Node::clock, or set settable_clock to false in Node::abilities if nobody can set the clock that ends its TTLs";
 
-/// Whether this error stands for the grant of a server that was not vetted yet.
+/// Whether this error replaced a grant from a server that has not been vetted yet.
 pub(crate) fn awaits_vetting(error: &NodeError) -> bool {
     error.cause == Cause::Unvetted
 }
 
-/// The error that stands for the reply of `node`.
+/// The error that replaces the rejected reply of `node`.
 #[cold]
 pub(crate) fn error(
     rejection: Rejection,
@@ -99,7 +99,7 @@ pub(crate) fn error(
         ),
     };
 
-    // The node has run the request. So it may have stored something, unless the request has only inspected a lock.
+    // The node did run the request, so it may have stored something unless this was a query.
     let effect = if purpose == Purpose::Query { Effect::None } else { Effect::Unknown };
     let error = NodeError::new(&nodes[node].address().into(), kind, effect, detail);
     match rejection {
@@ -108,7 +108,8 @@ pub(crate) fn error(
     }
 }
 
-/// Promises no end, because the wait begins again with each job, and with each check of `redlock wait`.
+/// The text avoids promising that the wait will end, because it starts over for every new client, such as each job or
+/// each check of `redlock wait`.
 fn ignored_by_new_clients(window: Duration) -> String {
     format!("as long as that lasts, every new client ignores its vote for {window:.1?}")
 }

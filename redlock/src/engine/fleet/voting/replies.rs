@@ -23,11 +23,11 @@ use crate::protocol::{Trust, Vote};
 use crate::telemetry::events;
 use crate::telemetry::log::Route;
 
-/// The pauses in which a node can read a changed marker.
+/// The pauses between retries, which give a node time to reread a changed marker.
 const REREAD_PAUSES: [Duration; 3] =
     [Duration::from_millis(10), Duration::from_millis(100), Duration::from_millis(500)];
 
-/// The state for reporting each server with two addresses once.
+/// Tracks servers that appear under two addresses, so that each is reported only once.
 #[derive(Debug)]
 pub(crate) struct Duplicates {
     /// For each node, the server of its latest vote.
@@ -52,8 +52,8 @@ impl Duplicates {
 }
 
 impl Driver {
-    /// Returns the vote if it counts, and an error otherwise. `admit` decides that for the vote's round.
-    /// The vote also updates the monitor, the flow control and the metrics.
+    /// Returns the vote if it counts, and an error otherwise. `admit` decides that for the vote's round. The vote also
+    /// updates the monitor, flow control and the metrics.
     pub(crate) fn validate_vote(
         &self,
         node: usize,
@@ -63,7 +63,8 @@ impl Driver {
     ) -> Result<Validated<Reply>, NodeError> {
         let facts = match &reply {
             Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
-            // Only a grant can make a lock valid. So other replies need no facts about the process, marker or clock.
+            // Only a grant can make a lock valid. So other replies do not need any facts about the process, marker or
+            // clock.
             Ok(Reply::Refused(_)) | Err(_) => Facts::NoValidity,
         };
         let evidence = Evidence { server: self.sender(node, &reply), facts };
@@ -77,7 +78,7 @@ impl Driver {
             self.detect_duplicate(node, server);
         }
 
-        // The flow control must not count on the capacity of a node without a vote.
+        // Flow control must not count on the capacity of a node without a vote.
         let is_quarantined =
             matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })));
         if rejection.is_some() || is_quarantined {
@@ -88,7 +89,7 @@ impl Driver {
         if reply.is_ok() {
             self.outages.end(node);
         } else if self.dispatcher.must_restore(node) {
-            // This node has failed, so the leases need the keys that a slower node has skipped.
+            // This node has failed, so restore the keys on any slower node that skipped them.
             self.restore_leases();
         }
 
@@ -101,7 +102,7 @@ impl Driver {
     fn reject_vote(&self, node: usize, evidence: &Evidence, rejection: Rejection) -> NodeError {
         let error = self.reject(node, evidence, rejection);
 
-        // Other nodes are missing for a comparison, so no alert may blame the clock of this one.
+        // Too few other clocks are known for a comparison, so do not trigger an alert about this node's clock.
         if rejection == Rejection::ClockUnwatched(None) {
             self.meters.voted_too_early(node);
         } else {
@@ -110,7 +111,8 @@ impl Driver {
         error
     }
 
-    /// Logs a node's new server if another address leads to it too. A round may be over before both have replied.
+    /// Logs a node's new server if another address leads to it too. Rounds can miss this, because they may end before
+    /// both addresses have replied.
     #[inline]
     fn detect_duplicate(&self, node: usize, server: Incarnation) {
         let is_new = self.duplicates.record_server(node, server);
@@ -134,11 +136,11 @@ impl Driver {
         GrantFacts { membership, is_checked, is_extension, counter: grant.counter, clock, clock_too_far }
     }
 
-    /// The server of a reply in a round. A reply that says nothing about the lock stands for no server.
+    /// Identifies the server that sent a reply. Returns `None` if the reply says nothing about the lock.
     pub(crate) fn sender(&self, node: usize, reply: &Result<Reply, NodeError>) -> Option<Incarnation> {
         let reply = reply.as_ref().ok()?;
 
-        // The grant's own statement comes first, because the node may have reconnected since.
+        // Prefer the incarnation in the grant, because the node may have reconnected since.
         if let Reply::Granted(grant) = reply
             && grant.incarnation.is_some()
         {
@@ -204,9 +206,9 @@ impl Driver {
         lock(&self.duplicates.reported).insert(server)
     }
 
-    /// Confirms the known markers, for a query whose replies do not show a changed one. Returns as soon as a quorum
-    /// serves this client. Fails if that depends on markers that keep changing.
-    /// `Ok` does not prove a quorum, because other failures are left to the query.
+    /// Checks that the known markers are current, for queries whose replies would not reveal a change. Returns as soon
+    /// as a quorum is confirmed, and fails if changing markers keep preventing that. `Ok` does not guarantee a quorum,
+    /// because other failures are left for the query to report.
     pub(crate) fn confirm_markers(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let mut pauses = REREAD_PAUSES.into_iter();
@@ -240,7 +242,8 @@ impl Driver {
         })
     }
 
-    /// Probes a node, which reports no counter bound if its marker has changed. It then reads the new one in the background.
+    /// Probes a node, and fails if its marker has changed. In that case the probe lacks a counter bound, and the
+    /// backend rereads the marker in the background.
     async fn confirm_marker(&self, node: usize) -> Result<(), NodeError> {
         let identity = self.probe(node).await?;
         if identity.ceiling.is_some() {
@@ -253,7 +256,7 @@ impl Driver {
 
     /// Begins a query. Call it before the requests are sent.
     pub(crate) fn query_validator(&self, purpose: Purpose) -> QueryValidator<'_> {
-        // A forked child gets no replies, and must take no mutex of its parent.
+        // A forked child gets no replies, and must not lock its parent's mutexes.
         if self.is_forked() {
             let servers = vec![None; self.nodes.len()];
             return QueryValidator { driver: self, health: None, purpose, sent_at: self.env.now(), servers };
@@ -273,7 +276,7 @@ impl Driver {
 /// Validates the replies to one query.
 pub(crate) struct QueryValidator<'a> {
     driver: &'a Driver,
-    /// Without it, no marker is compared with the client's configuration, and no other node set is expected.
+    /// If this is `None`, markers are not checked and the node set is assumed never to change.
     health: Option<&'a NodeHealth>,
     purpose: Purpose,
     sent_at: Instant,
@@ -281,7 +284,7 @@ pub(crate) struct QueryValidator<'a> {
     servers: Vec<Option<Incarnation>>,
 }
 
-/// A reply to a query that does not count: the reason, and the error that stands for the reply.
+/// A reply to a query that does not count: the reason, and the error that replaces it.
 #[derive(Debug, Clone)]
 pub(crate) struct RejectedReply {
     pub(crate) rejection: Rejection,
@@ -314,7 +317,7 @@ impl QueryValidator<'_> {
 
         let evidence = self.evidence();
 
-        // Of two addresses of one server, only the earlier reply counts.
+        // If two addresses lead to the same server, only the first reply counts.
         let mut counted = Servers::default();
         for node in succeeded(replies) {
             let decision =
@@ -344,7 +347,7 @@ impl QueryValidator<'_> {
         let mut evidence = Vec::with_capacity(seen.len());
         for (index, (membership, clock)) in verdicts.into_iter().enumerate() {
             let node = &driver.nodes[index];
-            // A comparison with the present server reveals a restart or a replacement during the query.
+            // A comparison with the current server reveals a restart or a replacement during the query.
             let earlier_server = self.servers[index];
 
             // The node may have run the query as soon as it was sent. So its quarantine is judged by that time.
@@ -359,7 +362,7 @@ impl QueryValidator<'_> {
         evidence
     }
 
-    /// Whether the replies that count are a quorum.
+    /// Whether the valid replies form a quorum.
     pub(crate) fn has_quorum<T>(&self, replies: &[IndexedReply<T>]) -> bool {
         self.count(replies) >= self.driver.quorum.size()
     }
@@ -391,7 +394,7 @@ impl QueryValidator<'_> {
             let reply = reply.and_then(|reply| match &statuses[node] {
                 ReplyStatus::Accepted(proof) => Ok(proof.with(reply)),
                 ReplyStatus::Rejected(rejected) => Err(rejected.error.clone()),
-                // Only a forked child leaves a reply without a status.
+                // This only happens in a forked child.
                 ReplyStatus::Missing => Err(self.driver.fork_error(node)),
             });
             validated.push((node, reply));
@@ -399,7 +402,7 @@ impl QueryValidator<'_> {
         validated
     }
 
-    /// The number of replies that rule out a holder, whichever node set it has.
+    /// How many replies are needed to rule out a holder, whichever node set it uses.
     pub(crate) fn witnesses(&self) -> usize {
         validation::witnesses(self.driver.quorum, self.has_markers(), &self.driver.protections)
     }

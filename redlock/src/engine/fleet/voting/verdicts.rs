@@ -39,8 +39,8 @@ impl Driver {
         status_before: MemoryStatus,
         sent: Instant,
     ) {
-        // Flow control takes the first size of the node's window from the round trip.
-        // The error of a clock reading is half of its round trip.
+        // Flow control derives the node's initial window size from the round trip. The error of a clock reading is half
+        // of its round trip.
         let store = &self.nodes[node];
         let round_trip = store.clock().map(|reading| reading.error().saturating_mul(2));
         self.dispatcher.note_probe(node, round_trip);
@@ -76,7 +76,7 @@ impl Driver {
         let mut state = health.state();
         let (judgement, effects) = state.verdicts.judge(seen, now);
         if effects.ends_leases {
-            // The mutex is still held, so that no vote counts under the new verdicts before this.
+            // Do this while holding the mutex, so that a pending acquisition cannot succeed under the new verdicts.
             health.void_acquisitions(&mut state, LostReason::OtherFleet);
         }
         drop(state);
@@ -100,7 +100,8 @@ impl Driver {
         }
     }
 
-    /// Renews all leases now, because a server lacks their keys. `init` could end its quarantine at any time.
+    /// Renews all leases now, because a server lacks their keys. This is urgent, because `init` could end that server's
+    /// quarantine at any time.
     pub(crate) fn restore_leases(&self) {
         let Some(renewal) = self.renewal() else { return };
         if self.protections.prompt_restore() {
@@ -158,7 +159,7 @@ impl Driver {
                 return true;
             }
 
-            // An unfit server needs an operator, so no caller waits for it.
+            // An unfit server needs an operator, so callers do not wait for it.
             let candidates = nodes.iter().filter(|&&node| !self.checks.is_unfit(node)).count();
             if candidates < needed {
                 return false;

@@ -1,7 +1,8 @@
 //! Vets each server before its votes count: probes its marker for a verdict, and runs the preflight checks on its process.
 //!
-//! Each node has a task, so that a node that hangs delays no other. The task sleeps until a reply shows an unknown
-//! marker or process. The start passes its own replies to [`conclude`], which decides for all servers alike.
+//! Each node has its own task, so that a hung node cannot delay the others. The task sleeps until a reply reveals an
+//! unknown marker or process. Startup passes its own replies to [`conclude`], so all servers are judged by the same
+//! code.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,12 +19,14 @@ use crate::telemetry::log::Route;
 
 /// The interval between attempts, and the minimum timeout of their probes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The first pause between attempts. It doubles while the node replies, because each grant requests another attempt.
+/// The initial pause between attempts. It doubles as long as the node replies, because every grant would otherwise
+/// trigger another attempt right away.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
-/// The limit of that pause.
+/// The longest pause between attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(250);
 
-/// Starts the tasks. Without `criteria` no process is examined. `strict` refuses warnings too.
+/// Starts the tasks. If `criteria` is `None`, the preflight checks are skipped. With `strict`, warnings also fail a
+/// server.
 pub(crate) fn start(driver: &Arc<Driver>, criteria: Option<Criteria>, strict: bool) {
     for node in 0..driver.nodes().len() {
         let shared = Arc::clone(driver);
@@ -52,7 +55,7 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
             pause = Duration::ZERO;
             checks.requested(node).await;
 
-            // The request may only need a verdict on a marker that was probed already.
+            // A request can also mean that an already probed marker just needs to be judged.
             driver.judge_promptly();
             checks.attempted.notify_waiters();
             continue;
@@ -76,7 +79,7 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
         checks.attempted.notify_waiters();
 
         if !driver.is_vetted(node) {
-            // A request can shorten the interval, but not the pause.
+            // Always wait for `pause`. After that, a request for vetting ends the wait early.
             env.sleep_until(env.now().saturating_add(pause)).await;
             before(env, Some(env.now().saturating_add(RETRY_INTERVAL)), checks.requested(node)).await;
         }
@@ -146,23 +149,23 @@ async fn vet_after_failed_probe(
         && let Some(server) = driver.checks.passed(node)
         && let Some(criteria) = criteria
     {
-        // The other servers of this node serve their own names, so they must not wait for that member.
+        // The node's other servers hold different locks, so vet them without waiting for the failed member.
         let report =
             preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria).await;
         return conclude(driver, node, server, Some(&report), strict);
     }
 
-    // `only_costs_a_vote` means a replica, or a refused login or TLS handshake. No caller waits for an unfit node.
+    // `only_costs_a_vote` means a replica, or a refused login or TLS handshake. Callers do not wait for an unfit node.
     let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
 
-    // A later grant of this node is rejected with the kind of this error. That grant is newer than the failed probe,
-    // so the kind must not end the caller's wait.
+    // Later grants from this node are rejected with this error's kind. Such a grant shows that the node works again, so
+    // use a transient kind that keeps the caller waiting.
     let error = NodeError { kind: NodeErrorKind::NotReady, ..error };
     if is_unfit { CheckState::Unfit(error) } else { CheckState::Away(error) }
 }
 
-/// Lets the votes of a server count if it was examined without a refusal, and no other node leads to it.
-/// `report` is `None` if the process needs no examination: the checks are off, or it has passed them before.
+/// Lets a server vote if it passed the examination and is not a duplicate of another node. `report` is `None` if the
+/// process does not need an examination: the checks are off, or it has passed them before.
 pub(crate) fn conclude(
     driver: &Driver,
     node: usize,
@@ -187,7 +190,7 @@ pub(crate) fn conclude(
         return CheckState::Unfit(error);
     }
 
-    // Without a reply, the lack of a refusal proves nothing.
+    // A server that did not reply has no bad findings, but it has not passed either.
     for finding in report.findings() {
         if let FindingKind::Unreachable { error } = &finding.kind {
             let away = NodeError::not_applied(&address.into(), NodeErrorKind::NotReady, error.detail.clone());
@@ -201,7 +204,7 @@ pub(crate) fn conclude(
 /// Lets a server pass, unless it has passed at another address that is still connected. It would vote twice then.
 fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState {
     let statuses = driver.statuses();
-    // Only tests switch this protection off. A server without an id matches no other.
+    // Only tests switch this protection off. A server without an id is never treated as a duplicate.
     let own = if driver.protections.distinct_servers() { server.identity.instance.clone() } else { None };
 
     let result = driver.checks.pass(node, server, |other, theirs| {

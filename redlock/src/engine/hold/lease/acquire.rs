@@ -44,9 +44,9 @@ impl HoldOptions {
 pub(crate) struct Claim<'a> {
     pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
-    /// The time of the nodes, which fencing counters follow.
+    /// The nodes' time, from which the fencing token is derived.
     pub(crate) hint: u64,
-    /// The entries of the ticket that the round carries.
+    /// The ticket to send with the round, and its wait queue entries.
     pub(crate) queue: Option<Arc<QueueEntries>>,
     pub(crate) budget: Option<Budget>,
     /// The capacity that is reserved for the round, if it had to wait.
@@ -56,7 +56,7 @@ pub(crate) struct Claim<'a> {
 pub(crate) enum RoundOutcome {
     /// A quorum has granted in time.
     Granted(OpenLease),
-    /// The round has given the caller no valid lease.
+    /// The round did not produce a valid lease.
     Failed(RoundError),
     /// Nothing was sent, because of a shutdown.
     ShutDown,
@@ -117,7 +117,7 @@ pub(super) fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
         NodeVote::Pending => AcquireVote::Pending,
         NodeVote::Failed(_) => AcquireVote::Unusable,
         NodeVote::Refused(refusal) => match refusal.reason {
-            // `Missing`: the node has lost our key before the raise. That shows no other owner.
+            // `Missing` means that the node lost our key before the raise, which does not imply another owner.
             RefusalReason::Stale | RefusalReason::Quarantined | RefusalReason::Missing => {
                 AcquireVote::Unusable
             }
@@ -157,12 +157,13 @@ impl Lease {
         let terms = options.terms;
         let Claim { name, owner, hint, queue, budget, reservation } = claim;
         let give_up_at = budget.map(|budget| budget.deadline);
-        // This counts how often the client has given up all its leases. Another such loss voids this round's grant.
+        // Remember how often the client has given up all its leases. If that happens again during the round, the grant
+        // is void.
         let total_losses = driver.total_losses();
         let info = options.info.now(&*driver.env);
 
-        // The validity counts from before the first request.
-        // Every node may have a key from here on, so that a release misses none.
+        // The validity counts from before the first request. From here on, every node is assumed to possibly have a
+        // key, so that a release cannot miss one.
         let started = driver.env.now();
         let (machine, Acquire { round, ttl, deadline, span }) = LeaseMachine::acquire(
             driver.quorum,
@@ -208,7 +209,7 @@ impl Lease {
             return RoundOutcome::Failed(lease.into_error(&replies, started));
         }
 
-        // The round was logged in place, and a stalled log can outlast the validity.
+        // Check the validity again. The round was logged synchronously, and a blocked log could have outlasted it.
         if rounds::may_log() && lease.state().held().is_err() {
             return RoundOutcome::Failed(lease.into_late_error(&replies, round, started));
         }
@@ -247,14 +248,14 @@ impl Lease {
         }
     }
 
-    /// Describes a grant that has expired since its conclusion, like a round whose quorum came too late.
+    /// Builds the error for a lease that expired right after it was granted, as if the quorum had come too late.
     #[cold]
     fn into_late_error(self: Arc<Self>, replies: &Replies, round: RoundId, started: Instant) -> RoundError {
         self.inner().keep_collecting(round, replies);
         self.into_error(replies, started)
     }
 
-    /// Describes the failed round. The error keeps the lease, which still collects late replies.
+    /// Describes the failed round. The error holds on to the lease, which keeps collecting late replies.
     fn into_error(self: Arc<Self>, replies: &Replies, started: Instant) -> RoundError {
         let votes = replies.votes(self.driver.nodes().len());
         let acquire_votes: Vec<_> = votes.iter().map(acquire_vote).collect();

@@ -56,7 +56,7 @@ impl Lease {
                 }
             }
 
-            // A caller that reads its replies too late shows no fault of the renewals.
+            // Do not record a failed renewal if the only problem is that the caller was polled late.
             let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
             // A round with a quorum of grants fails if its result is read after the old validity.
             let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
@@ -64,7 +64,7 @@ impl Lease {
                 self.record_failure(nodes);
             }
 
-            // The end of the lease matters more to the caller than the failed round.
+            // If the lease has ended, report that rather than the failed round.
             self.state().held()?;
 
             // A lease that is held beyond the old validity was renewed meanwhile, so a new round can succeed.
@@ -74,7 +74,7 @@ impl Lease {
         }
     }
 
-    /// Whether another round may start. The renewal limit and a stall stop renewals, but no explicit extension.
+    /// Whether another round may start. The renewal limit and a stall stop renewals, but not explicit extensions.
     fn may_repeat(&self, kind: RequestKind) -> bool {
         kind != RequestKind::Renewal || self.inspect(LeaseMachine::may_renew)
     }
@@ -104,11 +104,11 @@ impl Lease {
                 Ok(valid_until)
             }
             Conclusion::Lost(reason) => {
-                // An earlier release or loss is the better explanation.
+                // If the lease was already released or lost, report that instead.
                 self.state().held()?;
                 Err(ExtendError::Lost(reason))
             }
-            // A grant that shows a rival fails its round, but the node has no fault.
+            // The node granted, but its counter revealed another holder. Report a loss rather than a node failure.
             Conclusion::Failed if self.state() == LockState::Lost(LostReason::Superseded) => {
                 Err(ExtendError::Lost(LostReason::Superseded))
             }
@@ -142,8 +142,7 @@ impl Lease {
         envelope.expires_at = envelope.expires_at.min(deadline);
 
         for (node, mut request) in std::iter::repeat_n(request, self.driver.nodes().len()).enumerate() {
-            // A restoring request also gives the lock to a node that lacks it.
-            // Only a restoring request can create a key, which the release must account for.
+            // With `restore`, a node that lacks the key creates it. The release must account for such requests.
             request.restore = restore.contains(node);
             let creates_until = request.restore.then_some(deadline);
             let vote = VoteRequest { round, creates_until, is_extension: true };
@@ -159,8 +158,8 @@ impl Lease {
         }
     }
 
-    /// The node timeout of a renewal. After a failure it includes a retry pause for each step of a request, because
-    /// the nodes may be slow. Clients with longer timeouts may keep a queue on them, for example.
+    /// The node timeout of a renewal. After a failure, it grows by one retry pause for each step of a request, because
+    /// the nodes may just be slow, for example with a backlog from clients that have longer timeouts.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();
         if inner.failed_renewal.is_none() {
@@ -193,7 +192,8 @@ impl Lease {
         self.changed.notify_waiters();
     }
 
-    /// Makes the lease suspect. Only the first failure in a row is logged and announced, and none after its end.
+    /// Marks the lease as suspect. Only the first of consecutive failures is logged and announced, and only while the
+    /// lease is held.
     fn record_failure(&self, nodes: &[NodeReport]) {
         let has_ended = self.state().held().is_err();
 

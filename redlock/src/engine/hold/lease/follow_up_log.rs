@@ -1,7 +1,7 @@
 //! Logs the rounds that a lease sends by itself: raises and releases.
 //!
-//! Often no caller waits for them. So their replies are collected here, and the last one logs the round. Nothing is
-//! collected unless [`rounds::may_log`].
+//! Often nobody waits for them, so their replies are collected here and the round is logged when the last one arrives.
+//! This only happens if [`rounds::may_log`] is true.
 
 use super::Lease;
 use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary};
@@ -105,7 +105,7 @@ impl Lease {
                 NextRequest::Release { node, .. } => (Operation::CleanUp, node),
             };
 
-            // The request that follows a late grant joins the open round.
+            // A request triggered by a late grant is logged as part of the round that is already open.
             let round = follow_ups.slot(operation).get_or_insert_with(|| FollowUp {
                 operation,
                 started: now,

@@ -18,11 +18,12 @@ use crate::telemetry::{LockEvent, events};
 
 /// The first pause before a failed release is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// The number of repetitions at a lease's own pace.
+/// How many retries use the lease's own backoff before switching to a shared tick.
 const EARLY_RETRIES: u32 = 4;
-/// Later ones come at multiples of this time. An outage leaves many releases, which so share a timer and a batch.
+/// Later retries happen at multiples of this interval, so that the many releases left by an outage share a timer and a
+/// batch.
 const RETRY_TICK: Duration = Duration::from_millis(500);
-/// The same while a node may be reconnecting. Not every store reports its return.
+/// A shorter tick, used while a node may be reconnecting, because not every store reports its reconnects.
 const RECONNECT_TICK: Duration = Duration::from_millis(100);
 
 impl Lease {
@@ -66,7 +67,7 @@ impl Lease {
         confirmation: ReleaseOutcome,
         replies: &Replies,
     ) -> Result<(), ReleaseError> {
-        // A loss stands even if a quorum still had the keys.
+        // Report a loss even if a quorum still had the keys.
         self.ensure_not_lost(state)?;
 
         match confirmation {
@@ -123,12 +124,13 @@ impl Lease {
         let mut retries = 0_u32;
 
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
-            // A reconnect ends the pause: a restarted server may still have the key, which keeps others from a quorum.
+            // Retry as soon as a node reconnects. A restarted server may still have the key, which could block other
+            // clients.
             let retry_at = self.next_retry_at(retries, &mut backoff);
             before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;
 
-            // A shutdown does not wait for a dead minority. But one slow failure can use up a node's time, so each
-            // node gets a second chance.
+            // A shutdown does not wait for a dead minority. Retry at least once first, because a single slow failure
+            // can be enough to make a node look dead.
             if retries > 0 && self.dead_at().is_some_and(|at| at <= env.now()) {
                 self.allow_shutdown();
             }
@@ -138,7 +140,7 @@ impl Lease {
         }
     }
 
-    /// The time of the next repetition, after so many earlier ones.
+    /// The time of the next retry, given the number of earlier `retries`.
     fn next_retry_at(&self, retries: u32, backoff: &mut Backoff) -> Instant {
         if retries < EARLY_RETRIES {
             let now = self.now();
@@ -153,8 +155,8 @@ impl Lease {
         self.now().next_tick(tick)
     }
 
-    /// The time from which only a dead minority is unsettled. Its keys keep nobody from a quorum.
-    /// Returns `None` if an unsettled node replies, or if no quorum does.
+    /// When all nodes that may still have the key will count as dead. They are a minority, so their keys cannot block
+    /// other clients. Returns `None` if one of them is replying, or if fewer than a quorum of all nodes are.
     fn dead_at(&self) -> Option<Instant> {
         let nodes = self.inspect(|machine, now| machine.session().unsettled_nodes(now));
         self.driver.dispatcher.dead_at(&nodes)

@@ -1,8 +1,7 @@
 //! Sends the requests of a lease, and turns their replies into events.
 //!
-//! A callback runs in the thread that has read the reply, so a reply
-//! that decides nothing wakes no task. Each callback keeps the lease alive, so no request is forgotten when the
-//! caller has gone.
+//! Callbacks run on the thread that reads the reply, so the caller's task is only woken once the result is decided.
+//! Each callback keeps the lease alive, so requests are still tracked after the caller is cancelled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -90,8 +89,8 @@ impl Lease {
             return submit(self.env(), target, request(callback), give_up_at);
         }
 
-        // A wait for replicas is no load on the node. So the request leaves the flow control at the node's notice,
-        // or else at its reply.
+        // Waiting for replicas does not load the node. So free the request's capacity as soon as the node signals that
+        // the master has replied, or at the latest with the final reply.
         let notice = self.reply_notice(node, sent);
         let fallback = notice.clone();
         let mut request = request(Box::new(move |reply| {
@@ -134,7 +133,8 @@ impl Lease {
         });
         let counted = reply.as_ref().ok();
 
-        // A revocation replaces the key with a tombstone. One of them ends the lease, whatever the other nodes reply.
+        // A revocation replaces the key with a tombstone. A single tombstone ends the lease, whatever the other nodes
+        // reply.
         if is_extension && counted.is_some_and(|reply| is_revocation(reply, &self.owner)) {
             self.step(Event::Lose(LostReason::Revoked));
         }
@@ -161,8 +161,8 @@ impl Lease {
 
     /// Validates a reply to a raise, and passes the node's counter to the machine.
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, reply: Result<Reply, NodeError>) {
-        // The address may lead to another server than at the time of its grant.
-        // A raise adds no validity, which still counts from the acquire.
+        // Check the server's identity again, because the address may have moved since the grant. The other checks are
+        // not needed, because a raise does not extend the validity.
         let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::NoValidity };
         let decision = self.inner().machine.validate_vote(round, node, &evidence);
         let reply = match decision {
@@ -174,14 +174,16 @@ impl Lease {
         let reply = reply.map(Validated::into_inner);
         self.log_raise_reply(node, &reply);
         self.step_with(Event::Raised { round, node, counter }, |inner, _| {
-            // This replaces the grant: a node that does not store the token is of no use.
+            // Overwrite the node's earlier grant, which is useless unless the node stores the token.
             inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
         });
     }
 
-    /// Passes a reply to a release to the machine. `is_leaving`: the request has also carried the holder's ticket.
+    /// Passes a release reply to the machine. `is_leaving` means that the request was also meant to remove the holder's
+    /// wait queue entry.
     fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>, is_leaving: bool) {
-        // An entry that stays in the wait queue would block the next waiter, so it gets a request of its own.
+        // If the release did not remove the queue entry, remove it separately so that it does not block the next
+        // waiter.
         let has_left = reply.as_ref().is_ok_and(|released| released.has_left);
         if is_leaving
             && !has_left
@@ -215,7 +217,8 @@ impl Lease {
             return result.map_err(|rejection| self.driver.reject(node, &evidence, rejection));
         }
 
-        // The release through the other address may have removed the key, even if its reply comes later.
+        // If this server has a second address, the release sent there may have removed the key first. "Not held" proves
+        // nothing in that case.
         if let Some(duplicate) = self.driver.duplicate_of(node) {
             return Err(self.driver.reject(node, &evidence, Rejection::SameServer(duplicate)));
         }
@@ -232,7 +235,7 @@ impl Lease {
         }
     }
 
-    /// Lifts the fencing counter of one node to `counter`.
+    /// Raises the fencing counter of one node to `counter`.
     fn send_raise(
         self: &Arc<Self>,
         node: usize,
@@ -273,7 +276,7 @@ impl Lease {
         let is_leaving = request.leaving.is_some();
         let hold = ReleaseHold::attach(&self.driver, node, &mut request.hold);
 
-        // A release is useful until the key expires.
+        // Let the release wait in the outbox for up to a TTL, because it is useful until the key expires.
         let mut envelope = Envelope::new(RequestKind::Release(self.owner), self.node_timeout, now);
         envelope.expires_at = now.saturating_add(self.ttl);
 

@@ -32,7 +32,7 @@ pub(super) struct Subscriber {
 }
 
 impl Subscriber {
-    /// Add it before the requests are sent, so that no reply is missed.
+    /// Creates a subscriber. Register it before sending the requests, so that it sees every reply.
     pub(super) fn new(topic: Topic) -> Self {
         Self { topic, waker: None, replies: Replies::default() }
     }
@@ -60,7 +60,7 @@ impl Replies {
         (0..nodes).map(|node| self.vote(node)).collect()
     }
 
-    /// The vote of one node. A refusal or an error replaces its grant, as after a failed raise.
+    /// The vote of one node. A later refusal or error, for example from a failed raise, overrides its grant.
     pub(super) fn vote(&self, node: usize) -> NodeVote {
         match self.others.iter().rfind(|&&(of, _)| of == node) {
             Some((_, vote)) => vote.clone(),
@@ -82,7 +82,7 @@ impl Inner {
         self.subscribers.iter_mut().find(|subscriber| subscriber.topic == topic)
     }
 
-    /// Whether a caller sleeps. None does for the replies beyond a quorum.
+    /// Whether a caller is waiting to be woken. This is usually false for replies that arrive after the quorum.
     pub(super) fn is_awaited(&self) -> bool {
         self.subscribers.iter().any(|subscriber| subscriber.waker.is_some())
     }
@@ -140,7 +140,7 @@ impl Inner {
     }
 }
 
-/// The waiting side of a [`Subscriber`]. An early drop cancels an acquire or an extension, but no release.
+/// The waiting side of a [`Subscriber`]. Dropping it early cancels an acquire or an extension, but not a release.
 pub(super) struct Subscription<'a> {
     lease: &'a Arc<Lease>,
     /// `None` once the result is taken.

@@ -1,4 +1,4 @@
-//! Issues the work tokens of a hold. The lease's mutex decides each race between a new token and the end of the guard.
+//! Issues the work tokens of a hold. The lease's mutex resolves races between taking a token and dropping the guard.
 
 use std::sync::{Arc, Weak};
 
@@ -8,11 +8,11 @@ use crate::id::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Tokens {
-    /// The work of the current hold. No handoff happens while it lives.
+    /// Shared by the work tokens of the current hold. The lease is not handed off while any of them exists.
     work: Weak<Work>,
     /// The number of holds whose guard has ended.
     ended_guards: usize,
-    /// The number of the latest hold whose guard ended before its tokens, and the time of that end.
+    /// The latest hold whose guard ended while work tokens remained, and when that happened.
     left_to_tokens: Option<(usize, Instant)>,
 }
 
@@ -21,7 +21,7 @@ impl Tokens {
         self.work.strong_count() > 0
     }
 
-    /// The time at which the guard of this hold left it to its tokens.
+    /// When this hold's guard ended, if work tokens remained at that time.
     fn left_at(&self, hold: usize) -> Option<Instant> {
         let (number, at) = self.left_to_tokens?;
         (number == hold).then_some(at)
@@ -29,7 +29,7 @@ impl Tokens {
 }
 
 impl Lease {
-    /// Whether a token of the current hold lives.
+    /// Whether the current hold has any work tokens.
     pub(crate) fn has_work(&self) -> bool {
         self.inner().tokens.exist()
     }
@@ -48,7 +48,7 @@ impl Lease {
 }
 
 impl Hold {
-    /// Returns a token, unless the hold has ended or its release is about to begin.
+    /// Returns a work token, unless the hold has ended or its release is about to begin.
     pub(crate) fn begin_work(&self) -> Option<Arc<Work>> {
         if self.lease.is_forked() {
             return None;
@@ -70,13 +70,14 @@ impl Hold {
         Some(work)
     }
 
-    /// Records that the guard ends, and returns the work that outlasts it. Without such work, no more can begin.
+    /// Records that the guard has ended, and returns any work that is still running. If there is none, new work tokens
+    /// are refused from now on.
     pub(crate) fn end_guard(&self) -> Option<Arc<Work>> {
         let mut inner = self.lease.inner();
         inner.tokens.ended_guards = self.number + 1;
         let work = inner.tokens.work.upgrade()?;
 
-        // A leadership ends its guard more than once.
+        // Keep the first time, because a leadership calls this more than once.
         if inner.tokens.left_at(self.number).is_none() {
             inner.tokens.left_to_tokens = Some((self.number, self.lease.now()));
         }
@@ -86,29 +87,30 @@ impl Hold {
         Some(work)
     }
 
-    /// Whether the guard has ended while a token lived.
+    /// Whether the guard ended while a work token still existed.
     pub(crate) fn is_left_to_tokens(&self) -> bool {
         self.lease.inner().tokens.left_at(self.number).is_some()
     }
 
-    /// Completes when the guard has ended while a token lived.
+    /// Completes when the guard ends while a work token still exists.
     pub(crate) async fn left_to_tokens(&self) {
         self.lease.until_true(|| self.is_left_to_tokens()).await;
     }
 
-    /// The time at which tokens alone will have kept this hold for a TTL. `None` unless it was left to them.
+    /// The time at which work tokens will have outlived the guard by one TTL. `None` unless the guard ended before
+    /// them.
     pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
         let left_at = self.lease.inner().tokens.left_at(self.number)?;
         Some(left_at.saturating_add(self.ttl.get()))
     }
 
-    /// Whether a token of this hold lives.
+    /// Whether this hold has any work tokens.
     pub(crate) fn has_work(&self) -> bool {
         let inner = self.lease.inner();
         self.number == inner.machine.hold() && inner.tokens.exist()
     }
 
-    /// Completes when no token of this hold lives.
+    /// Completes when all work tokens of this hold have been dropped.
     pub(crate) async fn work_ended(&self) {
         self.lease.until_true(|| !self.has_work()).await;
     }

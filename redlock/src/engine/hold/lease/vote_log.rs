@@ -13,7 +13,7 @@ use crate::telemetry::log::Route;
 use crate::telemetry::rounded;
 
 impl Lease {
-    /// Logs a round. It has no conclusion if its caller has gone.
+    /// Logs a round. `conclusion` is `None` if it was cancelled.
     #[cold]
     pub(super) fn log_votes(
         &self,
@@ -43,7 +43,7 @@ impl Lease {
         let route = match conclusion {
             Some(Conclusion::Held { .. }) => Route::InPlace,
             Some(_) if !is_extension => Route::InPlace,
-            // A failed extension can be a loss notice, and a cancellation must not wait either.
+            // Log in the background, so that a slow log cannot delay a cancellation or the news of a lost lock.
             Some(_) | None => Route::Queued,
         };
 
@@ -51,8 +51,8 @@ impl Lease {
         self.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));
     }
 
-    /// Words one vote without `Driver::report`. That also updates the trust in the nodes' clocks,
-    /// which must not depend on the log level.
+    /// Formats one vote. This avoids `Driver::report`, which also updates the trust in the nodes' clocks, and that must
+    /// not depend on the log level.
     fn describe_vote(&self, node: usize, mut vote: NodeVote) -> String {
         if let Some(health) = &self.driver.health {
             vote = health.explain(node, &self.driver.nodes()[node].address().into(), vote);
@@ -72,7 +72,7 @@ impl Lease {
         }
 
         match (refusal.reason, refusal.remaining) {
-            // The entry of a waiter is refreshed, so its end means nothing.
+            // Waiters keep refreshing their entries, so the remaining time would be misleading.
             (RefusalReason::Queued, _) | (_, None) => refusal.reason.to_string(),
             (reason, Some(remaining)) => format!("{reason} ({:?} left)", rounded(remaining)),
         }
@@ -86,7 +86,8 @@ impl Lease {
 
         let votes: Vec<_> = votes.iter().map(acquire_vote).collect();
         match classify_failure(&votes, self.driver.quorum) {
-            // An early decision sees only a part of a holder's keys, which looks like a split.
+            // Report both as busy. A round that is decided early sees only some of a holder's keys, which looks like a
+            // split vote.
             RoundFailure::Held { .. } | RoundFailure::Split => "busy",
             RoundFailure::Queued => "queued",
             RoundFailure::Unreachable => "unavailable",

@@ -12,13 +12,13 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::protocol::{Budget, yielding::Gap};
 
-/// Only so many waiters can shorten a gap, because they are checked under the mutex.
+/// How many waiters' limits are considered when shortening a gap. This bounds the time spent under the mutex.
 const MAX_CHECKED_WAITERS: usize = 256;
 
 /// The state that passes from one holder or head of a queue to the next.
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
-    /// Leases that were handed over and not taken yet. Only a semaphore has more than one.
+    /// Leases that were handed off and not taken yet. Only a semaphore has more than one.
     #[allow(clippy::vec_box, reason = "they come and go in boxes")]
     offered: Vec<Box<LeaseGuard>>,
     /// The latest period in which other processes could start a round first.
@@ -35,19 +35,19 @@ pub(super) struct Handoff {
 /// The latest evidence of other users of a semaphore. It passes from one head to the next.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Contention {
-    /// A head was refused no slot.
+    /// A recent head of the queue got a slot without being refused.
     Absent,
     /// Nothing is known, or some slots may be taken.
     #[default]
     Possible,
-    /// An inspection has shown no free slot, and this process has released none since.
+    /// An inspection found all slots taken, and this process has not released one since.
     Full,
 }
 
 /// The state of a lock for the head of its queue.
 #[derive(Debug)]
 pub(crate) enum HeadView {
-    /// The lock, handed over by its previous holder.
+    /// The lock, handed off by its previous holder.
     Offered(Box<LeaseGuard>),
     /// Somebody in this process holds each slot, or is releasing it.
     Held(Vec<Arc<Lease>>),
@@ -80,7 +80,7 @@ impl LocalQueue {
         if let Rule::Handoff(handoff) = &mut self.rule { Some(handoff) } else { None }
     }
 
-    /// The handoff, if there are more waiters than offered leases.
+    /// The handoff state, if there are more waiters than offered leases.
     fn unserved_handoff(&mut self) -> Option<&mut Handoff> {
         let waiting = self.order.len();
         let handoff = self.handoff()?;
@@ -93,7 +93,7 @@ impl LocalQueue {
 }
 
 impl State {
-    /// Removes the lease, unless another one has its place. Drop the result after the mutex is released.
+    /// Removes the lease, unless another lease has replaced it. Drop the result after the mutex is released.
     fn take_holder(&mut self, lease: &Arc<Lease>) -> Option<Arc<Lease>> {
         match self.holders.entry(lease.name.clone()) {
             Entry::Occupied(entry) if Arc::ptr_eq(entry.get(), lease) => Some(entry.remove()),
@@ -114,7 +114,7 @@ impl State {
 }
 
 impl LocalQueues {
-    /// Whether somebody in this process waits for this key, and no lease was offered to it.
+    /// Whether a caller in this process is waiting for this lock and has not been offered a lease yet.
     pub(crate) fn is_waited_for(&self, key: &LockKey) -> bool {
         let mut state = self.state();
         state.queue_of(key).is_some_and(|queue| state.queues[queue].unserved_handoff().is_some())
@@ -125,7 +125,8 @@ impl LocalQueues {
         Some(self.state().handoff_of(key)?.gap?.end)
     }
 
-    /// Leaves this time to the next head. Its guard then carries it, because the queue ends with its last waiter.
+    /// Stores `since` for the next head of the queue. That caller copies it to its guard, because the queue is removed
+    /// with its last waiter.
     pub(crate) fn set_busy_since(&self, key: &LockKey, since: Instant) {
         if let Some(handoff) = self.state().handoff_of(key) {
             handoff.busy_since = Some(since);
@@ -213,18 +214,20 @@ impl LocalQueues {
 }
 
 impl Place<'_> {
-    /// Accesses the handoff, and wakes nobody. Returns the default in a queue of another kind.
+    /// Accesses the handoff state without waking any caller. Returns the default in a queue of another kind.
     fn with_handoff<T: Default>(&self, access: impl FnOnce(&mut Handoff) -> T) -> T {
         self.with_queue(|queue| queue.handoff().map(access)).unwrap_or_default()
     }
 
-    /// The state of the lock, whose slots have these `names`. This call takes an offered lease out, and fits a gap to the
-    /// wait limits of the head, which has this `budget`, and of the callers behind it.
+    /// Tells the head of the queue what to do next, given the `names` of the lock's slots. Takes an offered lease if
+    /// there is one. Also shortens the current gap to fit the head's `budget` and the wait limits of the callers behind
+    /// it.
     pub(crate) fn inspect(&self, names: &[LockName], budget: Option<Budget>, env: &dyn Env) -> HeadView {
         let State { queues, holders, .. } = &mut *self.local_queues.state();
         let queue = &mut queues[self.queue];
         if names.len() > 1 {
-            // Each permit that an earlier head has taken was a change. It would cost this one a round.
+            // Clear notifications about permits that earlier heads already took. They would only trigger a needless
+            // round.
             queue.has_changed = false;
         }
 
@@ -248,12 +251,12 @@ impl Place<'_> {
         if env.now() < gap.end { HeadView::Yield(gap.end) } else { HeadView::Free }
     }
 
-    /// Makes the head leave this gap.
+    /// Makes the head of the queue wait out this gap, so that other processes can take the lock.
     pub(crate) fn set_gap(&self, gap: Gap) {
         self.with_handoff(|handoff| handoff.begin_gap(gap));
     }
 
-    /// The number of waiters behind the head for which no lease is on offer.
+    /// The number of waiters behind the head that have not been offered a lease.
     pub(crate) fn unserved_followers(&self) -> usize {
         self.with_queue(|queue| {
             let offered = queue.handoff().map_or(0, |handoff| handoff.offered.len());
@@ -261,7 +264,7 @@ impl Place<'_> {
         })
     }
 
-    /// The time that the previous holder has [left](LocalQueues::set_busy_since).
+    /// Since when this process has kept the lock, as [recorded](LocalQueues::set_busy_since) by the previous holder.
     pub(crate) fn busy_since(&self) -> Option<Instant> {
         self.with_handoff(|handoff| handoff.busy_since)
     }
@@ -279,7 +282,8 @@ impl Place<'_> {
         self.with_handoff(|handoff| handoff.entries = Arc::downgrade(entries));
     }
 
-    /// The latest release by a holder from this queue. The head's ticket ranks no earlier, so others get their turn.
+    /// When a holder from this queue last released. The head's ticket is never dated earlier, so that other processes
+    /// get their turn.
     pub(crate) fn released_at(&self) -> Instant {
         self.with_handoff(|handoff| handoff.released_at)
     }

@@ -21,9 +21,9 @@ pub(super) struct Waiting {
 pub(super) struct Order {
     /// The callers that may start a round, in order.
     active: SmallVec<[u64; 2]>,
-    /// The later callers that keep their order.
+    /// The callers behind the active ones, in order of arrival.
     waiting: BTreeMap<u64, Waiting>,
-    /// The callers that were too close to their wait limits. They become active only if no other waits.
+    /// The callers that were too close to their wait limits. They become active only if nobody else is waiting.
     passed: BTreeMap<u64, Waiting>,
     /// The callers to wake after the mutex is released.
     pub(super) woken: SmallVec<[Waker; 1]>,
@@ -84,7 +84,8 @@ impl Order {
         Some(&mut self.waiting_mut(id)?.waker)
     }
 
-    /// Lets the first waiter that is in time pass those before it, and returns it. Each waiter is passed only once.
+    /// Moves waiters that are short of time aside, and returns the first one with enough time. Each waiter is moved at
+    /// most once.
     pub(super) fn pass_late(&mut self, is_late: impl Fn(Budget) -> bool) -> Option<u64> {
         loop {
             let first = self.waiting.first_entry()?;

@@ -1,5 +1,5 @@
-//! The local queue of readers. They send rounds side by side while they are granted. After a refusal only the first one
-//! does, and nobody while this process alone fills the name.
+//! The local queue of readers. They send rounds concurrently as long as those succeed. After a refusal only the first
+//! reader sends, and none does while this process alone is at the reader limit.
 
 use std::sync::Arc;
 
@@ -8,7 +8,8 @@ use crate::id::{Instant, LockName};
 use crate::protocol::ReaderWindow;
 
 impl LocalQueue {
-    /// Changes the window, which decides how many readers may send. The first is notified if its pause has changed.
+    /// Changes the window, which decides how many readers may send. The first reader is notified if its pause has
+    /// changed.
     fn change_window(&mut self, change: impl FnOnce(&mut ReaderWindow)) {
         let Rule::Readers(window) = &mut self.rule else { return };
         let pause = window.paused_until();
@@ -23,10 +24,10 @@ impl LocalQueues {
     /// Counts a reader that the nodes have granted, and takes it out of the queue.
     pub(crate) fn reader_granted(self: &Arc<Self>, name: &LockName, place: Option<Place<'_>>) -> ReaderSlot {
         let mut state = self.state();
-        // The slot counts as a user of the queue, so the number of holders outlasts the last waiter.
+        // The slot keeps the queue alive, so that the count of holders survives after the last waiter leaves.
         let queue = state.open(name, QueueKind::Waiters(LockKind::Shared));
 
-        // The reader leaves in the same change, so that it takes no place in the new window.
+        // Remove the reader in the same step, so that it does not occupy a place in the updated window.
         super::change(state, queue, |queue| {
             queue.change_window(ReaderWindow::on_grant);
             let place = place.as_ref()?;
@@ -37,7 +38,7 @@ impl LocalQueues {
 }
 
 impl Place<'_> {
-    /// The time before which no reader starts a round, because the nodes have reported that the name is full.
+    /// The time until which readers must not start rounds, because the lock has reached its reader limit.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
         self.with_queue(|queue| match &queue.rule {
             Rule::Readers(window) => window.paused_until(),
@@ -45,17 +46,18 @@ impl Place<'_> {
         })
     }
 
-    /// Records a failed round. Returns whether this reader is the first, which waits on the nodes for all.
+    /// Records a failed round. Returns whether this reader is the first, which waits on the nodes on behalf of the
+    /// others.
     pub(crate) fn reader_failed(&self, record: impl FnOnce(&mut ReaderWindow)) -> bool {
         self.change(|queue| {
             queue.change_window(record);
-            // The width is 0 while this process alone fills the name. Even the first reader then waits here.
+            // The width is 0 while this process alone is at the reader limit. Even the first reader then waits here.
             queue.order.is_first(self.id) && queue.rule.width() > 0
         })
     }
 }
 
-/// One entry that this process has on the nodes. Dropping it lets the next reader go on.
+/// Represents one reader entry that this process holds on the nodes. Dropping it lets the next reader go on.
 #[derive(Debug)]
 pub(crate) struct ReaderSlot {
     local_queues: Arc<LocalQueues>,

@@ -1,5 +1,5 @@
-//! The callers with retries. Each makes its own attempts, but they share one ticket, so that a process has one place in
-//! the wait queue of the nodes. Only the first of them watches for its turn.
+//! The callers with a retry limit. Each makes its own attempts, but they share one ticket, so that a process has one
+//! place in the wait queue of the nodes. Only the first of them watches for its turn.
 
 use std::sync::Arc;
 
@@ -8,13 +8,13 @@ use crate::engine::hold::wait_queue::{Enqueued, QueueEntries};
 use crate::id::Instant;
 use crate::node::Ticket;
 
-/// The ticket that the callers with retries share.
+/// The ticket that the callers with a retry limit share.
 #[derive(Debug, Default)]
 pub(super) struct SharedTicket {
     enqueued: Option<Enqueued>,
     /// The id of the caller whose arrival the ticket records.
     drawn_by: u64,
-    /// The time at which a caller has last used a ticket up.
+    /// When a round with the shared ticket was last granted.
     used_at: Instant,
 }
 
@@ -25,7 +25,8 @@ impl LocalQueue {
         Some(Arc::clone(shared.enqueued.as_ref()?.entries()))
     }
 
-    /// Takes the ticket of a caller that leaves. Otherwise overlapping calls would keep its rank for ever.
+    /// Removes the shared ticket if the departing caller drew it. Otherwise overlapping calls could keep its early
+    /// position forever.
     pub(super) fn take_ticket_of(&mut self, caller: u64) -> Option<Enqueued> {
         let Rule::Retries(shared) = &mut self.rule else { return None };
         if shared.drawn_by != caller {
@@ -55,7 +56,7 @@ impl Place<'_> {
         });
     }
 
-    /// Uses this ticket up, and returns it if it is still the shared one.
+    /// Records that this ticket won the lock, and removes and returns it if it is still the shared one.
     pub(crate) fn take_ticket(&self, ticket: Ticket, now: Instant) -> Option<Enqueued> {
         self.with_queue(|queue| {
             let Rule::Retries(shared) = &mut queue.rule else { return None };
@@ -77,8 +78,8 @@ impl Place<'_> {
         })
     }
 
-    /// The time of the latest [`take_ticket`](Self::take_ticket) in this queue.
-    /// A writer's next ticket ranks no earlier, so that a process goes to the end of the wait queue after its turn.
+    /// The time of the latest [`take_ticket`](Self::take_ticket) in this queue. A writer's next ticket is never dated
+    /// earlier, so that a process goes to the end of the wait queue after its turn.
     pub(crate) fn ticket_used_at(&self) -> Instant {
         self.with_queue(|queue| match &queue.rule {
             Rule::Retries(shared) => shared.used_at,

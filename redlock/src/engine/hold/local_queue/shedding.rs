@@ -16,16 +16,16 @@ use crate::protocol::Budget;
 #[derive(Debug, Default)]
 pub(super) struct Shedding {
     successor: Option<u64>,
-    /// The time at which a head was shed, until the next one runs.
+    /// When the head was shed. Cleared once the next head runs.
     shed_at: Option<Instant>,
-    /// The time that the latest such wake-up has taken.
+    /// How long it last took from shedding a head until the next one ran.
     lag: Duration,
 }
 
 impl Place<'_> {
-    /// As [`turn`](Self::turn). Later callers may pass this one once little of its `budget` is left.
+    /// Like [`turn`](Self::turn). Later callers may pass this one once little of its `budget` is left.
     pub(crate) fn turn_within<'a>(&'a self, budget: Option<Budget>, env: &'a dyn Env) -> BoxFuture<'a, ()> {
-        // The box keeps this wait out of the future of every free lock.
+        // Box this wait, so that it does not enlarge the future on the uncontended path.
         Box::pin(self.wait(move |queue| {
             if let Some(waiting) = queue.order.waiting_mut(self.id) {
                 waiting.budget = budget;
@@ -45,7 +45,7 @@ impl Place<'_> {
             let lag = queue.shedding.lag;
             queue.shedding.successor = queue.order.pass_late(|budget| budget.is_too_late(round, lag, now));
 
-            // Without a successor, the next wake-up may come much later, and would show no lag.
+            // Without a successor, the next wake-up may come much later, and would not measure the runtime's delay.
             queue.shedding.shed_at = queue.shedding.successor.is_some().then_some(now);
         });
     }

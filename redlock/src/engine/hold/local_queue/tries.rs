@@ -1,7 +1,8 @@
-//! The local queue of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
+//! The local queue of `try_acquire`, and of callers with a retry limit. A caller stays in this queue for just one
+//! round.
 //!
-//! A few of them send at a time, and one after a refusal. The others take the next refusal as their own, if its round
-//! was sent after they arrived. So no result is older than its call. A grant is never shared.
+//! A few callers send at a time, or only one after a refusal. The others reuse a refusal if its round was sent after
+//! they arrived, so a result is never older than the call that gets it. Grants are never shared.
 
 use std::sync::Arc;
 
@@ -9,7 +10,7 @@ use super::{LocalQueue, Place, Rule};
 use crate::engine::hold::lease::RoundError;
 use crate::node::{LockMode, ReaderEntry};
 
-/// The writers that send at a time before any is refused. More would only split the votes.
+/// How many writers may send concurrently until one is refused. More would only split the votes.
 const MAX_ACTIVE_WRITERS: usize = 4;
 
 #[derive(Debug)]
@@ -43,7 +44,7 @@ impl<'a> Place<'a> {
     pub(crate) fn shared_refusal(&self) -> Option<RoundError> {
         let (refusal, sent_before) = self.with_queue(|queue| queue.tries()?.refusal.clone())?;
 
-        // The lock may have been released between that round and this call.
+        // That round was sent before this caller arrived, and the lock may have been released in between.
         if self.id >= sent_before {
             return None;
         }
@@ -82,7 +83,7 @@ impl Try<'_> {
     /// Shares the refusal with the callers that arrived before the round. Later ones send one at a time.
     pub(crate) fn refused(self, failure: &RoundError) {
         let Self { place, sent_before } = self;
-        // The queue counts this caller too. A lone caller saves the copy of its failure.
+        // The queue counts this caller too. Avoid cloning the failure if there is nobody to share it with.
         let has_others = place.waiting() > 1;
         let mut refusal = has_others.then(|| (Arc::new(failure.clone()), sent_before));
 
@@ -91,7 +92,8 @@ impl Try<'_> {
             let Some(tries) = queue.tries() else { return };
             tries.width = 1;
 
-            // The refusal of the later round serves more callers. The other one is dropped outside of the mutex.
+            // Keep the refusal of the later round, because more callers can share it. The other one is dropped outside
+            // of the mutex.
             let is_latest = tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before);
             if has_others && is_latest {
                 std::mem::swap(&mut tries.refusal, &mut refusal);

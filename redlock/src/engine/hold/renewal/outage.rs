@@ -15,7 +15,7 @@ pub(super) struct OutageWatch(Option<Outage>);
 struct Outage {
     /// The nodes to which a failed renewal had no connection.
     absent: NodeMask,
-    /// The latest retry of those renewals. A later reconnect saves no time.
+    /// When the last of those renewals is retried anyway. There is no point in watching beyond that.
     until: Instant,
     reconnected: BoxFuture<'static, ()>,
 }
@@ -35,7 +35,7 @@ impl OutageWatch {
             until = outage.until;
         }
 
-        // The watch starts anew, because it may have counted an earlier reply of this node.
+        // Restart the watch, because it may have counted a reply from before this node failed.
         absent.insert(node);
         let reconnected = Box::pin(Arc::clone(driver).await_return(absent));
         self.0 = Some(Outage { absent, until, reconnected });
@@ -50,7 +50,7 @@ impl OutageWatch {
         self.0.take_if(|outage| outage.until <= now);
     }
 
-    /// Is ready once when the outage ends, and never while there is none.
+    /// Returns `Ready` once when the outage ends. Stays pending if there is no outage.
     pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
         let Some(outage) = &mut self.0 else { return Poll::Pending };
         std::task::ready!(outage.reconnected.as_mut().poll(context));

@@ -1,9 +1,9 @@
 //! The order of renewals: first by the time when they are due, then by the time when the lock would be lost.
 //! Pure code without a clock.
 //!
-//! With 100,000 locks each of these steps runs about 30,000 times a second, and a lock that is released at
-//! once needs two of them. So nothing is searched: entries have an index, and renewals share points in time
-//! (see [`Grid`]).
+//! With 100,000 locks, each operation here runs about 30,000 times a second, and even a lock that is released
+//! immediately must be added and removed. So operations avoid searching: entries are addressed by index, and renewals
+//! share points in time (see [`Grid`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -50,17 +50,17 @@ struct Slot<T> {
     /// Its position among the entries that are due at the same time. `None` in the backlog and during a renewal.
     at: Option<usize>,
     times: Times,
-    /// The latest time for the renewal after the running one.
+    /// Set by `hasten`. If a renewal was already running, the next one is due by this time.
     hastened: Option<Instant>,
     early_retry: EarlyRetry,
     value: T,
 }
 
-/// Whether a reconnect makes an entry due. A full pause follows each early retry, so a flapping node at most doubles
-/// the retries.
+/// Whether a reconnect may trigger an early retry of a failed renewal. A full pause follows each early retry, so a
+/// flapping node at most doubles the retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EarlyRetry {
-    /// No failed renewal waits for its retry.
+    /// There is no failed renewal to retry.
     Needless,
     Allowed,
     /// The entry is in the backlog because of a reconnect.
@@ -206,8 +206,8 @@ impl<T> Plan<T> {
         }
     }
 
-    /// Takes the entry that ends first out of the backlog. `must_wait` receives whether the entry is urgent, and
-    /// can leave it there.
+    /// Takes the entry that expires first from the backlog, unless `must_wait` returns true. Its argument says whether
+    /// the entry is urgent.
     pub(super) fn take_due(
         &mut self,
         now: Instant,
@@ -222,7 +222,7 @@ impl<T> Plan<T> {
 
         self.backlog.pop();
 
-        // This renewal starts after any call of `hasten` so far, so no second one is needed.
+        // This renewal satisfies all earlier calls of `hasten`.
         slot.hastened = None;
         slot.early_retry = match slot.early_retry {
             EarlyRetry::Due => EarlyRetry::Used,
@@ -231,7 +231,7 @@ impl<T> Plan<T> {
         Some((ticket, &slot.value))
     }
 
-    /// Discards the tickets of removed entries from the front of the backlog, and returns the first other one.
+    /// Discards the tickets of removed entries from the front of the backlog, and returns the first live one.
     fn first_in_backlog(&mut self) -> Option<RenewalTicket> {
         loop {
             let &Reverse((_, ticket)) = self.backlog.peek()?;
@@ -278,8 +278,8 @@ impl Grid {
         Self { phase: random % Self::MAX_SPACING_NANOS }
     }
 
-    /// The last point of the grid at or before `at`. The distance depends on the TTL, and every wider grid
-    /// uses points of the narrower ones.
+    /// The last point of the grid at or before `at`. The spacing depends on the TTL, and the points of a coarser grid
+    /// are a subset of those of a finer one.
     pub(super) fn before(self, at: Instant, ttl: Duration) -> Instant {
         // Powers of two make the grids share their points.
         let max_spacing = (nanos(ttl) / Self::MIN_POINTS_PER_TTL).clamp(1, Self::MAX_SPACING_NANOS);

@@ -41,7 +41,8 @@ impl Holding {
         Self::of_replies(view, owner, view.replies().filter(|reply| reply.owner == Some(owner)).collect())
     }
 
-    /// Describes an owner by the values that a quorum of its `replies` reaches, or all of them if they are fewer.
+    /// Describes an owner, using the remaining time and counter that at least a quorum of its `replies` reach. With
+    /// fewer replies, uses the smallest values.
     pub(super) fn of_replies(view: &LockView, owner: OwnerId, replies: Vec<&Inspection>) -> Self {
         let votes = replies.len();
 

@@ -14,7 +14,7 @@ use crate::id::{LockName, debug_as_message};
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::validation::Purpose;
 
-/// How many names are inspected side by side.
+/// How many names are inspected concurrently.
 const MAX_CONCURRENT_INSPECTIONS: usize = 64;
 
 /// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder is unknown.
@@ -67,7 +67,8 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     let listed = count_validated(&replies);
     driver.log_list("list", started, listed >= needed, &replies);
 
-    // A key on some nodes need not be a held lock. A name is dropped only if it certainly has no holder.
+    // A listed key does not prove that the lock is held, so inspect each name. Drop it only if it certainly has no
+    // holder.
     let inspections = futures::stream::iter(names).map(|name| inspect_with_retries(driver, name, timeout));
     let views = inspections.buffered(MAX_CONCURRENT_INSPECTIONS);
     let found: Vec<LockView> =
@@ -83,8 +84,8 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     Err(ListError { listed, needed, nodes: undecided.doubts(), found })
 }
 
-/// Merges the lists of the nodes, until `needed` of them count and no node of a second fleet is missing. Returns the
-/// names, and the outcome on each node that has ended by then.
+/// Merges the nodes' lists until `needed` valid ones have arrived, and every node that belongs to a second fleet has
+/// replied. Returns the names, and the outcome of each request that finished.
 ///
 /// A fleet is the nodes that vote together. Only a node of a second fleet can show the holders of that fleet.
 async fn collect_names(
@@ -116,7 +117,8 @@ async fn collect_names(
 async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     let names = names_of(driver, node).await?;
 
-    // A list does not show the node's time. If its clock was set forward, keys are missing.
+    // Check the clock with a probe, because a list does not include the time. A clock that jumped forward may have
+    // expired keys early.
     let is_clock_watched = driver.health.is_some() && driver.nodes()[node].abilities().settable_clock;
     if is_clock_watched {
         for (_, reply) in driver.probe_each([node], driver.admin_timeout()).await {

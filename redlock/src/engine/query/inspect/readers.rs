@@ -56,8 +56,8 @@ impl Holding {
     }
 }
 
-/// A reader's entry as the reply about an exclusive lock. It gets no counter: later readers have moved that, so it
-/// does not show this reader's token.
+/// Converts a reader's entry to the form used for an exclusive lock. The counter is omitted, because later readers may
+/// have advanced it beyond this reader's token.
 fn as_exclusive(entry: &ReaderEntry) -> Inspection {
     Inspection::new(true, Some(entry.remaining)).of_owner(entry.owner, entry.description.clone())
 }

@@ -1,21 +1,22 @@
-//! The memory for ZooKeeper. Markers end with their sessions, so replies of different surveys cannot be compared directly.
+//! Remembers which ZooKeeper ensemble each address led to. A survey (one query to every address) identifies ensembles
+//! by markers that vanish with their sessions, so replies from different surveys cannot be compared directly.
 
 use std::collections::{HashMap, HashSet};
 
 use super::{Evidence, StoreIdentity, group_by_store};
 
-/// An identity with a part that outlasts its survey.
+/// A store identity that includes a persistent id, which can be compared across surveys.
 pub(crate) trait StoredId: StoreIdentity {
     /// The id that the store keeps, if it has one yet. A copy of the store has the same.
     fn stored_id(&self) -> Option<&String>;
 }
 
-/// An ensemble in one comparison.
+/// Identifies an ensemble within a single comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ensemble {
-    /// One of those that reply, by its first address.
+    /// An ensemble that replied, identified by the index of its first address.
     Replying(usize),
-    /// None of those that reply.
+    /// An ensemble other than those that replied.
     Silent,
 }
 
@@ -29,7 +30,8 @@ impl StoreIdentity for Ensemble {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     ids: HashMap<usize, String>,
-    /// The pairs that led to different ensembles when both last replied. Only this reveals a copy, which has the same id.
+    /// Pairs of addresses that led to different ensembles when both last replied. This is the only way to tell a copy
+    /// of an ensemble from the original, because both have the same id.
     apart: HashSet<(usize, usize)>,
 }
 
@@ -50,9 +52,9 @@ impl History {
         }
     }
 
-    /// The evidence of these replies, in which each failed address counts as it last replied.
+    /// Converts the replies to evidence, substituting the last known reply for each address that failed.
     pub(crate) fn complete(&self, replies: &[Evidence<impl StoredId>]) -> Vec<Evidence<Ensemble>> {
-        // An outstanding reply is better evidence than an old one.
+        // Fall back on old replies only when there are no more fresh ones to wait for.
         let is_any_pending = replies.iter().any(|reply| matches!(reply, Evidence::Pending));
 
         let mut evidence = Vec::new();
@@ -75,7 +77,8 @@ impl History {
         evidence
     }
 
-    /// The ensemble to which a silent address has last led. `None`: that is unknown, or no address replies.
+    /// The ensemble that a silent address last led to. Returns `None` if that is unknown, or if none of the addresses
+    /// replied.
     pub(crate) fn recall(&self, silent: usize, replies: &[Evidence<impl StoredId>]) -> Option<Ensemble> {
         let mut possible = group_by_store(replies);
         if possible.is_empty() {

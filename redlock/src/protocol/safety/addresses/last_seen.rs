@@ -1,17 +1,18 @@
-//! The memory for identities that stay comparable over time, as those of etcd and of a Redis Cluster do.
+//! Remembers which store each address led to, for stores with a stable identity such as etcd and Redis Cluster.
 
 use super::{Evidence, StoreIdentity, group_by_store};
 
-/// The time for which a failed address counts as it last replied.
+/// When the last known reply is substituted for an address that fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retention {
-    /// A client follows a replaced store only once a majority of the addresses leads there.
+    /// Always, so a client switches to a replacement store only once a majority of the addresses lead to it.
     Always,
-    /// In a list that has agreed, a failed address counts for nothing. So one reply can lead to a replaced store.
+    /// Only while the addresses disagree. Otherwise failed addresses are ignored, so a single reply is enough to switch
+    /// to a replacement store.
     WhileDivided,
 }
 
-/// The store that each address has shown last.
+/// The store that each address last led to.
 #[derive(Debug)]
 pub(crate) struct LastSeen<T> {
     stores: Vec<Option<T>>,
@@ -31,11 +32,12 @@ impl<T: StoreIdentity + Clone> LastSeen<T> {
         for (current, last) in evidence.iter_mut().zip(&mut self.stores) {
             match current {
                 Evidence::Store(store) => *last = Some(store.clone()),
-                // A stray must not win because the others are down.
+                // Reuse the last reply, so that the wrong store cannot win just because the other addresses are down.
                 Evidence::Missing if recalls_failed => {
                     *current = last.clone().map_or(Evidence::Missing, Evidence::Store);
                 }
-                // A stray may still list its former peers.
+                // A server that now belongs to another store may still list its former peers, so wait for their own
+                // replies.
                 Evidence::Listed if self.is_divided => *current = Evidence::Pending,
                 _ => {}
             }

@@ -1,6 +1,8 @@
-//! The memory for sentinels. A failover changes their master, so an old reply must not count against a new one.
+//! Remembers which sentinels were outvoted. Their old replies cannot be reused as evidence, because a failover
+//! legitimately changes the master.
 
-/// The sentinels that a majority has overruled, each with its master. They stay out while that majority is silent.
+/// The sentinels that a majority overruled, each with the master that it named. They stay excluded even if that
+/// majority stops replying.
 #[derive(Debug)]
 pub(crate) struct Overruled<M> {
     strays: Vec<(usize, M)>,
@@ -13,13 +15,14 @@ impl<M> Default for Overruled<M> {
 }
 
 impl<M: PartialEq> Overruled<M> {
-    /// Records the strays of a comparison. Sentinels without a claim in it keep their entries.
+    /// Records the sentinels that were overruled in a comparison. Sentinels that did not name a master this time keep
+    /// their entries.
     pub(crate) fn record<C>(&mut self, claims: &[Option<C>], strays: Vec<(usize, M)>) {
         self.strays.retain(|(sentinel, _)| claims[*sentinel].is_none());
         self.strays.extend(strays);
     }
 
-    /// Readmits the sentinels of a master that a majority names by now.
+    /// Stops excluding the sentinels that named `agreed`, now that a majority names it too.
     pub(crate) fn readmit(&mut self, agreed: &M) {
         self.strays.retain(|(_, master)| master != agreed);
     }

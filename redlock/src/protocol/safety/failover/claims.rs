@@ -12,7 +12,7 @@ pub(crate) struct Claim<A> {
     pub(crate) master: A,
     /// The replicas that the sentinel lists. They include each former master.
     pub(crate) replicas: Vec<A>,
-    /// Its `config-epoch`, which each failover raises. `None` if the sentinel denies it.
+    /// Its `config-epoch`, which each failover raises. `None` if the sentinel refuses the query.
     pub(crate) epoch: Option<u64>,
     /// Whether the sentinel reaches the master. `None` if it does not say.
     pub(crate) is_reached: Option<bool>,
@@ -24,7 +24,7 @@ pub(crate) struct Claim<A> {
 /// The result of the client's own query to a named master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// With its replication id, and that of the master that it has succeeded.
+    /// It is a master. `history` is its replication id, and `predecessor` is that of the master it replaced.
     Master {
         history: String,
         predecessor: Option<String>,
@@ -32,7 +32,7 @@ pub(crate) enum Role {
     Replica,
     /// Its address refuses connections.
     Refused,
-    /// It gives no usable reply.
+    /// It did not give a usable reply.
     Unknown,
 }
 
@@ -41,7 +41,8 @@ impl<A: PartialEq> Claim<A> {
         matches!(self.role, Role::Master { .. })
     }
 
-    /// Whether the server grants no locks. If its sentinel reaches it, other clients may too.
+    /// Whether the server can no longer grant locks. Being unreachable from here is not enough: if its sentinel reaches
+    /// it, other clients may too.
     pub(crate) fn is_gone(&self) -> bool {
         match self.role {
             Role::Master { .. } => false,
@@ -99,9 +100,10 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
-    /// Compares the claims of all configured sentinels. One that has named no master has no claim.
+    /// Compares the claims of all configured sentinels. The claim is `None` for a sentinel that did not name a master.
     pub(crate) fn of<A: Clone + PartialEq>(claims: &[Option<Claim<A>>], protections: Protections) -> Self {
-        // A majority overrules a stray also while its own master is dead, because it will promote a replica.
+        // Include dead masters at first. A majority of sentinels wins even while its master is dead, because it will
+        // promote a replica.
         let mut agreement = compare(claims, protections, |_| true);
         if let Agreement::Conflict { .. } = agreement {
             agreement = compare(claims, protections, |claim| !claim.is_gone());
@@ -123,7 +125,7 @@ impl Choice {
                 Some((first, earlier)) if !earlier.is_same_server(claim) && protections.one_store() => {
                     return Self { agreement: Agreement::Conflict { first, second: sentinel }, chosen: None };
                 }
-                // This client may reach only one of a server's addresses.
+                // This client may only be able to reach one of a server's addresses, so keep the one that replied.
                 Some((_, earlier)) if earlier.is_running() => {}
                 _ => chosen = Some((sentinel, claim)),
             }

@@ -1,33 +1,38 @@
 //! Decides whether a replica that has left its master may be the next master.
 //!
-//! The replica's own reply is the best evidence, because it also shows a promotion by hand. If it gives none, the
-//! sentinels decide. The one that leads a failover flags its replica as `promoted` before the promotion, and until it
-//! names the new master. No other sentinel shows that flag, so all of them must reply.
+//! The replica's own reply is the best evidence, because it also reveals a manual promotion. If it does not reply, we
+//! ask the sentinels. The sentinel that leads a failover flags the chosen replica as `promoted`, from before the
+//! promotion until it announces the new master. Only that sentinel shows the flag, so all of them must reply.
 //!
-//! A refused connection is no reply, because it can come from a proxy before a running server. It never outweighs a report.
+//! A refused connection does not count as a reply, because it may come from a proxy in front of a running server. It
+//! never overrides a sentinel's report.
 
 use std::time::Duration;
 
 use super::{Decision, Gap, Objection, PendingGrant, max_wait};
 use crate::id::Instant;
 
-/// A replica that the sentinels do not name within this time was detached by hand. Sentinels can pause for 30 s (TILT).
+/// If the sentinels have not announced a suspect as the new master within this time, it was detached manually.
+/// Sentinels can pause for 30 s (TILT).
 const MAX_FAILOVER: Duration = Duration::from_secs(60);
-/// A replica that is silent for this long is not being promoted: sentinels choose none that has been silent for 5 s.
+/// A replica that is silent for this long is not being promoted: sentinels never choose one that has been silent for
+/// 5 s.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// Grants wait for evidence for this long after a replica has left. Later they fail at once.
+/// How long after a replica has left grants keep waiting for evidence. After that they fail immediately.
 const MAX_EVIDENCE_WAIT: Duration = Duration::from_secs(2);
-/// A grant waits for the suspect's own reply for this part of its TTL at most, as for a node by default.
+/// A grant waits for the suspect's own reply for at most its TTL divided by this, which matches the default node
+/// timeout.
 const REPLY_PART_OF_TTL: u32 = 20;
 
 /// The result of a query to a suspect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Inquiry {
-    /// It has succeeded its master.
+    /// It was promoted to replace its master.
     Promoted,
-    /// It is still a replica, or the predecessor of its master.
+    /// It is still a replica, or it is the old master that the current one replaced.
     NotPromoted,
-    /// It is a master with another history. It has probably restarted, which hides an earlier promotion.
+    /// It is a master with an unrelated replication history. It has probably restarted, which hides an earlier
+    /// promotion.
     Restarted,
     /// Its address refuses connections. It has probably stopped.
     Stopped,
@@ -42,18 +47,19 @@ pub(crate) enum Inquiry {
 pub(crate) enum SentinelReport {
     /// It promotes a replica, or names the suspect as the master.
     Failover,
-    /// It shows no promotion, and afterwards names no other master.
+    /// It does not report a promotion, and does not name a different master when asked afterwards.
     NoFailover,
     /// Its address refuses connections. It has probably stopped.
     Stopped,
-    /// It has not replied in time, denies its list of replicas, or names an unknown master.
+    /// It did not reply in time, refuses to list its replicas, or names an unknown master.
     Unknown,
     /// Its first query has not ended.
     Pending,
 }
 
 impl SentinelReport {
-    /// Whether this report outdates an earlier one of the same sentinel. A missing reply undoes no reply.
+    /// Whether this report supersedes an earlier one from the same sentinel. A failed query never replaces an actual
+    /// reply.
     fn replaces(self, earlier: Self) -> bool {
         match self {
             Self::Failover | Self::NoFailover => true,
@@ -69,7 +75,7 @@ impl SentinelReport {
 pub(super) enum SentinelEvidence {
     /// At least one sentinel reports a failover.
     Failover,
-    /// Most sentinels report none, and all others have stopped.
+    /// A majority of sentinels report that there is no failover, and all others have stopped.
     NoFailover,
     /// A sentinel without a usable reply may be leading a failover.
     Inconclusive,
@@ -89,7 +95,7 @@ impl SentinelEvidence {
             return Self::Inconclusive;
         }
 
-        // If most sentinels seem stopped, a gateway before them may be down instead.
+        // If most sentinels seem stopped, a gateway in front of them may be down instead.
         let replies = reports.iter().filter(|&&report| report == SentinelReport::NoFailover).count();
         if replies * 2 <= reports.len() {
             return Self::Inconclusive;
@@ -114,7 +120,7 @@ fn reply_time(grant: &PendingGrant) -> Duration {
 #[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 pub(super) struct Suspect<A> {
     pub(super) address: A,
-    /// The time at which this client noticed that.
+    /// When this client noticed that the replica had left.
     since: Instant,
     /// The time for which it had been silent by then.
     earlier_silence: Duration,
@@ -124,7 +130,7 @@ pub(super) struct Suspect<A> {
     was_promoted: bool,
     /// The report of each sentinel. Empty until the first queries have begun.
     reports: Vec<SentinelReport>,
-    /// The time for which this client has waited for them. A pause of its process does not count.
+    /// How long this client has waited for the reports, excluding any time for which its process was paused.
     report_wait: Duration,
 }
 
@@ -152,13 +158,13 @@ impl<A: Clone> Suspect<A> {
             return Decision::Refuse(Objection::Reported(self.address.clone()));
         }
 
-        // Sentinels promote no replica that was silent for so long before it left.
+        // Sentinels never promote a replica that had been silent for this long before it left.
         if self.earlier_silence >= MAX_SILENCE {
             return Decision::Count(Vec::new());
         }
 
         if sentinels == SentinelEvidence::Pending {
-            // A replica that stops is a common event, so a sentinel that hangs must not stop the holders then.
+            // Replicas stop routinely, so a hung sentinel must not block lock holders in that case.
             if self.seems_stopped() && self.report_wait >= max_wait(grant.ttl) {
                 return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
             }
@@ -168,7 +174,7 @@ impl<A: Clone> Suspect<A> {
         let silence = self.earlier_silence.saturating_add(self.age(now));
         let is_unreachable = self.inquiry == Inquiry::Unreachable || self.seems_stopped();
 
-        // The sentinels know nothing of a promotion by hand, so the replica first gets its time to reply.
+        // The sentinels would not know about a manual promotion, so give the replica time to reply first.
         let reply_time = reply_time(grant).min(MAX_SILENCE);
         if sentinels == SentinelEvidence::NoFailover && (is_unreachable || silence >= reply_time) {
             return Decision::Count(Vec::new());
@@ -191,12 +197,12 @@ impl<A: Clone> Suspect<A> {
             return;
         }
 
-        // A sentinel that has shown no failover may have replied before it began.
+        // Discard the reports, because the sentinels may have replied before the failover began.
         self.was_promoted = true;
         self.reports.clear();
     }
 
-    /// Records the reports that one round of queries has brought so far, and the time for which it has run.
+    /// Records the reports received so far in one round of queries, and how long that round has been running.
     pub(super) fn record_sentinels(&mut self, reports: &[SentinelReport], waited: Duration) {
         self.report_wait = self.report_wait.max(waited);
         self.reports.resize(reports.len(), SentinelReport::Pending);
@@ -218,12 +224,13 @@ impl<A: Clone> Suspect<A> {
         }
     }
 
-    /// Whether neither the replica confirms its promotion, nor the sentinels have ruled it out.
+    /// Whether the promotion is still in doubt: the replica has not confirmed it, and the sentinels have not ruled it
+    /// out.
     pub(super) fn needs_sentinels(&self) -> bool {
         self.inquiry != Inquiry::Promoted && !self.is_ruled_out_by_sentinels()
     }
 
-    /// Whether the process that has followed the master seems to have ended.
+    /// Whether the replica's original process seems to have exited.
     fn seems_stopped(&self) -> bool {
         matches!(self.inquiry, Inquiry::Stopped | Inquiry::Restarted)
     }

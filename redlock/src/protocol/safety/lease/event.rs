@@ -13,15 +13,16 @@ use crate::protocol::safety::validation::Validated;
 pub(crate) enum Event {
     /// A node has replied to an acquire or an extension.
     Vote(VoteEvent),
-    /// A node has replied to a raise. `counter` is `None` unless it has granted.
+    /// A node replied to a request to raise its fencing counter. `counter` is `None` unless the request succeeded.
     Raised { round: RoundId, node: usize, counter: Option<Validated<u64>> },
     /// A node has replied to a release, or that request has failed.
     ReleaseReply { node: usize, reply: ReleaseReply },
     /// The pause after failed releases is over.
     RetryReleases,
-    /// The caller of a round asks for its result. A grant is void if the client has given up all leases since its start.
+    /// The caller of a round asks for its result. `may_acquire` is false if the client gave up all its leases after the
+    /// round began, which voids a grant.
     Conclude { round: RoundId, may_acquire: bool },
-    /// The caller of a round has gone.
+    /// The caller stopped waiting for this round.
     Cancel(RoundId),
     /// Time has passed.
     Tick,
@@ -33,13 +34,14 @@ pub(crate) enum Event {
     RestartTimes,
     /// The work of the holder has stalled. The lease keeps its validity, and is not renewed again.
     Stall,
-    /// The work of the holder may outlast a loss. The keys then stay until the guard ends, or until they expire.
+    /// The holder may keep working after the lease is lost. The keys then stay until the guard ends, or until they
+    /// expire.
     KeepUntilStopped,
     /// The current hold needs at least this token.
     RaiseToken(FencingToken),
-    /// A holder ends its hold, for a waiter in this process.
+    /// A holder ends its hold and offers the lease to a waiter in this process.
     Offer { hold: usize },
-    /// A lease that no caller has received waits for its first holder.
+    /// An undelivered lease is set aside until a waiter takes it.
     SetAside,
     /// A waiter takes the offered lease.
     Begin(Terms),
@@ -51,18 +53,18 @@ pub(crate) enum Event {
     LetExpire,
     /// The acquisition has failed after all, so no caller gets the lease.
     Abandon,
-    /// The client shuts down. Handoffs end, and a lease that no caller has is released.
+    /// The client shuts down. Handoffs end, and the lease is released unless a caller holds it.
     Shutdown,
 }
 
-/// The result of an event for its sender.
+/// The result of an event, returned to the code that submitted it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The event was applied.
     Done,
     /// The event is not allowed. After `Release`, the hold has ended and its keys stay.
     Refused,
-    /// `Release`: an earlier one has ended the hold.
+    /// `Release`: the hold was already released.
     Repeated,
     /// `Offer`: other processes get their turn first.
     Yield,
@@ -79,11 +81,11 @@ pub(crate) enum Change {
     Granted,
     /// A hold has ended, and the lease waits for its next holder.
     HandedOver { held_since: Instant },
-    /// The lease was lost for this reason, or else released.
+    /// The lease ended. `lost` gives the reason, or is `None` if it was released.
     Ended { lost: Option<LostReason>, held_since: Instant },
 }
 
-/// The work of the engine after a step.
+/// What the engine must do after a step.
 #[derive(Debug)]
 #[must_use = "the requests count as sent"]
 pub(crate) struct Actions {

@@ -1,15 +1,16 @@
-//! Hands a lease to the next holder in this process, without the nodes (docs/protocol.md, "Handoff").
+//! Hands a lease to the next holder in this process, without contacting the nodes (docs/protocol.md, "Handoff").
 //!
 //! A *hold* is one holder's use of the lease. The *span* is the range of fencing tokens that the acquisition has
-//! reserved, one for each hold. `top` is its last token.
+//! reserved, one for each hold. `top` is its last token. For example, with 3 handoffs and a `top` of 104, the holds get
+//! the tokens 101 to 104.
 
 use std::time::Duration;
 
 use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
 use crate::id::{FencingToken, Instant};
 
-/// Handoffs end this long after the grant. By then a round trip matters little, and other processes have waited
-/// long enough.
+/// Handoffs end this long after the grant. By then the cost of acquiring again is small in comparison, and other
+/// processes have waited long enough.
 const MAX_HANDOVER_AGE: Duration = Duration::from_millis(100);
 
 impl Terms {
@@ -25,8 +26,8 @@ impl Terms {
 }
 
 impl LeaseMachine {
-    /// Takes the first token of the span that ends with `top`. It is above all earlier tokens, because each node's
-    /// counter has moved by the whole span.
+    /// Gives the first hold the lowest token of the span that ends at `top`. Even that token exceeds all earlier ones,
+    /// because each node advanced its counter by the whole span.
     pub(super) fn take_span(&mut self, top: Option<FencingToken>) {
         self.top = top;
         self.token = top;
@@ -37,24 +38,26 @@ impl LeaseMachine {
 
         match top.get().checked_sub(handovers.into()).and_then(FencingToken::new) {
             Some(first) => self.token = Some(first),
-            // A node that counts no spans has given one token.
+            // The counter is too small for a span, so the node ignored the span and issued a single token.
             None => self.handovers = None,
         }
     }
 
-    /// Raises the token of the current hold. The nodes must store one that is beyond the span, by an extension.
+    /// Raises the token of the current hold. If the new token lies beyond the span, an extension must first store it on
+    /// the nodes.
     pub(super) fn raise_token(&mut self, token: FencingToken) -> Outcome {
         let is_stored = self.top >= Some(token);
         self.token = self.token.max(Some(token));
         self.top = self.top.max(Some(token));
 
-        // The tokens after this one may belong to somebody else.
+        // Stop handoffs, because the tokens after this one may belong to somebody else.
         self.handovers = None;
 
         if is_stored { Outcome::Done } else { Outcome::NeedsExtension }
     }
 
-    /// Ends a hold and draws the next token in one step. So a loss ends either this hold or the next one.
+    /// Ends a hold and advances to the next token in one step, so that a loss always belongs to exactly one of the two
+    /// holds.
     pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Outcome {
         let is_held = self.state == State::Held && hold == self.hold() && now < self.lost_at();
         if !is_held {
@@ -75,7 +78,7 @@ impl LeaseMachine {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
 
-        // The work of this hold has stopped, so the keys need not outlast a loss of the next one.
+        // This holder has stopped working, so its request to keep the keys after a loss does not apply to the next one.
         self.removal = Removal::Release;
 
         self.former.push(self.session.valid_until());
@@ -83,7 +86,7 @@ impl LeaseMachine {
         Outcome::Done
     }
 
-    /// Offers the first hold. No caller has seen its token, so that stays.
+    /// Offers an undelivered lease to a waiter. The token is unchanged, because no caller has seen it.
     pub(super) fn set_aside(&mut self, now: Instant) {
         if self.state == State::Undelivered {
             self.await_holder(now);
@@ -99,7 +102,7 @@ impl LeaseMachine {
 
     /// Whether the keys on the nodes give a holder with these terms all that it asks for, apart from the TTL.
     fn can_serve(&self, wanted: Terms) -> bool {
-        // The first hold needs no handoff if the lease was acquired on these very terms.
+        // The first hold is not a handoff, so it is always allowed on the terms that the lease was acquired with.
         if self.former.is_empty() && wanted == self.terms {
             return true;
         }
@@ -113,7 +116,8 @@ impl LeaseMachine {
             return false;
         }
 
-        // The waiter must allow handoffs itself. The expiry of the keys includes the present takeover delay.
+        // The waiter must allow handoffs too. It also needs the same takeover delay, which is already part of the keys'
+        // expiry.
         wanted.handovers().is_some() && wanted.takeover_delay == self.terms.takeover_delay
     }
 

@@ -9,7 +9,7 @@ use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRe
 use crate::protocol::safety::validation::{Evidence, Rejection, Validated};
 use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
 
-/// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.
+/// A lease that is delivered within this time after its grant does not need an extension for `hold_at_least`.
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
 
 /// The number of handoffs if the safeguard `handoff_bound` is switched off.
@@ -33,9 +33,9 @@ pub(crate) struct Extension {
     pub(crate) deadline: Instant,
     /// The nodes that may create the key.
     pub(crate) restore: NodeMask,
-    /// The least value of the fencing counter.
+    /// The minimum value that the node's fencing counter must have.
     pub(crate) raise_to: Option<FencingToken>,
-    /// The difference to a full TTL. Nodes must keep the counter that much longer.
+    /// How much shorter this extension is than a full TTL. Nodes must keep the fencing counter that much longer.
     pub(crate) shortfall: Duration,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Extension {
 pub(crate) enum Length {
     /// The TTL of the current hold.
     FullTtl,
-    /// Usually moves no expiry, so that the nodes wake no waiter.
+    /// Half of the TTL. This usually leaves the keys' expiry unchanged, so the nodes do not wake any waiters.
     HalfTtl,
 }
 
@@ -105,7 +105,7 @@ impl LeaseMachine {
         };
         let shortfall = full_ttl.get().saturating_sub(wanted_ttl.get());
 
-        // After the validity, somebody else may have had the lock.
+        // Once the validity has ended, somebody else may have taken the lock.
         let deadline = self.session.valid_until();
         let (ttl, times) = self.round_times(wanted_ttl, deadline, drift, now);
 
@@ -127,7 +127,7 @@ impl LeaseMachine {
         if protections.fence_top() { self.top } else { self.token }
     }
 
-    /// The TTL on the nodes and the times of a round, for a validity that counts from `ttl`.
+    /// Computes the TTL to send to the nodes and the timing of a round. The holder's validity is based on `ttl`.
     fn round_times(
         &self,
         ttl: Ttl,
@@ -166,7 +166,8 @@ impl LeaseMachine {
         self.session.validate_release(node, reply)
     }
 
-    /// Records a vote. One that shows a rival ends the lease, even if its round was cancelled.
+    /// Records a vote. If it reveals that another client held the lock, the lease is lost, even if the round was
+    /// cancelled.
     pub(super) fn on_vote(&mut self, vote: VoteEvent, now: Instant) {
         self.session.on_reply(vote);
 
@@ -175,20 +176,21 @@ impl LeaseMachine {
         }
     }
 
-    /// Whether somebody else has had the lock between a loss of data and the restore.
-    /// Without the restart guard nothing prevents that, and only the rival's fencing token remains of it.
+    /// Whether another client held the lock after the node lost its data and before we restored our key. Without the
+    /// restart guard nothing prevents that, and the only trace is a fencing counter above our own tokens.
     fn shows_rival(&self, vote: &VoteEvent) -> bool {
-        // On one node, each grant is a whole quorum. On several, failed attempts raise counters too.
+        // This only works with a single node, where every grant is a quorum. With several nodes, failed attempts raise
+        // counters too.
         if !self.session.may_be_restored_on_only_node() {
             return false;
         }
 
-        // Other readers raise the counter too, and are no rivals of a reader.
+        // Other readers also raise the counter, but they do not conflict with a reader.
         if self.terms.is_shared && !vote.is_writers_counter {
             return false;
         }
 
-        // The lease itself stores the last token of its span, whichever hold it has reached.
+        // Compare with the last token of the span rather than the current one, because that is what this lease stores.
         let Some(top) = self.top else { return false };
         vote.counter.is_some_and(|counter| *counter.get() > top.get())
     }
@@ -228,7 +230,7 @@ impl LeaseMachine {
         }
     }
 
-    /// Drops a round whose caller has gone. If it is the first one, its grants are released.
+    /// Drops a round that its caller stopped waiting for. If it was the acquire round, its grants are released.
     pub(super) fn cancel(&mut self, round: RoundId) {
         self.session.forget(round);
         if self.state == State::Acquiring {
@@ -239,10 +241,10 @@ impl LeaseMachine {
     /// Lets the renewal limit and the minimum hold time count from now.
     /// The caller may have waited for other locks since the grant. That wait must not use up these times.
     ///
-    /// The lease needs an extension if renewal had stopped. The nodes count a minimum hold time from the request.
-    /// So a lease with such a time also needs an extension, unless its grant is fresh.
+    /// The lease needs an extension if renewal had stopped. It also needs one if it has a minimum hold time and was not
+    /// granted just now, because the nodes count that time from the request.
     pub(super) fn restart_times(&mut self, now: Instant) -> Outcome {
-        // A round that outlasts its timeout was waiting for its caller.
+        // A round can only exceed its timeout if the caller was slow to poll it.
         let was_polled_late = self.took() > self.terms.node_timeout;
         let is_old = now.saturating_since(self.granted_at) > MAX_FRESH_AGE || was_polled_late;
         let needs_extension = !self.may_renew(now) || (is_old && self.terms.at_least.is_some());

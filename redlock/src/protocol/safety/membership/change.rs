@@ -1,6 +1,8 @@
-//! Decides the steps of a change by one node: open, closed, settled (docs/protocol.md, "Changing the node set").
+//! Decides the steps for adding or removing one node. The new set is first *open* (clients of both sets work), then
+//! *closed* (old clients are refused), and finally *settled* (their locks have expired). See docs/protocol.md,
+//! "Changing the node set".
 //!
-//! Majorities of two sets that differ by one node intersect, so their clients may work side by side. The next change
+//! Majorities of two sets that differ by one node intersect, so their clients may work concurrently. The next change
 //! may begin only when no client of the old set can hold a lock.
 //!
 //! A node's marker stores its configuration as `charter`. There, `epoch` is the number of the node set.
@@ -37,11 +39,11 @@ pub enum Progress {
 /// The reason why a change cannot go on. Users see it as a [`NodeSetError`](crate::NodeSetError). Nodes are indices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// This node keeps no marker, so it cannot refuse clients of another set.
+    /// This node does not keep a marker, so it cannot refuse clients of another set.
     Unguarded(usize),
     /// The markers have this `maxExpiration`, and the change has another.
     MaxTtl(Duration),
-    /// No old node has shown a marker.
+    /// None of the old nodes returned a marker.
     NoFleet,
     /// These two nodes are one server.
     SameServer(usize, usize),
@@ -51,7 +53,7 @@ pub(crate) enum Refusal {
     OtherSet(u64),
     /// Clients of the old set cannot be shut out before the new set is open.
     NotOpen,
-    /// The plan cannot be abandoned, because clients may have the new list.
+    /// The plan cannot be abandoned, because clients may already use the new list.
     AlreadyOpen,
     /// These unreachable nodes would go on serving the old set.
     StillServing(Vec<usize>),
@@ -61,11 +63,12 @@ pub(crate) enum Refusal {
     OtherPlan(Members),
     /// Another change has opened the new number. Contains its list, if that is known.
     OtherChange(Option<Members>),
-    /// The nodes know another list for the old number. Contains it, if a roster has it.
+    /// The nodes store a different list for the old set. Contains that list, if it is known.
     OtherList(Option<Members>),
     /// The previous change is not settled.
     Unfinished,
-    /// The list already has the node to be added, or lacks the one to be removed. The last change does not explain that.
+    /// The list already contains the node to add, or lacks the node to remove, and this is not a repeat of the last
+    /// change.
     Mistyped,
 }
 
@@ -74,7 +77,7 @@ pub(super) fn require(needed: usize, found: usize) -> Result<(), Refusal> {
     if found >= needed { Ok(()) } else { Err(Refusal::TooFew { needed, found }) }
 }
 
-/// The part of a node in a change.
+/// The role of a node in a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
     /// The node is in both sets.
@@ -139,17 +142,18 @@ impl SeenNode<'_> {
     }
 }
 
-/// The nodes of both sets, as one round of probes has shown them.
+/// The state of the nodes of both sets, from one round of probes.
 #[derive(Debug)]
 pub(crate) struct View<'a> {
     pub(crate) plan: &'a Plan,
     pub(crate) nodes: Vec<SeenNode<'a>>,
-    /// The fleet of most old nodes.
+    /// The fleet that most of the old nodes belong to.
     fleet: Option<u64>,
 }
 
 impl<'a> View<'a> {
-    /// Fails if a node cannot refuse clients of another set, or if their locks may outlast the wait of this change.
+    /// Fails if a node cannot refuse clients of another set, or if the nodes have a different `maxExpiration`, so that
+    /// locks could outlast this change's wait.
     pub(crate) fn new(plan: &'a Plan, nodes: Vec<SeenNode<'a>>) -> Result<Self, Refusal> {
         if let Some(node) = nodes.iter().find(|node| node.status == MemoryStatus::Unguarded) {
             return Err(Refusal::Unguarded(node.index));
@@ -251,7 +255,8 @@ impl<'a> View<'a> {
             return Err(Refusal::OtherSet(latest));
         }
 
-        // The furthest stage decides. One node shows that a phase has begun, and a quorum that it is complete.
+        // Report the furthest stage reached. A phase has begun once one node is in it, and is complete once a quorum
+        // is.
         let new_quorum = self.plan.new.quorum.size();
         if self.settled() >= new_quorum {
             return Ok(Progress::Done);
@@ -274,7 +279,7 @@ impl<'a> View<'a> {
     fn validate_previous_change(&self) -> Result<(), Refusal> {
         let settled: Vec<_> = self.old_nodes().filter(|node| self.is_settled_in_old_set(node)).collect();
 
-        // A quorum of the new set is enough too. For example one of two nodes is removed because it is dead.
+        // A quorum of the new set is also enough, for example when removing the dead node from a set of two.
         let staying = settled.iter().filter(|node| node.role == Role::Stays).count();
         if staying >= self.plan.new.quorum.size() {
             return Ok(());
@@ -283,9 +288,8 @@ impl<'a> View<'a> {
         require(self.plan.before.size(), settled.len())
     }
 
-    /// Fails if the node to be added cannot be reached, or serves another fleet.
-    /// The change replaces the node's marker, so the other fleet would lose a vote.
-    /// A node in quarantine passes, because it grants no new locks.
+    /// Fails if the node to be added cannot be reached, or serves another fleet. The change replaces the node's marker,
+    /// so the other fleet would lose a vote. A node in quarantine passes, because it does not grant new locks.
     pub(crate) fn validate_joining(&self) -> Result<(), Refusal> {
         let Some(node) = self.nodes.iter().find(|node| node.role == Role::Joins) else { return Ok(()) };
 
@@ -301,7 +305,7 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// The request that brings a node to this stage. `None` if nothing needs to or can be done. `fresh` draws an
+    /// The request that brings a node to this stage. `None` if nothing needs to or can be done. `fresh` generates a new
     /// incarnation.
     pub(crate) fn next_mark(
         &self,
@@ -328,7 +332,7 @@ impl<'a> View<'a> {
             return None;
         }
 
-        // This request stores the new stage too. The node keeps its incarnation, so it needs no quarantine.
+        // This request stores the new stage too. The node keeps its incarnation, so it does not need a quarantine.
         Some(MarkRequest::new(ours, Mark::Raise { floor }))
     }
 }
@@ -346,7 +350,7 @@ fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
         MemoryStatus::Unguarded | MemoryStatus::Unknown => return false,
     };
     if theirs.fleet != ours.fleet {
-        // A node in quarantine may be left over from clients that founded the fleet at the same time.
+        // A node in quarantine may be left over from clients that tried to create the fleet concurrently.
         return node.role == Role::Joins || !node.status.may_grant();
     }
 
@@ -355,7 +359,7 @@ fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
         return false;
     }
 
-    // The data of an added node is from before it joins.
+    // An added node lacks the locks granted before it joined, and so may a node that missed a change.
     let has_missed_change = theirs.epoch + 1 != ours.epoch;
     node.role == Role::Joins || has_missed_change
 }

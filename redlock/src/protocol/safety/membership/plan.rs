@@ -1,4 +1,4 @@
-//! Ensures that each number of a node set has one list.
+//! Ensures that each node set number identifies exactly one list of nodes.
 //!
 //! A change first stores its plan on a quorum of old nodes, so that a second change finds it. Then it adds the
 //! new list to the roster, and opens the nodes. From then on the roster decides, and the plan cannot be abandoned.
@@ -22,7 +22,7 @@ pub(crate) struct Proposal<'a> {
     new: Members,
     /// The union of the rosters of the old nodes.
     pub(crate) known: Roster,
-    /// The roster before the opening: all that the old nodes know, and the old list.
+    /// The roster before the new set is opened: `known` plus the old list.
     before: Roster,
 }
 
@@ -41,7 +41,7 @@ impl<'a> Proposal<'a> {
         Ok(Self { view, fleet, number, old_number, old, new, known, before })
     }
 
-    /// Whether any list has been opened under the new number.
+    /// Whether any change has already opened a set with the new number.
     fn is_open(&self) -> bool {
         self.view.old_configs().any(|config| config.epoch >= self.number)
             || self.known.latest() >= Some(self.number)
@@ -56,7 +56,7 @@ impl<'a> Proposal<'a> {
         self.validate_new_list()?;
         self.validate_old_list()?;
 
-        // After the opening the roster decides, and a plan that has lost no longer matters.
+        // Once the set is open, the roster is authoritative and competing plans no longer matter.
         if self.is_open() {
             return Ok(());
         }
@@ -71,7 +71,7 @@ impl<'a> Proposal<'a> {
     fn validate_new_list(&self) -> Result<(), Refusal> {
         let stored = self.known.set(self.number);
 
-        // A roster can know a server under several addresses, so it need only include those of the list.
+        // A roster may list a server under several addresses, so it only has to contain the new list, not equal it.
         let has_other_members = stored.is_some_and(|members| !members.covers(&self.new));
         if has_other_members || self.has_other_size(self.number, &self.new) {
             return Err(Refusal::OtherChange(stored.cloned()));
@@ -106,7 +106,7 @@ impl<'a> Proposal<'a> {
         Ok(())
     }
 
-    /// Whether a marker gives the set with this number another size than `list` has.
+    /// Whether any marker records a size for set `number` that differs from the size of `list`.
     fn has_other_size(&self, number: u64, list: &Members) -> bool {
         let mut sizes = self.view.old_configs().filter_map(|config| size_of_set(&config, number));
         sizes.any(|size| size as usize != list.nodes)
@@ -118,19 +118,21 @@ impl<'a> Proposal<'a> {
             return false;
         }
 
-        // An operator behind proxies shares no address with the roster.
+        // An operator behind proxies has no address in common with the roster, so there is nothing to compare.
         if !members.shares_address_with(&self.old) {
             return true;
         }
 
-        // An admitted server is a member under any address. A removed one may seem admitted after the opening.
+        // An admitted server is a member under any address. That only holds until the new set opens, because a removed
+        // server may still look admitted afterwards.
         let admission_counts = !self.is_open();
         self.view
             .old_nodes()
             .all(|node| members.has(node.address) || (admission_counts && self.is_admitted(node)))
     }
 
-    /// Whether the node counts for a plan. One in quarantine may have forgotten another plan.
+    /// Whether the node counts towards the quorum that stores a plan. A quarantined node does not, because it may have
+    /// lost a competing plan.
     fn is_admitted(&self, node: &SeenNode<'_>) -> bool {
         node.status
             .admitted()
@@ -153,13 +155,13 @@ impl<'a> Proposal<'a> {
             return None;
         }
 
-        // The order is the same for all operators, so that one of two usually wins.
+        // All operators write in the same order, so that one of two concurrent changes usually wins.
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| self.is_admitted(node)).collect();
         nodes.sort_by_key(|node| node.address);
         Some(nodes)
     }
 
-    /// Fails unless a plan on this many nodes excludes every other one.
+    /// Fails unless storing the plan on `found` nodes is enough to block every competing plan.
     pub(crate) fn validate_keepers(&self, found: usize) -> Result<(), Refusal> {
         let before = self.view.plan.before;
 
@@ -177,7 +179,7 @@ impl<'a> Proposal<'a> {
         let mut roster = self.before.added_to(stored);
         self.validate_plan_in(&roster)?;
 
-        // The number was opened meanwhile, so its list decides and no plan is stored.
+        // The set was opened in the meantime, so check against its list instead of storing a plan.
         if roster.set(self.number).is_some() {
             return self.with_new_list(stored);
         }
@@ -200,14 +202,15 @@ impl<'a> Proposal<'a> {
         Ok(roster.added_to(stored))
     }
 
-    /// Whether the node gets the new list, and a marker after it. An old node in another fleet is left alone.
-    /// `View::validate_joining` checks the fleet of an added node.
+    /// Whether to write the new list and marker to this node. Old nodes that belong to another fleet are left alone,
+    /// and `View::validate_joining` checks the fleet of an added node.
     pub(crate) fn takes_list(&self, node: &SeenNode<'_>) -> bool {
         let is_foreign = node.status.admitted().is_some_and(|config| config.fleet != self.fleet);
         node.status != MemoryStatus::Unknown && (node.role == Role::Joins || !is_foreign)
     }
 
-    /// The roster that must precede a marker of the new set. It names the set that the node is outside of.
+    /// The roster to write before a node gets a marker of the new set. For an added or removed node, it records which
+    /// set the node does not belong to.
     pub(crate) fn opened(&self, role: Role, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = self.with_new_list(stored)?;
         match role {
@@ -218,14 +221,16 @@ impl<'a> Proposal<'a> {
         Ok(roster)
     }
 
-    /// The roster of an added node that gets its marker first. It lacks the new list, so the plan can be abandoned.
+    /// The roster for an added node that gets its marker before the set is opened. It omits the new list, so the plan
+    /// can still be abandoned.
     pub(crate) fn before_opening(&self, stored: Option<&Roster>) -> Roster {
         let mut roster = self.before.added_to(stored);
         roster.outside = Some(self.old_number);
         roster
     }
 
-    /// The nodes with any plan for the new number. Fails unless every old node shows that it is not open.
+    /// The nodes with any plan for the new number. Fails unless every old node confirms that the new set has not been
+    /// opened.
     pub(crate) fn to_abandon(&self) -> Result<Vec<&'a SeenNode<'a>>, Refusal> {
         if self.is_open() {
             return Err(Refusal::AlreadyOpen);
@@ -256,14 +261,16 @@ impl<'a> Proposal<'a> {
     }
 }
 
-/// Whether every other plan must meet this one: a quorum stores it, or every node that is not permanently gone.
+/// Whether every other plan is certain to find this one: a quorum stores it, or every node that is not permanently
+/// gone.
 ///
-/// Gone nodes cannot count towards a quorum. Two operators could then each use one of two remaining nodes.
+/// Nodes that are gone cannot simply be counted towards the quorum. With one of three nodes gone, two operators could
+/// otherwise each store a plan on one of the other two.
 pub(super) fn is_decided(quorum: Quorum, storing: usize, gone: usize) -> bool {
     storing >= quorum.size() || (storing > 0 && storing + gone >= quorum.nodes())
 }
 
-/// The size that a marker states for the set with this number. An open marker also states that of the set before.
+/// The size that a marker records for set `number`. An open marker also records the size of the previous set.
 fn size_of_set(config: &NodeSetConfig, number: u64) -> Option<u32> {
     if config.epoch == number {
         return Some(config.nodes);

@@ -10,7 +10,8 @@ use std::collections::VecDeque;
 use crate::id::Incarnation;
 use crate::protections::Protections;
 
-/// Every restart adds one incarnation. A server that was away for more of them is not recognised.
+/// How many former incarnations are remembered for an address. Each restart adds one, so a server that returns after
+/// more restarts than this is not recognised.
 const MAX_FORMER_SERVERS: usize = 64;
 
 /// The incarnations that have served at one address.
@@ -21,8 +22,8 @@ pub(crate) struct ServerHistory {
 }
 
 impl ServerHistory {
-    /// Records the incarnation that serves now. A former one stays former.
-    /// It lacks the locks that were granted here meanwhile, so `has_returned` must keep reporting it.
+    /// Records the incarnation that now serves at this address. A former incarnation never becomes current again: it
+    /// lacks the locks granted while it was away, so `has_returned` must keep reporting it.
     pub(crate) fn observe(&mut self, incarnation: Incarnation) {
         if self.current == Some(incarnation) || self.former.contains(&incarnation) {
             return;

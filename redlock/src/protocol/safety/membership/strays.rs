@@ -3,11 +3,11 @@
 //!
 //! | the address of the node | result |
 //! |---|---|
-//! | is in a list that all admitted nodes have as their whole roster, with equal settings | divided: it gets a quarantine, unless its fleet may have a quorum |
+//! | is in the client's list, and all admitted nodes have exactly that list and the same settings | divided: it gets a quarantine, unless its fleet may have a quorum |
 //! | led to a member while this client ran | a stray member |
-//! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
+//! | is in its own fleet's roster, together with members that our roster lacks | mixed: two lists claim it |
 //! | is in our fleet's roster | a stray member |
-//! | is not, or there is no roster | mixed |
+//! | is not in our roster, or there is no roster | mixed |
 //!
 //! A marker of a later node set is an exception. Its node is never a stray member.
 //! The list is then mixed, unless the address led to a member while this client ran.
@@ -23,15 +23,16 @@ use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, NodeSets, O
 /// A node of another fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stray {
-    /// The same list has founded both fleets. A quarantine brings the node back, as after a loss of its data.
+    /// Both fleets were created from the same list. The node rejoins ours through a quarantine, as if it had lost its
+    /// data.
     Divided,
-    /// The node has no vote, and the others serve.
+    /// One of our members has joined another fleet. It loses its vote, but the other nodes keep working.
     Member { fleet: u64 },
     /// Other clients may hold the same locks in that node's fleet, so no node has a vote.
     Mixed(ConfigMismatch),
 }
 
-/// Classifies each node. `None` leaves it to the rules of `restart`.
+/// Classifies each node. `None` means that the rules of `restart` decide.
 pub(super) fn find(
     wanted: NodeSetConfig,
     home: Option<u64>,
@@ -42,7 +43,7 @@ pub(super) fn find(
     let mut strays = vec![None; list.len()];
     let known: Vec<_> = list.iter().zip(seen).map(|(entry, seen)| last_known_state(entry, seen)).collect();
 
-    // A node can only be a stray in relation to a fleet that counts as ours.
+    // First choose our own fleet, because strays are defined relative to it.
     let prevailing = prevailing_in_division(wanted, list, seen, &known, protections);
     let Some(fleet) = prevailing.or_else(|| deciding_fleet(wanted, home, &known, protections)) else {
         return strays;
@@ -55,7 +56,7 @@ pub(super) fn find(
         strays[node] = our_fleet.classify(entry, &known[node], steps[node]);
     }
 
-    // The operator is advised to empty a stray member. That may be wrong unless the other nodes are a quorum.
+    // We advise the operator to empty a stray member, which is only safe advice if the other nodes form a quorum.
     let remaining = strays.iter().filter(|stray| stray.is_none()).count();
     if remaining < wanted.quorum as usize {
         for stray in &mut strays {
@@ -68,7 +69,7 @@ pub(super) fn find(
     strays
 }
 
-/// The state of a node, or its last probed marker if it is unreachable. So an outage does not hide a mixed list.
+/// The state of a node, or its last probed marker if it is unreachable, so that an outage does not hide a mixed list.
 fn last_known_state(entry: &Entry<'_>, seen: &ObservedNode) -> ObservedNode {
     match entry.remembered() {
         Some(status) => ObservedNode { status, counter_bound: None },
@@ -79,7 +80,7 @@ fn last_known_state(entry: &Entry<'_>, seen: &ObservedNode) -> ObservedNode {
 /// The fleet with which each node is compared.
 struct OurFleet<'a> {
     config: NodeSetConfig,
-    /// Whether the client's list has founded other fleets too.
+    /// Whether other fleets were also created from the client's list.
     is_divided: bool,
     list: &'a [Entry<'a>],
     protections: &'a Protections,
@@ -101,7 +102,8 @@ impl OurFleet<'_> {
             return self.classify_conflict(entry, &theirs, mismatch, members);
         }
 
-        // The node is unmarked, is in quarantine or has an earlier set. A marker is harmless only at a member's address.
+        // The node is unmarked, is in quarantine or has an earlier set. Another fleet's marker is harmless only if the
+        // address belongs to one of our members.
         if entry.was_member || known.status.marker().is_none() {
             return None;
         }
@@ -112,8 +114,9 @@ impl OurFleet<'_> {
         Some(Stray::Mixed(ConfigMismatch::OtherFleet { theirs: theirs.fleet, ours: self.config.fleet }))
     }
 
-    /// Classifies a node of another fleet whose `mismatch` could mean that the client's configuration is wrong.
-    /// `None` leaves the node to the rules of `restart`. They take only its own vote, while `Mixed` takes all votes.
+    /// Classifies a node of another fleet whose `mismatch` could mean that the client's configuration is wrong. `None`
+    /// leaves the node to the rules of `restart`. Those rules exclude only this node, whereas `Mixed` excludes all
+    /// nodes.
     fn classify_conflict(
         &self,
         entry: &Entry<'_>,
@@ -147,15 +150,16 @@ impl OurFleet<'_> {
     }
 }
 
-/// Whether a start must wait for this address of its `list`, because only its server can show that the list is mixed.
+/// Whether startup must wait for this address to reply. The roster does not list it, so its server may reveal that
+/// `list` is mixed.
 ///
-/// A client behind proxies shares no address with the roster, which then says nothing about its list.
+/// A client behind proxies has no address in common with the roster, so none of its addresses count as suspect.
 pub(crate) fn is_suspect(address: &str, list: &[&str], roster: &Roster) -> bool {
     roster.excludes(address) && !list.iter().all(|other| roster.excludes(other))
 }
 
-/// The fleet that goes on, if the client's list has founded several. Only the nodes that reply decide, so that old and
-/// new clients agree.
+/// Chooses the fleet to keep if several were created from the client's list. Only current replies are used, so that
+/// long-running and newly started clients agree.
 fn prevailing_in_division(
     wanted: NodeSetConfig,
     list: &[Entry<'_>],
@@ -190,7 +194,8 @@ fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode])
             return false;
         }
 
-        // A stale roster is no objection. Its server has no vote before its probe, and no marker is changed until then.
+        // A stale roster can be ignored. Until its server is probed again, that server cannot vote and markers are left
+        // unchanged.
         if entry.copy.is_only(wanted.epoch, &our_list) {
             has_found_our_list = true;
         } else if !entry.has_stale_roster() {
@@ -201,8 +206,8 @@ fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode])
     has_found_our_list
 }
 
-/// The fleet whose roster decides. It has an admitted node with the client's settings. Of several such fleets it is
-/// the one with a quorum of markers, or else the client's home.
+/// Chooses the fleet whose roster is authoritative. It must have an admitted node with the client's settings. If
+/// several fleets do, prefer the one with a quorum of markers, and then the one that the client already uses.
 fn deciding_fleet(
     wanted: NodeSetConfig,
     home: Option<u64>,
@@ -234,7 +239,7 @@ fn count_servers(fleet: u64, known: &[ObservedNode]) -> usize {
     distinct.filter(|&node| fleet_of(&known[node]) == Some(fleet)).count()
 }
 
-/// Whether the node's own fleet knows it under this address, beside members that `ours` lacks.
+/// Whether the roster of the node's own fleet lists this address together with members that `ours` lacks.
 fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> bool {
     let Some(roster) = entry.copy.roster() else { return false };
     if roster.fleet != theirs.fleet {
@@ -242,6 +247,6 @@ fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> 
     }
     let Some(their_members) = roster.set(theirs.epoch) else { return false };
 
-    // A server can have several addresses in a roster. So the shared ones are compared with the number of servers.
+    // A server can have several addresses in a roster, so compare with the number of servers rather than of addresses.
     their_members.has(entry.address) && their_members.shared_addresses(ours) < their_members.nodes
 }

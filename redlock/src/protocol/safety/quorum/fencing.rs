@@ -1,8 +1,10 @@
 //! Determines the fencing token of a lock.
 //!
-//! The token is the largest counter among the granted votes. It counts only when a quorum of the nodes that
-//! granted stores at least that value. Every later quorum shares a node with them, and that node continues
-//! from there.
+//! The token is the largest counter among the granted votes. It counts only when a quorum of the nodes that granted
+//! stores at least that value. Every later quorum shares a node with them, and that node continues from there.
+//!
+//! For example, if three of five nodes grant with the counters 7, 7 and 9, the token is 9. The first two nodes must
+//! raise their counters to 9 before the caller gets the lock.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -28,7 +30,7 @@ impl Fencing {
             *stored = (*stored).max(Some(counter));
         }
 
-        // The first quorum fixes the token, so that raises have a goal that does not move.
+        // The first quorum fixes the token, so that later grants cannot force further raises.
         if self.top.is_none() && self.stored.iter().flatten().count() >= self.quorum.size() {
             self.top = self.stored.iter().flatten().max().copied();
         }

@@ -1,4 +1,4 @@
-//! Until when a holder may act.
+//! Computes how long a holder may rely on its lock.
 
 use std::time::Duration;
 

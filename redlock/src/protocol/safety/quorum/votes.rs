@@ -9,7 +9,7 @@ pub(crate) enum Vote {
     Granted,
     /// Another owner has the lock on this node.
     Taken,
-    /// The owner does not have the lock on this node, and the node names no other owner.
+    /// The owner does not have the lock on this node, and the node does not report another owner.
     NotGranted,
     /// No reply, or an error. The state of the node is unknown.
     Unknown,
@@ -32,7 +32,7 @@ pub(crate) enum ReleaseOutcome {
     Pending,
     /// A quorum had the lock and has released it, so it was held to the end.
     Released,
-    /// So many nodes did not have the lock that no quorum can have had it.
+    /// Too many nodes lacked the key for the lock to have been held.
     NotHeld,
     /// Too few nodes replied to decide.
     Unconfirmed,
@@ -78,7 +78,7 @@ impl VoteTally {
         }
     }
 
-    /// Lets the nodes vote again whose vote was unknown.
+    /// Clears the unknown votes, so that those nodes can vote again.
     pub(crate) fn forget_unknown(&mut self) {
         self.unknown = NodeMask::default();
     }
@@ -93,13 +93,13 @@ impl VoteTally {
         self.quorum.blocked_by(self.taken.len() + self.not_granted.len() + self.unknown.len())
     }
 
-    /// Whether so many nodes certainly do not have the lock that no quorum can be left. The lock is lost
-    /// then, whatever the other nodes reply.
+    /// Whether so many nodes have confirmed that they lack our key that a quorum is impossible. The lock is lost then,
+    /// whatever the other nodes reply.
     pub(crate) fn is_lost(&self) -> bool {
         self.quorum.blocked_by(self.taken.len() + self.not_granted.len())
     }
 
-    /// Whether so many nodes name another owner that it may have a quorum.
+    /// Whether a quorum of nodes reports that somebody else has the lock.
     pub(crate) fn is_taken(&self) -> bool {
         self.taken.len() >= self.quorum.size()
     }

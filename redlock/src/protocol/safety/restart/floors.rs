@@ -1,8 +1,8 @@
 //! Chooses the floor for the fencing counters of a node whose quarantine ends.
 //!
-//! A quorum stores each valid token. So one of any N - quorum + 1 other nodes that have forgotten nothing stores
-//! it. Such a node is a *witness* once it has reported its counter bound.
-//! The floor is the greatest counter bound of all nodes.
+//! Every valid token is stored on a quorum. So among any N - quorum + 1 other nodes that have kept their data, at least
+//! one stores it. With five nodes, for example, that takes three of the other four. Such a node is a *witness* once it
+//! has reported its counter bound. The floor is the greatest counter bound of all nodes.
 
 #[cfg(test)]
 mod tests;
@@ -12,8 +12,8 @@ use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 
-/// The most by which a counter that follows a hint can exceed it: one token for each holder of a lease.
-/// A hint is the nodes' median time, which a client proposes as the next token.
+/// How far an acquisition can push a counter beyond its hint: one token for each holder of the lease. A hint is the
+/// nodes' median time, which a client proposes as the next token.
 pub(crate) const MAX_TOKEN_SPAN: u64 = MAX_HANDOFFS as u64 + 1;
 
 /// A node's knowledge of earlier tokens.
@@ -54,9 +54,9 @@ impl Knowledge {
 /// |---|---|---|
 /// | There are enough witnesses | floor | One of them stores the last token |
 /// | The node set is changing | wait | A node of the other set may store it |
-/// | No node is silent | floor | Nobody knows more. The order of tokens depends on the clocks |
+/// | No node is silent | floor | There is nobody else to ask. The order of tokens depends on the clocks |
 /// | The node has a provisional floor | wait | It grants already, so waiting costs nothing |
-/// | Silent and provisional nodes could complete the witnesses | wait | One of them may store the last token |
+/// | Silent and provisional nodes could still provide enough witnesses | wait | One of them may store the last token |
 /// | Otherwise | floor | Too many nodes have forgotten. The order of tokens depends on the clocks |
 pub(crate) fn floor(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed) -> Option<u64> {
     // A floor must cover the node's own counters too.
@@ -75,7 +75,7 @@ fn must_wait(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed)
     let witnesses = count_others(node, seen, Knowledge::Witness);
     let needed = quorum.blocking();
 
-    // During a change, the witnesses must also meet every quorum of the other set.
+    // During a change, the witnesses must also intersect every quorum of the other set.
     if let Some(change) = agreed.marks
         && change.stage != Stage::Settled
     {
@@ -85,7 +85,7 @@ fn must_wait(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed)
         return false;
     }
 
-    // If all have replied, nobody knows more.
+    // If all nodes have replied, there is nobody left to wait for.
     let silent = count_others(node, seen, Knowledge::Silent);
     if silent == 0 {
         return false;
@@ -112,8 +112,8 @@ fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedN
 /// The floor for the fencing counters of `node` after [`floor`] has waited too long for unreachable nodes. It
 /// is above every known counter and above the current time. `None` if the node must continue to wait.
 ///
-/// At least one admitted node that serves this client must reply. Otherwise a client that missed a change of
-/// the set could form a quorum of the old set again, out of nodes that have forgotten.
+/// At least one admitted node that serves this client must reply. Otherwise a client that missed a change of the set
+/// could form a quorum of the old set again, out of nodes that have lost their data.
 pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
     let may_write_markers = agreed.marks.is_some();
     let is_our_set_in_force = others(node, seen).any(|other| replies_and_serves(other, &agreed.ours));
@@ -121,7 +121,7 @@ pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agre
         return None;
     }
 
-    // This is at least the node's time plus the furthest that a hint can lead.
+    // The counter bound is at least the node's time plus the maximum lead of a hint.
     let by_own_time = seen.get(node)?.counter_bound?.saturating_add(MAX_TOKEN_SPAN);
     let by_counters = seen.iter().filter_map(|node| node.counter_bound).max()?;
     Some(by_own_time.max(by_counters))
@@ -134,10 +134,12 @@ fn replies_and_serves(node: &ObservedNode, ours: &NodeSetConfig) -> bool {
     node.counter_bound.is_some() && mismatch(&theirs, ours, NodeSets::Compared).is_none()
 }
 
-/// The witnesses that a client needs during a change, so that one of them stores every token of the other set.
+/// How many witnesses are needed during a node set change, so that each token issued by the other set is stored on at
+/// least one of them.
 ///
-/// A quorum of that set stores the token. Without the node that has forgotten, and without one that is only in that
-/// set, `quorum - 1 - elsewhere` of our `nodes - 1` others store it. The witnesses must outnumber the rest.
+/// A quorum of the other set stores the token. That quorum may include the node that lost its data, and one node that
+/// is not in our set (`elsewhere`). This leaves at least `quorum - 1 - elsewhere` copies on our `nodes - 1` other
+/// nodes. We need one more witness than there are nodes without a copy.
 pub(super) fn witnesses_in_change(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> usize {
     let (nodes, quorum) = size_of_other_set(ours, furthest);
 
@@ -147,7 +149,7 @@ pub(super) fn witnesses_in_change(ours: &NodeSetConfig, furthest: &NodeSetConfig
     usize::try_from(needed).unwrap_or(usize::MAX)
 }
 
-/// The number of nodes and the quorum of that set of a change which is not the client's.
+/// The node count and quorum of the other set in a change: the new set for an old client, and vice versa.
 fn size_of_other_set(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> (u32, u32) {
     let is_client_of_old_set = furthest.epoch != ours.epoch;
     if is_client_of_old_set {
@@ -159,7 +161,7 @@ fn size_of_other_set(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> (u32, u3
         return (nodes, quorum);
     }
 
-    // The marker no longer shows which kind of change it was, so take the case that needs more nodes.
+    // The marker no longer shows whether a node was added or removed, so assume the case that needs more witnesses.
     let nodes = ours.nodes.saturating_add(1);
     (nodes, nodes / 2 + 1)
 }

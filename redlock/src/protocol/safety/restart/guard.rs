@@ -20,24 +20,24 @@ use crate::protocol::{Clocks, DriftFactor, Moved, Quorum};
 /// value. In microseconds.
 const MAX_COUNTER_LEAD: u64 = 1_000_000;
 
-/// The settings by which the clients of one node set guard their nodes.
+/// The restart guard's settings, which all clients of a node set share.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RestartGuard {
     pub(crate) quorum: Quorum,
-    /// The expected content of the markers, except for the fleet if there is one already.
+    /// The expected content of the markers. Its fleet id is used only if the nodes do not have one yet.
     pub(crate) wanted: NodeSetConfig,
     /// The longest TTL plus its drift allowance. Every lock has ended after this time.
     pub(crate) quarantine: Duration,
     pub(crate) protections: Protections,
 }
 
-/// The clock of a node, by which its quarantine ends.
+/// What we know about a node's clock, which determines when its quarantine ends.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NodeTiming {
     /// The node's time in microseconds.
     pub(crate) time: Option<u64>,
-    /// Whether the node [needed a floor](RestartGuard::needs_floor) before the others were probed. Only then had they
-    /// stored every token that it may have forgotten.
+    /// Whether the node [needed a floor](RestartGuard::needs_floor) before the others were probed. Only then do their
+    /// replies cover every token that it may have lost.
     pub(crate) was_due: bool,
     /// Whether the clock guard trusts this clock.
     pub(crate) is_trusted: bool,
@@ -103,7 +103,7 @@ impl RestartGuard {
         awaits_admission || marker.provisional
     }
 
-    /// The change of a node's marker that its step asks for. `fresh` draws an incarnation.
+    /// The marker update that carries out the node's step. `fresh` generates a new incarnation.
     pub(crate) fn next_mark(
         &self,
         node: usize,
@@ -142,8 +142,8 @@ impl RestartGuard {
             return None;
         }
 
-        // The clock was set back if more time is left than any quarantine lasts. Twice our quarantine covers
-        // the largest drift factor, 0.5.
+        // If more time is left than any quarantine can last, the node's clock was set back. Twice our own quarantine is
+        // a safe bound, even with the largest drift factor of 0.5.
         let latest_plausible_end = timing.time?.saturating_add(micros(2 * self.quarantine));
         if judgement.steps[node] == Step::Wait && marker.until > latest_plausible_end {
             return Some(Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine });
@@ -152,7 +152,7 @@ impl RestartGuard {
         self.admission(node, marker, judgement, timing)
     }
 
-    /// The change that lifts an admitted node above the tokens of the client's earlier fleet.
+    /// The marker update that raises an admitted node's floor above the tokens of the client's previous fleet.
     pub(crate) fn raise_floor(status: MemoryStatus, floor: u64) -> Option<MarkRequest> {
         let marker = status.marker()?;
         let present_floor = marker.floor?;
@@ -163,7 +163,7 @@ impl RestartGuard {
         Some(MarkRequest::new(marker.charter, Mark::Raise { floor }))
     }
 
-    /// The mark that ends a quarantine, or makes a provisional floor final. `None` if the node must wait.
+    /// The marker update that ends a quarantine, or makes a provisional floor final. `None` if the node must wait.
     fn admission(
         &self,
         node: usize,
@@ -171,7 +171,8 @@ impl RestartGuard {
         judgement: &Judgement,
         timing: NodeTiming,
     ) -> Option<Mark> {
-        // The quarantine must have ended before the other nodes reported their counters, and by a trusted clock.
+        // The quarantine must have ended before the other nodes reported their counters, and the node's clock must be
+        // trusted.
         let is_due = timing.was_due && self.needs_floor(MemoryStatus::Marked(marker), timing.time);
         if !is_due || !timing.is_trusted {
             return None;
@@ -189,7 +190,7 @@ impl RestartGuard {
         self.provisional_admission(node, marker, judgement, timing)
     }
 
-    /// Admits a node with a floor from the time, after it has waited one more longest TTL for a final floor.
+    /// Admits a node with a floor derived from its clock, once it has waited an extra `max_ttl` for a final floor.
     fn provisional_admission(
         &self,
         node: usize,
@@ -208,7 +209,7 @@ impl RestartGuard {
         }
 
         // New markers differ from the client's configuration only during a change. The node is admitted then too.
-        // Otherwise it could wait for ever for the counters of a dead node that is being removed.
+        // Otherwise it could wait forever for the counters of a dead node that is being removed.
         let is_set_changing = judgement.agreed.marks != Some(judgement.agreed.ours);
         if is_set_changing && !self.protections.late_admission_in_change() {
             return None;
@@ -232,7 +233,7 @@ impl RestartGuard {
         min_floor: &mut u64,
         fresh: impl FnOnce() -> Incarnation,
     ) -> Option<MarkRequest> {
-        // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
+        // A quarantine started by this client would have the wrong length for clients with a different `max_ttl`.
         let marker = status.marker()?;
         if marker.charter.max_ttl != self.wanted.max_ttl {
             return None;
@@ -277,7 +278,7 @@ impl RestartGuard {
 
     /// The distance of a node's clock from the others, if that is too far for fencing tokens.
     pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
-        // A floor from the time keeps tokens in order only while the clocks differ by less than twice `max_ttl`.
+        // A floor derived from a clock keeps tokens in order only while the clocks differ by less than twice `max_ttl`.
         // So each clock may be `max_ttl` from the median.
         let distance = clocks.distance_if_above(node, now, self.wanted.max_ttl)?;
         if !self.protections.near_clocks() {

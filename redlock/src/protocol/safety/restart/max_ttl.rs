@@ -1,4 +1,4 @@
-//! Keeps every validity within the shortest quarantine that any client may begin.
+//! Ensures that a lock's validity never outlasts the shortest quarantine that another client could start.
 
 #[cfg(test)]
 mod tests;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{ObservedNode, RestartGuard};
 use crate::id::{Incarnation, Instant, Marker, MemoryStatus, Ttl};
 
-/// `maxExpiration` is at least this, or the default TTL if that is longer. It allows three times the default TTL.
+/// The default `maxExpiration`, unless the client's default TTL is longer. It is three times the built-in default TTL.
 /// A greater value would lengthen every quarantine.
 pub(crate) const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30));
 
@@ -23,12 +23,14 @@ pub(crate) enum MaxTtlSource {
     Client,
     /// The markers of the nodes.
     Nodes,
-    /// The markers, unless their value is below the default. For `init`, which must not lower it unasked.
+    /// The markers, unless their value is below the default. Used by `init`, which must not lower the value unless
+    /// asked to.
     NodesIfLonger,
 }
 
 impl MaxTtlSource {
-    /// The longest TTL by these markers: that of most admitted nodes, or else the largest. `None` if the client sets it.
+    /// Reads the longest TTL from the markers: the most common value among admitted nodes, or else the largest. Returns
+    /// `None` if the client configures it.
     pub(crate) fn read(self, nodes: &[MemoryStatus]) -> Option<Ttl> {
         match self {
             Self::Client => None,
@@ -39,8 +41,9 @@ impl MaxTtlSource {
 
     /// The part of a TTL that a holder may rely on.
     ///
-    /// A longest TTL that was read from the nodes is lost with their data. The next client then begins a
-    /// quarantine of the default length, and every validity must end within it.
+    /// A `maxExpiration` that is only stored on the nodes is lost with their data. The next client then starts a
+    /// quarantine of the default length, so a holder must not rely on more than that. For example, only 30 s of a 60 s
+    /// TTL are reliable.
     pub(crate) fn reliable_part(self, ttl: Ttl) -> Ttl {
         if self == Self::Client { ttl } else { ttl.min(DEFAULT_MAX_TTL) }
     }
@@ -62,8 +65,8 @@ pub(crate) enum Risk {
 /// Watches for quarantines that another client has made too short.
 #[derive(Debug, Default)]
 pub(crate) struct ShortQuarantines {
-    /// For each node, its last incarnation with a sufficient `maxExpiration`.
-    /// The keys in it stay if `init` lowers the value.
+    /// For each node, its last incarnation with a sufficient `maxExpiration`. If `init` lowers the value later, that
+    /// incarnation still has our keys.
     safe: Vec<Option<Incarnation>>,
     /// The end of the first short quarantine.
     pub(crate) end: Option<Instant>,

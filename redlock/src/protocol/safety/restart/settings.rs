@@ -6,16 +6,17 @@
 use super::{ConfigMismatch, NodeSets, ObservedNode, mismatch_except_fleet};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 
-/// The support in the markers for a client's `maxExpiration`, number of nodes and quorum.
+/// How strongly the markers agree with a client's `maxExpiration`, node count and quorum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Support {
     /// Other settings prevail. The client must write nothing.
     Opposed,
-    /// No marker decides.
+    /// None of the markers speaks for or against the client's settings.
     Open,
     /// The client's settings prevail among the known markers.
     Leading,
-    /// A majority of all nodes is admitted with them, so no client with other settings gets a lock.
+    /// A majority of all nodes is admitted with the client's settings, so clients with other settings cannot get a
+    /// lock.
     Majority,
 }
 
@@ -26,7 +27,7 @@ impl Support {
     /// | markers | support |
     /// |---|---|
     /// | A majority of all nodes is admitted and equal | `Majority` |
-    /// | Some are equal and none is other. Admitted shorter ones do not outnumber the equal ones | `Leading` |
+    /// | Some are *equal*, none has *other* settings, and admitted *shorter* ones do not outnumber the *equal* ones | `Leading` |
     /// | Some are shorter or other | `Opposed` |
     /// | Otherwise | `Open` |
     pub(super) fn of(ours: &NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Self {
@@ -70,7 +71,8 @@ impl Support {
     /// | `maxExpiration`, in a set of our size | ours | admitted or restarted | yes | no |
     /// | size or quorum | ours | in quarantine | yes | unless its `maxExpiration` is longer |
     ///
-    /// Every other marker stays, because it may serve another list. So does one of a later or a changing set.
+    /// All other markers are kept, because they may belong to another list of nodes. Markers of a later set, or of a
+    /// set that is changing, are always kept.
     pub(super) fn overrules(
         self,
         status: MemoryStatus,

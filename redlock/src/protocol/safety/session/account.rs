@@ -1,7 +1,8 @@
 //! Tracks what one owner token may have left on one node.
 //!
-//! Each request that may create a key is in one of three places: *awaited*, in the *open* traces, or in the traces
-//! that a release in flight covers. The node is settled when all three are empty.
+//! A request that may create a key is *awaited* until it finishes. If it did or may have created one, it then becomes a
+//! *trace*. A trace is *open* until a release is sent for it, and *covered* while that release is in flight. The node
+//! is *settled* when there are no awaited requests or traces left.
 
 #[cfg(test)]
 mod tests;
@@ -13,15 +14,15 @@ use crate::id::{Incarnation, Instant};
 /// The effect of a request that may create a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyEffect {
-    /// A key, in this incarnation if the node names it.
+    /// The request created a key. Contains the node's incarnation, if it reported one.
     Key(Option<Incarnation>),
-    /// The request has created no key, and never will.
+    /// The request did not create a key, and never will.
     Nothing,
     /// The reply is missing, so the request may run until its deadline.
     Unknown { until: Instant },
 }
 
-/// The ended requests that have created a key, or may have.
+/// Finished requests that created a key, or may have.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Traces {
     /// The number of requests that were granted.
@@ -47,26 +48,28 @@ impl Traces {
 /// The progress of the release on one node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Release {
-    /// The node has got no release yet.
+    /// A release has not been sent to this node yet.
     #[default]
     NotSent,
-    /// The release covers only these traces. Over a new connection it may overtake an awaited request.
+    /// A release is in flight for these traces. It does not cover awaited requests, because it may overtake them on a
+    /// new connection.
     InFlight(Traces),
     /// A further release is due if there are open traces.
     Ready,
     /// A further release waits for the retry timer, or for a new trace.
     Paused,
-    /// A release has removed the key of the only request. No request runs twice, and none follows a release.
+    /// A release removed the key, and only one request could have created it. The key cannot reappear, because requests
+    /// never run twice and no new ones follow a release.
     Complete,
 }
 
 /// The node's latest grant.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Granted {
-    /// No reply has shown that the node has created the key.
+    /// The node is not known to have created the key.
     #[default]
     Never,
-    /// In this incarnation, if the node has named it.
+    /// The node created the key. Contains its incarnation, if it reported one.
     In(Option<Incarnation>),
     /// As `In`, but the grant has run out while other nodes kept the lock.
     Lapsed(Option<Incarnation>),
@@ -77,11 +80,11 @@ enum Granted {
 pub(super) struct NodeAccount {
     /// Requests that may create a key and have no reply yet.
     awaited: u32,
-    /// The traces that no release covers.
+    /// The traces that still need a release.
     open: Traces,
     release: Release,
     granted: Granted,
-    /// No grant of this node has given a validity beyond this time.
+    /// The latest validity that this node's grants may have contributed to.
     granted_until: Instant,
     /// Every key of this owner has expired by this time.
     gone_at: Instant,
@@ -111,7 +114,7 @@ impl NodeAccount {
             KeyEffect::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
         }
 
-        // The release of a new trace does not wait for the retry timer.
+        // Release a new trace without waiting for the retry timer.
         self.end_pause();
     }
 
@@ -123,7 +126,7 @@ impl NodeAccount {
         }
     }
 
-    /// Records that the lock, valid until `valid_until`, has outlived this node's grants, if it has.
+    /// Marks this node's grant as lapsed if it has expired while the lock is still valid.
     pub(super) fn lapse(&mut self, valid_until: Instant, now: Instant) {
         if let Granted::In(incarnation) = self.granted
             && self.granted_until <= now
@@ -133,8 +136,8 @@ impl NodeAccount {
         }
     }
 
-    /// Whether a node with this incarnation may create the key. A node that has lost only the key, before its
-    /// time, must not: the lock was lost there.
+    /// Whether an extension may create the key on a node with this incarnation. It must not if only that key
+    /// disappeared early, for example through `DEL`, because another client may have held the lock there since.
     pub(super) fn may_restore(&self, incarnation: Option<Incarnation>) -> bool {
         // An awaited request may have been granted, and its key lost since.
         let has_all_replies = self.awaited == 0;
@@ -143,7 +146,8 @@ impl NodeAccount {
             Granted::Never => has_all_replies,
             // The validity no longer rests on this grant, so the node is like one that never had the key.
             Granted::Lapsed(granted_in) => has_all_replies || has_lost_data(granted_in, incarnation),
-            // A loss of all data begins a quarantine, which keeps others out. The loss of one key does not.
+            // Restoring is safe after a complete data loss, because the quarantine has kept others out. Losing a single
+            // key does not trigger a quarantine.
             Granted::In(granted_in) => has_lost_data(granted_in, incarnation),
         }
     }
@@ -156,7 +160,8 @@ impl NodeAccount {
     /// Whether the node may have a key that no release covers, and a release is allowed now.
     pub(super) fn needs_release(&self) -> bool {
         match self.release {
-            // The first release also follows an awaited request, because it usually finds that key.
+            // Send the first release without waiting for outstanding replies, because it usually arrives after their
+            // requests.
             Release::NotSent => self.open.count() > 0 || self.awaited > 0,
             Release::Ready => self.open.count() > 0,
             Release::InFlight(_) | Release::Paused | Release::Complete => false,
@@ -195,7 +200,8 @@ impl NodeAccount {
             self.open.add(Traces { keys: 0, ..covered });
         }
 
-        // A key that was granted meanwhile is released at once. Unknown requests first get time to end.
+        // Release a newly granted key immediately. For requests with an unknown outcome, pause so that their deadlines
+        // can pass.
         self.release = if self.open.keys > 0 { Release::Ready } else { Release::Paused };
     }
 
@@ -224,14 +230,14 @@ impl NodeAccount {
         self.awaited = 0;
     }
 
-    /// Whether the node holds nothing of this owner, and no request can change that.
+    /// Whether the node has no key of this owner, and pending requests can no longer create one.
     pub(super) fn is_settled(&self, now: Instant) -> bool {
         let is_empty = !self.awaits_reply() && self.open.count() == 0;
         is_empty || self.release == Release::Complete || now >= self.gone_at
     }
 }
 
-/// Whether the node certainly has another incarnation than the one that has granted.
+/// Whether the node is known to have changed its incarnation since the grant.
 fn has_lost_data(granted_in: Option<Incarnation>, present: Option<Incarnation>) -> bool {
     granted_in.is_some() && present.is_some() && granted_in != present
 }

@@ -1,4 +1,4 @@
-//! The release of a session: repeated until every node is certain to hold nothing of its owner.
+//! Releases a session's keys, retrying until they are known to be gone from every node.
 //!
 //! Only nodes that may hold the token get a release. A node that refused a fresh token holds nothing.
 
@@ -13,11 +13,11 @@ use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
 pub(crate) enum ReleaseState {
     /// The session may still acquire and extend.
     NotStarted,
-    /// Replies drive the release.
+    /// Releases are in flight, and each reply triggers the next step.
     InFlight,
     /// A timer repeats the releases that failed.
     Retrying,
-    /// Every node is certain to hold nothing.
+    /// The owner's keys are known to be gone from every node.
     Settled,
 }
 
@@ -26,7 +26,7 @@ pub(crate) enum ReleaseState {
 pub(crate) enum ReleaseEvent {
     /// No reply is outstanding. Call [`LockSession::retry_releases`] periodically from now on.
     Stalled,
-    /// Every node is certain to hold nothing, so the session can be dropped.
+    /// The owner's keys are known to be gone from every node, so the session can be dropped.
     Settled,
 }
 
@@ -35,7 +35,7 @@ pub(crate) enum ReleaseEvent {
 pub(crate) enum ReleaseReply {
     /// The node has run the release.
     Done {
-        /// Whether the owner had the name there.
+        /// Whether the owner held the lock on that node.
         was_held: bool,
         /// Whether requests that timed out can no longer take effect.
         settled: bool,
@@ -61,7 +61,7 @@ impl LockSession {
         }
     }
 
-    /// As [`close`](Self::close), for a caller that waits for the outcome. A second call repeats failed releases.
+    /// Like [`close`](Self::close), for a caller that waits for the outcome. A second call repeats failed releases.
     pub(crate) fn release(&mut self, now: Instant) {
         self.close();
         self.retry_releases();
@@ -73,7 +73,7 @@ impl LockSession {
         // A node whose earlier release has failed gets another vote.
         releases.votes.forget_unknown();
 
-        // A node that needs no release gets none, so no reply would bring its vote.
+        // Nodes that do not need a release will never reply, so record their votes now.
         for (index, node) in self.nodes.iter().enumerate() {
             if !node.is_due(now) && !node.is_being_released() {
                 releases.votes.record(index, Vote::NotGranted);
@@ -118,7 +118,7 @@ impl LockSession {
         }
     }
 
-    /// Makes the releases due again that have not settled their node.
+    /// Schedules another release for each node that may still have a key.
     pub(crate) fn retry_releases(&mut self) {
         self.nodes.iter_mut().for_each(NodeAccount::end_pause);
     }
@@ -162,12 +162,12 @@ impl LockSession {
         self.release != ReleaseState::NotStarted
     }
 
-    /// The nodes that may still hold something of this owner.
+    /// The nodes that may still have a key of this owner.
     pub(crate) fn unsettled_nodes(&self, now: Instant) -> Vec<usize> {
         (0..self.nodes.len()).filter(|&node| !self.nodes[node].is_settled(now)).collect()
     }
 
-    /// Whether the release has begun, and every node is certain to hold nothing of this owner.
+    /// Whether the release has begun, and the owner's keys are known to be gone from every node.
     pub(crate) fn is_settled(&self, now: Instant) -> bool {
         self.is_closing() && self.nodes.iter().all(|node| node.is_settled(now))
     }

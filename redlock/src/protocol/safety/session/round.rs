@@ -12,7 +12,7 @@ pub(super) struct Round {
     pub(super) id: RoundId,
     pub(super) votes: VoteTally,
     pub(super) servers: Servers,
-    /// The validity that a quorum gives.
+    /// The end of the validity if a quorum grants.
     pub(super) valid_until: Instant,
     /// Requests without a reply.
     pub(super) open: usize,
@@ -23,7 +23,7 @@ pub(super) struct Round {
 pub(super) enum Kind {
     /// The first round of a session.
     Acquire {
-        /// `None` if the lock needs no fencing token.
+        /// `None` if the lock does not need a fencing token.
         fencing: Option<Fencing>,
         /// The nodes that were sent a raise of their counters.
         raised: NodeMask,
@@ -51,7 +51,7 @@ impl Round {
     /// Adds one raise to `due` for each node that has granted, but stores less than the token.
     /// A raise lifts the node's fencing counter. A quorum must store the token, so that the next one is greater.
     pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
-        // Raises help only a round that lacks nothing but a stored token.
+        // Raise counters only if the round has a quorum in time, and just needs its token stored.
         if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {
             return;
         }
@@ -77,7 +77,8 @@ impl Round {
             return Some(Conclusion::Lost(reason));
         }
 
-        // A hopeless extension still waits for all replies, because they may show that the lock is lost.
+        // An acquire fails as soon as a quorum is impossible. An extension keeps waiting, because further replies may
+        // show that the lock is lost.
         if !is_extension && self.votes.is_blocked() {
             return Some(Conclusion::Failed);
         }
@@ -94,7 +95,7 @@ impl Round {
             }
         }
 
-        // The quorum or its token is missing, and only a further reply can bring it.
+        // Without outstanding replies, the round can no longer reach a quorum or store its token.
         if self.open == 0 {
             return Some(Conclusion::Failed);
         }
@@ -102,7 +103,8 @@ impl Round {
         None
     }
 
-    /// Whether a quorum comes too late. This second reading of the clock covers every delay since the first.
+    /// Whether the quorum arrived too late. Checking the clock again here accounts for every delay since the round
+    /// began.
     fn is_late(&self, now: Instant, protections: &Protections) -> bool {
         match self.kind {
             Kind::Acquire { .. } => protections.validity_check() && now >= self.valid_until,
@@ -111,7 +113,7 @@ impl Round {
         }
     }
 
-    /// Whether the round needs a fencing token that no quorum stores yet.
+    /// Whether the round needs a fencing token that is not yet stored on a quorum.
     fn awaits_token(&self, protections: &Protections) -> bool {
         matches!(self.kind, Kind::Acquire { fencing: Some(_), .. }) && self.token(protections).is_none()
     }

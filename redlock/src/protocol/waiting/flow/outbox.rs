@@ -1,7 +1,7 @@
 //! The requests that wait for capacity in one node's [`Window`].
 //!
-//! They go by class, and within a class by their expiry. Each class also has a reserve, so none is starved.
-//! Requests for one name keep their order, except that a query may be overtaken.
+//! Requests are sent in order of their class, and within a class in order of expiry. Each class also has a reserve, so
+//! none is starved. Requests for one name keep their order, except that a query may be overtaken.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,18 +19,18 @@ pub(crate) enum RequestKind {
     Renewal,
     /// The release of this owner's key.
     Release(OwnerToken),
-    /// Any other request of a call that has begun or of a holder, such as a raise.
+    /// Any other request for a lock that is held or being acquired, such as a raise.
     FollowUp,
     /// The first round of this owner.
     Acquire(OwnerToken),
-    /// A request that changes no lock.
+    /// A request that does not change any lock.
     Query,
 }
 
 /// The priority of a request, the highest first.
 #[derive(Debug, Clone, Copy)]
 enum Class {
-    /// A late one loses a lock.
+    /// Renewals come first, because a late one loses its lock.
     Renewals,
     /// Releases, and other requests that finish work that has begun.
     FollowUps,
@@ -85,7 +85,7 @@ pub(crate) struct Sent {
     pub(super) position: usize,
     /// The number of releases and raises among those requests.
     pub(super) follow_ups: usize,
-    /// Whether the window had capacity for a while before.
+    /// Whether the window had been well below its limit for a while when the request was sent.
     pub(super) had_capacity: bool,
     class: Class,
 }
@@ -106,9 +106,9 @@ struct Unsent<T> {
 /// The unsent requests of one node, and the count of those in flight. `T` is the request itself.
 pub(super) struct Outbox<T> {
     pub(super) window: Window,
-    /// The time from which a request has always been in flight, if one is.
+    /// When the number of requests in flight last rose from zero.
     pub(super) busy_since: Instant,
-    /// By class.
+    /// The number of requests in flight for each class.
     in_flight: [usize; 3],
     unsent: [BTreeMap<Key, Unsent<T>>; 3],
     /// The unsent requests without the queries, by name and serial number.
@@ -173,7 +173,7 @@ impl<T> Outbox<T> {
         Some(self.send(envelope, now))
     }
 
-    /// Counts a request as in flight, and records the load that it meets.
+    /// Counts a request as in flight, and records the current load.
     fn send(&mut self, envelope: &Envelope, now: Instant) -> Sent {
         let class = envelope.kind.class();
         let node_timeout = envelope.node_timeout;

@@ -1,45 +1,50 @@
-//! Decides how many requests one node may have without a reply.
+//! Decides how many requests may be in flight to one node.
 //!
-//! A node replies in order, so a renewal waits behind all of them. The window is the number that the node answers
-//! within a target time, which is its round trip and a part of the node timeout. Each reply measures that number:
-//! if n requests took half of the target, 2n fit. So distance alone never shrinks the window, and the load of other
-//! processes does.
+//! A node replies in order, so a renewal waits behind all requests in flight. The window is the number of requests that
+//! the node can answer within a target time: its *distance* (the round trip without queueing) plus a fraction of the
+//! node timeout. Each reply updates the estimate: if n requests took half of the target, 2n fit. So the window shrinks
+//! under load from other processes, but never because of distance alone.
 //!
 //! A route that has become slower looks like a queue. So a window whose replies stay slow *drains*, as in BBR: it
-//! admits fewer requests with each round trip. A queue shrinks then, because all busy processes see it and do the
-//! same. The first fast reply ends the drain. If even a single request is slow, its round trip is the new distance.
+//! admits fewer requests with each round trip. If the cause is a queue, it shrinks, because all busy processes see it
+//! and do the same. The first fast reply ends the drain. If even a single request is slow, its round trip is the new
+//! distance.
 //!
-//! A delay that varies would need a drain after each fast reply. So the window serves the recent *peak* of the round
-//! trips, which no fast reply lowers. A queue grows with each request, while jitter and other routes make the delay
-//! jump. So only a jump beside a window with capacity is a peak. The start of a drain forgets it, because the node is
-//! saturated then. While a peak lasts, a real overload is noticed later.
+//! With a varying delay, every fast reply would lead to another drain. So the target also allows for the recent *peak*
+//! round trip, which fast replies do not lower. Queueing delay grows gradually, whereas jitter and route changes make
+//! the delay jump, so only a jump while the window has spare capacity counts as a peak. Starting a drain resets the
+//! peak, because the node is saturated. The trade-off is that a real overload is noticed later while a peak is in
+//! effect.
 
 use super::Sent;
 use crate::id::Instant;
 
-/// A length of time. Every request passes here, and arithmetic on `Duration` would cost 5 % of a cycle.
+/// A duration in nanoseconds. This is a hot path, where `Duration` arithmetic would add 5 % to an acquire and release.
 pub(super) type Nanos = u64;
 
 const MILLISECOND: Nanos = 1_000_000;
 
-/// Each measurement is raised by this much, which evens out the shares of several processes.
+/// Added to every measured window size, which evens out the shares of competing processes.
 const MIN_SIZE: usize = 8;
-/// Without a recent measurement, a node is expected to take this long for a request, which gives the first size. A near
-/// node is measured at once, so many processes can start together without saturating it.
+/// The assumed time per request when there is no recent measurement. It determines the initial window size. A nearby
+/// node is measured quickly, so its window can start small, and many processes can start together without saturating
+/// it.
 const PRESUMED_COST: Nanos = 400_000;
-/// The first size for a near node.
+/// The initial window size for a nearby node.
 const MIN_FIRST_SIZE: usize = 32;
-/// The first size for a distant node.
+/// The initial window size for a distant node.
 const MAX_FIRST_SIZE: usize = 200;
-/// Half of the requests that a backend stores for one node.
+/// The largest window: half the number of requests that a backend can buffer for one node.
 const MAX_SIZE: usize = 4_096;
-/// The largest factor for one round trip. Idle processes must not each count on the whole node.
+/// The maximum growth factor per round trip. It keeps mostly idle processes from each assuming that they have the whole
+/// node.
 const MAX_GROWTH: u64 = 4;
-/// Shorter delays come from disks and schedulers.
+/// Delays up to this long are treated as noise from disks and schedulers.
 const MAX_NOISE: Nanos = 20 * MILLISECOND;
 /// A wait limit counts as at least this long, so that one hasty caller does not slow down all others.
 const MIN_WAIT_LIMIT: Nanos = 50 * MILLISECOND;
-/// A timeout or a peak is remembered for this many timeouts. By default that is the TTL, so it lasts until the next renewal.
+/// A timeout or peak is remembered for this multiple of the timeout. By default that equals the TTL, so the value
+/// survives until the next renewal.
 const RETENTION_IN_TIMEOUTS: u64 = 20;
 
 #[derive(Debug)]
@@ -51,7 +56,7 @@ pub(super) struct Window {
     full_at: Instant,
     /// The shortest round trip without a queue.
     distance: Option<Nanos>,
-    /// The longest one that was seen recently, or zero.
+    /// The longest recent round trip that was not caused by a queue, or zero.
     peak: Nanos,
     /// The latest time at which a reply has confirmed the peak.
     peak_at: Instant,
@@ -64,10 +69,10 @@ pub(super) struct Window {
     longest: RecentTimeout,
 }
 
-/// The progress of the check whether slow replies come from a queue.
+/// The state of a drain, which tests whether slow replies are caused by a queue.
 #[derive(Debug, Clone, Copy)]
 enum Drain {
-    /// No slow reply needs an explanation.
+    /// There are no slow replies to investigate.
     Off,
     /// Every reply has been slow since this time.
     Pending(Instant),
@@ -83,7 +88,7 @@ struct RecentTimeout {
 }
 
 impl RecentTimeout {
-    /// Replaces the timeout if the new one is at least as extreme, or if the old one was not used for long.
+    /// Replaces the timeout if the new one is at least as extreme, or if the old one has not been used for a long time.
     fn record(&mut self, length: Nanos, is_extreme: bool, now: Instant) {
         if is_extreme || now.nanos_since(self.used_at) / RETENTION_IN_TIMEOUTS >= self.length {
             *self = Self { length, used_at: now };
@@ -123,9 +128,10 @@ impl Window {
         }
     }
 
-    /// The timeout that the window serves.
+    /// The timeout that the window is sized for.
     pub(super) fn timeout(&self) -> Nanos {
-        // A timeout close to the distance would leave too small a window for the renewals of other locks.
+        // Use at least three times the delay. Otherwise one short timeout would shrink the window too far for other
+        // locks' renewals.
         let least = self.delay().saturating_mul(3);
         self.shortest.length.max(least).min(self.longest.length)
     }
@@ -134,12 +140,12 @@ impl Window {
         self.typical
     }
 
-    /// Whether neither the distance nor our own queue explains this time without any reply.
+    /// Whether the node was silent for longer than its distance and our own queue can explain.
     pub(super) fn is_gap(&self, silence: Nanos) -> bool {
         silence > MAX_NOISE && self.distance.is_some() && silence / 3 > self.target() / 2
     }
 
-    /// Takes the round trip of a probe, which gives the first size.
+    /// Sets the initial window size from the round trip of a probe.
     pub(super) fn on_probe(&mut self, round_trip: Nanos, now: Instant) {
         if self.measured_at == Instant::default() {
             self.resize(first_size(round_trip), now);
@@ -170,7 +176,7 @@ impl Window {
         now.nanos_since(self.full_at) > MAX_NOISE
     }
 
-    /// Updates the estimates and the size from a reply. `in_flight` requests had none until now.
+    /// Updates the estimates and the size from a reply. `in_flight` includes the request that was just answered.
     pub(super) fn on_reply(&mut self, sent: &Sent, in_flight: usize, was_stalled: bool, now: Instant) {
         let took = now.nanos_since(sent.at);
         let load = sent.position.max(in_flight);
@@ -184,7 +190,8 @@ impl Window {
             self.full_at = now;
         }
 
-        // A reply in the last third of the time for queueing counts as slow, because the window hardly grows there.
+        // A reply counts as slow if it used more than two thirds of the queueing allowance, because the window barely
+        // grows beyond that point.
         let mut target = self.target();
         let is_fast = took <= target - (target - self.delay()) / 3;
         if is_fast {
@@ -199,11 +206,11 @@ impl Window {
             return;
         }
 
-        // A release has less than half the bytes of an acquire. A window that releases have widened would let in
-        // more acquires than the link carries.
+        // Count releases as half, because they have less than half the bytes of an acquire. Otherwise they would widen
+        // the window to more acquires than the link can carry.
         let measured_size = fits(sent.position - sent.follow_ups / 2, took, target);
 
-        // A few requests cannot confirm a large window.
+        // Ignore measurements from a mostly empty window, which cannot confirm its size.
         if measured_size >= self.size / 2 {
             self.resize(self.size.max(measured_size), now);
         }
@@ -220,29 +227,30 @@ impl Window {
         self.typical = if is_first_reply { took } else { self.typical - self.typical / 8 + took / 8 };
     }
 
-    /// Lowers the distance to a faster round trip. Only a lone request, which has met no queue of ours, can raise it.
+    /// Updates the distance. Any faster reply lowers it, but only a request that was alone in flight can raise it.
     fn follow_distance(&mut self, took: Nanos, load: usize) {
         let known = self.distance.unwrap_or(took);
         let is_alone = load == 1 && !matches!(self.drain, Drain::Running { .. });
 
-        // The cap keeps busy processes from taking each other's queues for distance.
+        // The cap keeps busy processes from mistaking each other's queues for distance.
         let cap = if is_alone { known.max(self.timeout() / 4) } else { known };
         self.distance = Some(took.min(cap));
     }
 
-    /// Raises the peak if the delay has jumped from a level that needed no queue to explain it.
+    /// Raises the peak if the round trip suddenly jumped from a normal level.
     fn follow_peak(&mut self, sent: &Sent, took: Nanos, now: Instant) {
         let previous = self.latest;
         self.latest = took;
 
-        // Our own backlog explains the delay of a request that has met a full window.
+        // If the window was recently full, our own backlog explains the delay.
         if !sent.had_capacity {
             return;
         }
 
         let has_jumped = took.saturating_sub(previous) > MAX_NOISE;
         if has_jumped && previous.saturating_sub(MAX_NOISE) <= self.delay() {
-            // The cap bounds the queue if a stall or another process has caused the jump.
+            // Cap the peak, so that the queue stays bounded if the jump was really caused by a stall or another
+            // process.
             let cap = (self.longest.length / 4).min(self.shortest.length);
             self.peak = self.peak.max(took.min(cap));
         }
@@ -267,7 +275,7 @@ impl Window {
                 }
             }
 
-            // A request from before the present limit does not show its effect.
+            // This request was sent before the current limit took effect.
             Drain::Running { since, .. } if sent.at < since => {}
 
             // Even a single request is slow, so the route is the cause.
@@ -284,11 +292,13 @@ impl Window {
         }
     }
 
-    /// Limits the requests to a number that gets fast replies, if a queue has made `load` requests take this long.
+    /// Starts a drain. Assuming that queueing made `load` requests take this long, picks a limit that should make
+    /// replies fast again.
     fn begin_drain(&mut self, took: Nanos, load: usize, now: Instant) {
         self.peak = 0;
 
-        // This keeps the node busy. A goal just below the distance also finds a route that has become faster.
+        // Aim high enough to keep the node busy. Aiming just below the distance also detects a route that has become
+        // faster.
         let distance = self.distance.unwrap_or_default();
         let goal = (self.target() / 2).max(distance - distance / 8);
 
@@ -306,15 +316,15 @@ impl Window {
         let took = now.nanos_since(sent.at);
         let target = self.target();
 
-        // The first request of a batch has also waited for the later ones.
+        // Requests are answered in batches, so this one may also have waited for later ones.
         let load = sent.position.max(in_flight);
 
-        // A few requests are not the cause of a delay.
+        // A handful of requests cannot have caused the delay, so a smaller window would not help.
         if took <= target || load <= MIN_SIZE {
             return;
         }
 
-        // Later requests must not widen the window. Each reply would otherwise build on the growth of the last one.
+        // Requests sent after this one must not widen the window, or the growth would compound with every reply.
         let max_size = self.size.max(fits(sent.position, took, target));
         self.resize(fits(load, took, target).min(max_size), now);
     }

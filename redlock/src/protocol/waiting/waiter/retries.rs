@@ -1,8 +1,8 @@
 //! The rules for a caller with a limited number of attempts.
 //!
-//! Such a caller keeps the times of its attempts. If its turn comes in between, it makes another round of the current
-//! attempt. A free lock must not be reported as busy. So the last attempt repeats split rounds, and passes a wait
-//! queue that leaves the lock unused.
+//! Such a caller keeps to its retry schedule. If its turn comes between two attempts, it sends an extra round that does
+//! not count as an attempt. To avoid reporting a free lock as busy, the last attempt retries after split votes, and
+//! bypasses the wait queue if the waiters ahead leave the lock unused.
 //!
 //! The callers with `retries(n)` of one process share a ticket, and have no order among themselves.
 //!
@@ -10,7 +10,7 @@
 //! trips, and at least 20 ms. So the last attempt can pass a live waiter too, in two cases:
 //!
 //! * The waiter is much further from the nodes, such as 80 ms against the caller's 2 ms.
-//! * Fencing is off, and a whole hold falls into that time. Only the fencing counter would show it.
+//! * Fencing is off, and a whole hold fits between the two inspections. Only the fencing counter would reveal it.
 
 use std::time::Duration;
 
@@ -22,14 +22,16 @@ use crate::protocol::{AcquireVote, Attempts, RoundFailure, classify_failure};
 
 /// The maximum number of split rounds that the last attempt repeats.
 const MAX_SPLIT_RETRIES: u32 = 16;
-/// The maximum number of turns that a caller with retries takes in one attempt.
+/// The maximum number of turns that a caller with a retry limit takes in one attempt.
 const MAX_TURNS_PER_ATTEMPT: u32 = 3;
-/// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
+/// How many callers in one process may poll the same lock at the full rate. More would use up the CPU that the holder
+/// needs.
 const MAX_POLLERS: usize = 128;
-/// The least time in which the first waiter must take a free lock, before a last attempt may pass it.
+/// The minimum time that the first waiter gets to take a free lock, before another caller's last attempt may overtake
+/// it.
 const MIN_TIME_FOR_TURN: Duration = Duration::from_millis(20);
 
-/// The pause of such a caller, and the extra rounds that it has made. `O` identifies an owner.
+/// The retry state of a caller with limited attempts: its current pause and its extra rounds. `O` identifies an owner.
 #[derive(Debug)]
 pub(super) struct Retries<O> {
     retry_at: Option<Instant>,
@@ -57,7 +59,7 @@ impl<O: Copy + Eq> Retries<O> {
         self.turns_in_attempt = 0;
     }
 
-    /// The time of the next attempt of a queued caller with retries, once its pause has begun.
+    /// The time of the next attempt of a queued caller with a retry limit, once its pause has begun.
     pub(super) fn next_attempt_at(&self) -> Option<Instant> {
         self.retry_at
     }
@@ -73,7 +75,7 @@ impl<O: Copy + Eq> Waiter<O> {
         self.attempts_left() == Some(0)
     }
 
-    /// Begins or continues the pause of a queued caller with retries.
+    /// Begins or continues the pause of a queued caller with a retry limit.
     pub(super) fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
         let retry_at = match self.retries.retry_at {
             Some(retry_at) => retry_at,
@@ -91,7 +93,7 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::AwaitTurn { refresh_at: retry_at }
     }
 
-    /// Begins the pause of a caller with retries that is not in the queue.
+    /// Begins the pause of a caller with a retry limit that is not in the queue.
     pub(super) fn sleep_until_retry(&mut self, until: Instant) -> Step {
         if !self.has_left_queue() {
             return Step::Sleep { until };
@@ -101,17 +103,18 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::SleepOrRejoin { until }
     }
 
-    /// Whether a notification can come before the next round of so many callers with retries, which share a ticket.
+    /// Whether a notification is likely to arrive before one of the `callers` that share the ticket sends its next
+    /// round anyway.
     pub(crate) fn is_worth_watching(&self, pause: Duration, callers: usize) -> bool {
         callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)
     }
 
-    /// Whether a caller with retries may take another turn in this attempt.
+    /// Whether a caller with a retry limit may take another turn in this attempt.
     pub(crate) fn has_turns_left(&self) -> bool {
         self.retries.turns_in_attempt < MAX_TURNS_PER_ATTEMPT
     }
 
-    /// Takes a turn as another round of the current attempt.
+    /// Uses the caller's turn for an extra round, which does not count as a new attempt.
     pub(super) fn take_turn_in_pause(&mut self) -> Step {
         self.retries.turns_in_attempt += 1;
         self.slots.begin_attempt();
@@ -123,7 +126,8 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
-    /// Makes a pause about as long as `wanted`. A caller with retries pays with attempts, so that its call lasts no longer.
+    /// Makes a pause about as long as `wanted`. A caller with a retry limit skips attempts, so that the total wait
+    /// stays the same.
     pub(super) fn lengthen(&mut self, pause: Duration, wanted: Duration) -> Duration {
         if self.policy.attempts == Attempts::Unlimited {
             return pause.max(wanted);
@@ -136,7 +140,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     /// Skips attempts if many `others` in this process poll the same name. Returns the time that they would have taken,
-    /// by which [`Step::Sleep`] is longer.
+    /// to be added to [`Step::Sleep`].
     pub(crate) fn slow_down_among(&mut self, others: usize) -> Duration {
         if !matches!(self.prospect, Prospect::Blocked(RoundFailure::Held { .. } | RoundFailure::Queued)) {
             return Duration::ZERO;
@@ -154,7 +158,8 @@ impl<O: Copy + Eq> Waiter<O> {
         skipped
     }
 
-    /// Decides the step after a round of the last attempt that has met no holder. The lock may be free.
+    /// Decides the next step when a round of the last attempt failed without finding a holder, so the lock may still be
+    /// free.
     pub(super) fn prolong_last_attempt(
         &mut self,
         failure: RoundFailure,
@@ -182,7 +187,7 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::Round
     }
 
-    /// Repeats a split round of the last attempt after a pause, until a holder shows or the repetitions are used up.
+    /// Retries the last attempt after a split vote, until a holder is identified or the retries are used up.
     fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
         let has_holder = self.retries.seen_owners.show_holder(self.slot(), round);
         if has_holder {
@@ -198,7 +203,7 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::Backoff { until: round.ended.saturating_add(pause) }
     }
 
-    /// Takes the votes of the split round again. Replies that came after its decision may show a holder.
+    /// Re-evaluates a split vote, because replies that arrived after the round was decided may reveal a holder.
     pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Step {
         let failure = classify_failure(votes, self.policy.quorum);
         if matches!(failure, RoundFailure::Held { .. }) {

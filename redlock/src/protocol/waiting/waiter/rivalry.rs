@@ -1,25 +1,25 @@
 //! Decides whether notifications help a waiter that has no wait queue.
 //!
-//! A release notifies all such waiters, and one of them wins. While the lock changes hands quickly, that costs
-//! more than polling. So a waiter that has lost polls until it meets the same holder twice.
+//! A release notifies all such waiters, and one of them wins. While the lock changes hands quickly, that costs more
+//! than polling. So a waiter that loses the race polls until it sees the same holder twice in a row.
 
 use crate::protocol::AcquireVote;
 
-/// A waiter's evidence of other waiters. `O` identifies an owner.
+/// What a waiter knows about competition from other waiters. `O` identifies an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Rivalry<O> {
-    /// No round after a notification has failed.
+    /// The waiter has not lost a race after a notification.
     Alone,
     /// The next round follows a notification.
     Notified,
-    /// The latest round has met this new owner.
+    /// The latest round saw this owner, which is new.
     Changing(Option<O>),
-    /// The latest two rounds have met this owner.
+    /// The last two rounds both saw this owner.
     Lasting(Option<O>),
 }
 
 impl<O: Copy + Eq> Rivalry<O> {
-    /// The state after a failed round. Rivalry begins only when a round after a notification has failed.
+    /// The state after a failed round. Competition is only assumed once a round has failed right after a notification.
     pub(super) fn after_failure(self, votes: &[AcquireVote<O>]) -> Self {
         let owner = most_frequent_owner(votes);
         match self {

@@ -1,7 +1,7 @@
-//! Distinguishes a holder that only some nodes show from contenders.
+//! Distinguishes a real holder, visible on only some nodes, from contenders that have split the votes.
 //!
-//! A contender uses a new owner token for each round, and releases it within a node timeout. So an owner that
-//! stays on a node for longer is no contender.
+//! A contender uses a new owner token for each round, and releases it within a node timeout. So an owner that stays on
+//! a node for longer is treated as a holder.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::FailedRound;
 use crate::id::Instant;
 use crate::protocol::{AcquireVote, Quorum};
 
-/// The owners that split rounds have met.
+/// The owners seen in rounds that ended in a split vote.
 #[derive(Debug)]
 pub(super) struct SeenOwners<O> {
     quorum: Quorum,
@@ -30,7 +30,8 @@ impl<O: Copy + Eq> SeenOwners<O> {
         Self { quorum, node_timeout, seen: Vec::new() }
     }
 
-    /// Records a split round. Returns whether lasting owners and unusable nodes alone prevent a quorum.
+    /// Records a split round. Returns whether long-lived keys and unusable nodes are enough to prevent a quorum, which
+    /// makes retrying pointless.
     pub(super) fn show_holder(&mut self, slot: usize, round: &FailedRound<'_, O>) -> bool {
         let mut blocking = 0;
         for (node, vote) in round.votes.iter().enumerate() {

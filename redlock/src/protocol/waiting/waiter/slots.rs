@@ -9,8 +9,9 @@ use super::{Prospect, Step, Waiter};
 use crate::id::Instant;
 use crate::protocol::RoundFailure;
 
-/// After so many split rounds for spare slots in a row, each attempt makes only one. Rivals seldom split that many. The
-/// likely cause is a node that reports a slot as free and cannot grant it, so each inspection would lead to another round.
+/// After this many consecutive split votes on spare slots, each attempt tries for a spare slot only once. Contention
+/// rarely causes that many. The likely cause is a node that reports a slot as free but cannot grant it, so that every
+/// inspection would trigger another round.
 const MAX_SPARE_SPLITS: u8 = 3;
 
 /// The result of inspecting one slot.
@@ -20,7 +21,7 @@ pub(crate) enum SlotState {
     Free,
     /// One owner has it on a quorum.
     Held,
-    /// Contenders have a part of the nodes, or replies are missing.
+    /// Contenders hold it on some of the nodes, or replies are missing.
     Unknown,
 }
 
@@ -31,9 +32,9 @@ const _: () = assert!(crate::id::slot::MAX_PERMITS <= u64::BITS);
 pub(super) struct Slots {
     count: usize,
     chosen: usize,
-    /// One bit for each slot on which the current attempt has met a holder.
+    /// One bit for each slot on which the current attempt found a holder.
     taken: u64,
-    /// The rounds for spare slots that have ended in a split vote, in a row.
+    /// The number of consecutive rounds for spare slots that ended in a split vote.
     spare_splits: u8,
     /// Whether a round for a spare slot has failed in the current attempt.
     has_lost_spare: bool,
@@ -102,7 +103,7 @@ impl<O: Copy + Eq> Waiter<O> {
         self.slots.choose(slot);
     }
 
-    /// Whether the current attempt has met a holder on this slot.
+    /// Whether the current attempt found a holder on this slot.
     pub(crate) fn has_met_holder_on(&self, slot: usize) -> bool {
         self.slots.is_taken(slot)
     }
@@ -132,7 +133,7 @@ impl<O: Copy + Eq> Waiter<O> {
             return self.end_attempt(now, random);
         }
 
-        // Every attempt has a round, whose replies distinguish an outage from a holder.
+        // Send at least one round in every attempt, because its replies distinguish an outage from a held lock.
         self.slots.mark_all_taken();
         Step::Round
     }
@@ -150,14 +151,14 @@ impl<O: Copy + Eq> Waiter<O> {
         self.slots.spare_splits < MAX_SPARE_SPLITS
     }
 
-    /// Whether the caller may ask for a slot that was taken at the inspection. Callers without a limit of attempts can
-    /// wait for their turn instead.
+    /// Whether the caller may try a slot that the inspection showed as taken. This is only for callers with a retry
+    /// limit, because others can wait for their turn.
     pub(crate) fn may_guess_spare(&self) -> bool {
         self.policy.attempts.has_limit() && !self.slots.has_lost_spare
     }
 
-    /// Moves to the lowest free slot, which callers that pass the queue leave alone. Callers with retries share a ticket,
-    /// so they stay on random slots.
+    /// Picks the lowest free slot, which is reserved for queued waiters. Callers with a retry limit keep their random
+    /// slots, because they share a ticket and would all pick the same one.
     pub(crate) fn choose_reserved_slot(&mut self, states: &[SlotState]) {
         if self.waits_in_queue() {
             self.slots.choose_in(states, SlotState::Free, 0);

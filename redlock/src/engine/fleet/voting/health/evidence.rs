@@ -11,7 +11,8 @@ use crate::protocol::safety::verdict::{MarkerId, marker_id};
 use crate::protocol::{Clocks, Trust};
 
 impl NodeHealth {
-    /// The verdict on a grant's marker, the trust in its clock, and that clock's distance if it is too far for a token.
+    /// Returns whether the granting node is a member, whether its clock is trusted, and the clock's offset if that is
+    /// too large for fencing tokens.
     pub(crate) fn examine_grant(
         &self,
         index: usize,
@@ -28,7 +29,7 @@ impl NodeHealth {
             return (membership, Trust::Trusted, None);
         }
 
-        // The latest reading is recorded first, so that a jump of the clock already costs this vote.
+        // Record the latest reading first, so that a clock jump invalidates this very vote.
         if let Some(reading) = reading {
             state.clocks.observe(index, reading.least, reading.most, reading.taken);
         }
@@ -39,7 +40,8 @@ impl NodeHealth {
         (membership, state.clocks.trust(index, now), too_far)
     }
 
-    /// The verdict on each node's marker and clock, for a query that was sent at `sent_at`. It needs no monitor.
+    /// The verdict on each node's marker and clock, for a query that was sent at `sent_at`. This also works without a
+    /// running monitor.
     pub(crate) fn examine_replies(
         &self,
         nodes: &[Arc<dyn Node>],
@@ -59,7 +61,8 @@ impl NodeHealth {
         verdicts
     }
 
-    /// The known clocks with their latest readings. This is a copy, because only a monitor clears a recorded jump.
+    /// The known clocks with their latest readings. Works on a copy, because only the monitor clears a recorded jump,
+    /// and a read-only client does not run one.
     fn clocks_for_query(&self, nodes: &[Arc<dyn Node>]) -> Clocks {
         let mut clocks = self.state().clocks.clone();
         let watched = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
@@ -85,7 +88,7 @@ impl NodeHealth {
         let is_problem = match rejection {
             // The server needs a new quarantine.
             Some(Rejection::Foreign(ConfigMismatch::ReturnedServer)) => true,
-            // A mismatch that is on record already would wake the monitor with every vote.
+            // Only wake the monitor for a new mismatch, rather than on every vote.
             Some(Rejection::Foreign(mismatch)) => self.state().verdicts.exclusion(node) != Some(mismatch),
             // The monitor finds out which clock is wrong, or raises the node's fencing counters.
             Some(Rejection::ClockMoved(_) | Rejection::LowToken) => true,
@@ -98,7 +101,7 @@ impl NodeHealth {
     }
 }
 
-/// The marker under which a node has granted. The known marker may be older or newer than the grant, so it only
+/// The marker that a node had when it granted. The known marker may be older or newer than the grant, so it only
 /// supplies the parts that the grant lacks.
 fn marker_of_grant(grant: &Grant, node: &dyn Node) -> Option<MarkerId> {
     if let Some(marker) = grant.incarnation.zip(grant.charter) {
@@ -109,7 +112,7 @@ fn marker_of_grant(grant: &Grant, node: &dyn Node) -> Option<MarkerId> {
     Some((grant.incarnation.unwrap_or(incarnation), grant.charter.unwrap_or(config)))
 }
 
-/// Whether the node of this reply may need a marker, or the end of its quarantine.
+/// Whether the reply suggests that the monitor must write a marker or end a quarantine.
 fn awaits_monitor(reply: &Result<Reply, NodeError>) -> bool {
     match reply {
         Ok(Reply::Granted(_)) => false,

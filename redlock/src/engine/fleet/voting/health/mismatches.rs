@@ -1,4 +1,4 @@
-//! Finds the nodes whose markers prevent the start of this client.
+//! Finds the nodes whose markers prevent this client from starting.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::safety::restart::ConfigMismatch;
 
 impl NodeHealth {
-    /// Replaces the vote of a node that waits for a marker or an admission, if this client will never give it one.
+    /// Replaces a "quarantined" or "not ready" vote with the real cause if the node is excluded, because this client
+    /// will never admit it.
     pub(crate) fn explain(&self, node: usize, address: &Arc<str>, vote: NodeVote) -> NodeVote {
         let is_waiting = match &vote {
             NodeVote::Refused(refusal) => refusal.reason == RefusalReason::Quarantined,
@@ -24,13 +25,14 @@ impl NodeHealth {
         NodeVote::Failed(self.error(node, address, mismatch))
     }
 
-    /// The errors of all excluded nodes, if they prevent the start of this client. Otherwise empty. Contacts no node.
+    /// The errors of all excluded nodes if they prevent this client from starting, and otherwise an empty list. Does
+    /// not contact the nodes.
     pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let exclusions = self.exclusions(nodes);
         if self.is_tolerated(&exclusions) { Vec::new() } else { self.errors(nodes, &exclusions) }
     }
 
-    /// As [`foreign`](Self::foreign), and also addresses that are no members, although they prevent no start.
+    /// Like [`foreign`](Self::foreign), but also reports non-members that do not prevent startup.
     pub(crate) fn excluded(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let mut exclusions = self.exclusions(nodes);
 
@@ -46,7 +48,7 @@ impl NodeHealth {
         self.errors(nodes, &exclusions)
     }
 
-    /// For each node, why this client must not count its replies. Sends and changes nothing.
+    /// For each node, why this client must not count its replies. Does not send requests or change any state.
     pub(crate) fn exclusions(&self, nodes: &[Arc<dyn Node>]) -> Vec<Option<ConfigMismatch>> {
         let seen = known_states(nodes);
         self.state().verdicts.judgement(&seen).exclusions
@@ -58,7 +60,8 @@ impl NodeHealth {
         self.state().verdicts.judgement(&seen).mixed.is_some()
     }
 
-    /// Whether a client may start: each lasting mismatch only costs its node's vote, and the other nodes are a quorum.
+    /// Whether the client may start: each permanent mismatch affects only its own node, and the remaining nodes form a
+    /// quorum.
     fn is_tolerated(&self, mismatches: &[Option<ConfigMismatch>]) -> bool {
         let mut lost_votes = 0;
         for mismatch in mismatches.iter().flatten() {

@@ -16,7 +16,7 @@ use crate::protocol::safety::validation::{
 };
 
 impl NodeHealth {
-    /// The nodes that would not grant now, and the state from which their return is predicted. Writes to no node.
+    /// The nodes that would not grant now, and a snapshot for predicting when they will. Does not write to the nodes.
     pub(crate) fn assess<'a>(
         &'a self,
         env: &'a dyn Env,
@@ -37,7 +37,7 @@ impl NodeHealth {
         })
     }
 
-    /// A snapshot of the markers and clocks. Contacts no node.
+    /// A snapshot of the markers and clocks. Does not contact the nodes.
     pub(crate) fn snapshot(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Arc<FleetSnapshot> {
         self.observe_clocks(nodes);
 
@@ -64,7 +64,7 @@ impl NodeHealth {
         }
     }
 
-    /// The nodes that would not grant now, with the reasons, by their settings, markers and clocks.
+    /// The nodes that would not grant now because of their settings, markers or clocks, with the reasons.
     pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
         self.observe_clocks(nodes);
         let foreign = self.errors(nodes, &self.exclusions(nodes));
@@ -101,7 +101,7 @@ impl NodeHealth {
         counted: &mut Servers,
         now: Instant,
     ) -> Result<Validated, NodeError> {
-        // Any counter makes the clock's distance count, as it does for a fencing token.
+        // Include a dummy counter, so that the clock is checked as strictly as for a real fencing token.
         let node = &*nodes[index];
         let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };
         let (membership, clock, clock_too_far) = self.examine_grant(index, node, &grant, now);

@@ -32,7 +32,7 @@ impl NodeHealth {
         self.state().verdicts.judge(&seen, now);
     }
 
-    /// Records a probe that was sent under the status `before`. Returns whether it may change a verdict.
+    /// Records a probe. `before` is the node's status when it was sent. Returns whether it may change a verdict.
     pub(crate) fn note_probe(
         &self,
         index: usize,

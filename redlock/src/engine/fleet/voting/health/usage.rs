@@ -1,9 +1,11 @@
 //! Remembers whether this client's nodes were in use before.
 //!
-//! Nodes that restart without persistence look new. Only what was seen earlier, or is left on them, tells them apart.
+//! Nodes that restart without persistence look new. They can only be told apart by what this client saw earlier, or by
+//! keys that are left on them.
 //!
-//! A client that finds all nodes empty at its start passes that on: its first marker has the fleet's random id as its
-//! incarnation. A client that has lived through their restart writes no such marker. Only advice depends on this.
+//! A client that finds all nodes empty at startup tells other clients so with a *founding marker*, whose incarnation
+//! equals the fleet's random id. A client that was already running when the nodes restarted does not write one. This
+//! only affects the advice in messages, not safety.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,13 +18,13 @@ use crate::env::Env;
 use crate::id::{Incarnation, Marker, MemoryStatus};
 use crate::node::{NamePage, Node, NodeFuture};
 
-/// The time that nodes that look new get to list what they store.
+/// The timeout for listing the contents of nodes that look new.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Evidence only accumulates: no later restart takes it back.
+/// Evidence of whether the nodes have been used. It is never cleared, even if they restart.
 #[derive(Debug, Default)]
 pub(crate) struct UsageRecord {
-    /// This client, or the founder of the fleet, has seen the nodes without any marker.
+    /// This client, or the client that created the fleet, has seen the nodes without any marker.
     was_empty: AtomicBool,
     /// This client has seen an admitted or restarted node, a grant, or a stored name.
     was_used: AtomicBool,
@@ -31,7 +33,7 @@ pub(crate) struct UsageRecord {
 }
 
 impl UsageRecord {
-    /// The conclusion from the evidence so far. Any use outweighs that the nodes were empty once.
+    /// The conclusion from the evidence so far. Any sign of use takes precedence over having seen the nodes empty.
     pub(crate) fn get(&self) -> Usage {
         let was_used = self.was_used.load(Ordering::Relaxed);
         let was_empty = self.was_empty.load(Ordering::Relaxed);
@@ -54,8 +56,8 @@ impl UsageRecord {
         self.may_found.store(true, Ordering::Relaxed);
     }
 
-    /// The incarnation of the founding marker. `own_fleet` is the id that this client has drawn.
-    /// Only the first call after `allow_founding_marker` can return it, and only if the nodes are new.
+    /// The incarnation of the founding marker. `own_fleet` is the id that this client generated. Only the first call
+    /// after `allow_founding_marker` can return it, and only if the nodes are new.
     pub(crate) fn take_founding_incarnation(&self, own_fleet: u64) -> Option<Incarnation> {
         // An incarnation must never be used twice.
         let may_found = self.may_found.swap(false, Ordering::Relaxed);
@@ -66,7 +68,7 @@ impl UsageRecord {
         Some(Incarnation::new(own_fleet))
     }
 
-    /// Records what the markers show. Contacts no node.
+    /// Records what the markers show. Does not contact the nodes.
     pub(crate) fn observe_markers(&self, nodes: &[Arc<dyn Node>]) {
         let mut is_unmarked = false;
         let mut is_quarantined = false;
@@ -80,14 +82,16 @@ impl UsageRecord {
             }
         }
 
-        // A client that has begun a quarantine without a founding marker may hold locks that the nodes have forgotten.
+        // A quarantine without a founding marker does not prove that the nodes are new. The client that started it may
+        // hold locks that they have forgotten.
         let has_founding_marker = nodes.iter().filter_map(|node| node.standing().marker()).any(is_founding);
         if has_founding_marker || (is_unmarked && !is_quarantined) {
             self.was_empty.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Searches nodes that look new for locks and period records. For operators: most clients may not list.
+    /// Searches nodes that look new for locks and period records. This is meant for operators, because most clients
+    /// lack permission to list keys.
     pub(super) async fn search_new_nodes(&self, env: &dyn Env, nodes: &[Arc<dyn Node>]) {
         let mut searches = Vec::new();
         for node in nodes {
@@ -105,7 +109,7 @@ impl UsageRecord {
         before(env, Some(deadline), join_all(searches)).await;
     }
 
-    /// Reads a list up to its first name. A node that cannot list gives no evidence.
+    /// Records a use if the list contains any name. Errors are ignored.
     async fn search(&self, list: NodeFuture<NamePage>) {
         /// Bounds the work on a server with many other keys.
         const MAX_PAGES: usize = 100;

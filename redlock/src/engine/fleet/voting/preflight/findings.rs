@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity, offsets};
 use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
 
-/// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
-/// too little reserve for a bad moment.
+/// A node counts as slow if its round trip exceeds the node timeout divided by this. That leaves too little headroom
+/// for a latency spike.
 const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 
 /// All findings: first those about the nodes together, then those of each node.
@@ -29,8 +29,8 @@ pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Findin
     findings
 }
 
-/// Replaces the finding about a clock that costs a new client the node's vote. Votes allow only half of the drift
-/// allowance, but a strict client still starts within the whole of it.
+/// Replaces a clock finding with a warning if a new client would ignore the node's votes. That happens at half the
+/// drift allowance, but a strict client may still start as long as the clock is within the full allowance.
 fn with_limit_of_votes(
     finding: Finding,
     node: &ExaminedNode,
@@ -96,7 +96,7 @@ fn apply_settings(kind: FindingKind, node: &Arc<str>, criteria: Criteria) -> Fin
     }
 }
 
-/// A node is unreachable if its error can pass by itself, and otherwise unusable.
+/// A node is unreachable if its error is transient, and otherwise unusable.
 fn judge_failure(error: &NodeError) -> FindingKind {
     let error = error.clone();
     match error.kind {
@@ -137,7 +137,7 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
         });
     }
 
-    // With a majority as the quorum, an even number of nodes survives no more failures than one node fewer.
+    // An even number of nodes is wasteful: with a majority quorum, four nodes tolerate one failure, just as three do.
     if nodes.is_multiple_of(2) {
         kinds.push(FindingKind::EvenNodes { nodes });
     }

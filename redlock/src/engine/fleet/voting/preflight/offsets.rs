@@ -1,7 +1,7 @@
 //! Finds the clocks that a new client would distrust. Pure code without I/O.
 //!
-//! A vote uses the estimated median of the clocks. This check uses its bounds instead, so that no delay of a reply can
-//! make a correct clock look wrong.
+//! Votes are judged against the estimated median of the clocks. This check uses the median's bounds instead, so that a
+//! delayed reply cannot make a correct clock look wrong.
 
 #[cfg(test)]
 mod tests;
@@ -48,7 +48,7 @@ fn settable_clock(node: &ExaminedNode) -> Option<ClockReading> {
     if node.has_settable_clock { examination.clock } else { None }
 }
 
-/// The smallest distance from the median that the round trips allow.
+/// The clock's minimum distance from the median, given the uncertainty of the readings.
 fn certain_distance(own: ClockReading, clocks: &[ClockReading]) -> Duration {
     let [at_most, _] = medians(clocks, |clock| clock.most);
     let [_, at_least] = medians(clocks, |clock| clock.least);

@@ -1,4 +1,4 @@
-//! Collects what a check says about the future of a node.
+//! Collects the signs of upcoming trouble that a check finds on a node.
 
 use super::{Criteria, ExaminedNode, offsets};
 use crate::node::{Expiring, Forecast};
@@ -14,7 +14,8 @@ impl Outlook {
     pub(super) fn of(node: &ExaminedNode, examined: &[ExaminedNode], criteria: Criteria) -> Self {
         let Ok((_, examination)) = &node.reply else { return Self::default() };
 
-        // The server that has not replied may be the full one, so the others cannot end a warning.
+        // A member that did not reply may be the one that is nearly full, so the other members must not clear a
+        // warning.
         let mut forecasts = examination.forecasts.clone();
         if !examination.absent_members.is_empty() {
             forecasts.retain(|forecast| forecast.level.is_above());

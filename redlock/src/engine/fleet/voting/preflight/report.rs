@@ -67,7 +67,7 @@ impl Report {
         }
     }
 
-    /// Adds the costs, and fits the advice on restarts to them.
+    /// Adds the restart costs, and adapts the advice about restarts to them.
     pub(super) fn with_restart_costs(mut self, restart_costs: Vec<RestartCost>) -> Self {
         for finding in &mut self.findings {
             if matches!(finding.kind, FindingKind::ForgetsOnRestart { .. }) {
@@ -91,7 +91,7 @@ impl Report {
         &self.absent_members
     }
 
-    /// The examined processes of this node. `None` if it has named none.
+    /// The examined processes of this node. `None` if it did not report any.
     pub(crate) fn processes(&self, address: &str) -> Option<&[Incarnation]> {
         let node = self.nodes.iter().position(|node| **node == *address)?;
         let processes = &self.processes[node];
@@ -105,7 +105,8 @@ impl Report {
 
     /// Adds the obstacles that the nodes' markers and clocks show.
     pub(crate) fn hindered_by(mut self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
-        // Votes use other readings than the check. If they distrust a clock, it must not be listed as passed.
+        // Votes use different clock readings from this check. If they distrust a clock, the report must not list it as
+        // passed.
         for obstacle in obstacles.iter().filter(|obstacle| obstacle.is_clock()) {
             self.findings.retain(|finding| !is_passed_clock(finding, &obstacle.node));
         }
@@ -113,7 +114,7 @@ impl Report {
         Self { obstacles: [obstacles, self.obstacles].concat(), snapshot: Some(snapshot), ..self }
     }
 
-    /// Adds a node whose process a running client refuses.
+    /// Adds a node whose process failed a running client's checks.
     pub(crate) fn add_unfit(&mut self, error: &NodeError) {
         self.obstacles.push(Obstacle::failed(error));
     }
@@ -131,7 +132,7 @@ impl Report {
     /// Whether a quorum of these nodes would grant a lock now. Considers the findings, the markers of the
     /// nodes and their clocks.
     pub fn readiness(&self) -> Readiness {
-        // The first obstacle of a node is shown. A refused setting comes first, because it outlasts a quarantine.
+        // Only a node's first obstacle is shown. Put unsafe settings first, because they outlast a quarantine.
         let unfit =
             self.obstacles.iter().filter(|one| one.kind.failure() == Some(NodeErrorKind::Unsupported));
         let found = self.findings.iter().filter_map(Obstacle::found);
@@ -201,7 +202,7 @@ impl Report {
         }
     }
 
-    /// The good findings, grouped by the nodes that have them. The worst measured value stands for all.
+    /// The good findings, grouped by the nodes that have them. Each group shows the worst value that was measured.
     fn passed(&self) -> Vec<(String, Vec<String>)> {
         let good = self.of(Severity::Good).filter(|found| found.node.is_some());
         let good: Vec<_> = good.map(|found| self.with_worst_value(found)).collect();
@@ -218,7 +219,8 @@ impl Report {
         groups
     }
 
-    /// Gives a good finding the worst value that passed the same check, so that all nodes get one text.
+    /// Replaces a passed check's measurement with the worst one among the nodes that passed, so that they can be
+    /// printed as one group.
     fn with_worst_value(&self, finding: &Finding) -> Finding {
         if measured_time(&finding.kind).is_none() {
             return finding.clone();
@@ -372,7 +374,7 @@ impl Report {
         writeln!(f, "{}", problems.join(", "))
     }
 
-    /// Writes the paragraphs of one severity. Each alternative of an advice gets its own line.
+    /// Writes the paragraphs of one severity. Each alternative in the advice gets its own line.
     fn write_findings(&self, f: &mut fmt::Formatter<'_>, severity: Severity) -> fmt::Result {
         for Paragraph { text, advice, nodes } in paragraphs(self.of(severity)) {
             match self.subject(&nodes) {

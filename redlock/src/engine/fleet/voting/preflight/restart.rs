@@ -115,7 +115,7 @@ fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
         .with_advice("set `restartGuard = true` in every client")
 }
 
-/// Whether the AOF has passed every check, apart from one of the replay that could not be made.
+/// Whether the AOF passed every check, ignoring the replay check if it could not be run.
 fn has_no_known_defect(aof: &AofSetup) -> bool {
     // The default value describes an AOF without any problem.
     let checked = AofSetup { is_replay_unchecked: false, ..aof.clone() };
@@ -184,7 +184,7 @@ fn reason_to_distrust(examination: &Examination, aof: &AofSetup, trust_aof: bool
     None
 }
 
-/// The end of a reason, if the prediction rests on permissions that are not known.
+/// A caveat to append to the reason if the permissions for replaying the AOF could not be checked.
 fn replay_condition(aof: &AofSetup) -> &'static str {
     if !aof.is_replay_unchecked {
         return "";

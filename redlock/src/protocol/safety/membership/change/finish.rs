@@ -1,4 +1,4 @@
-//! Decides when the old set has ended, and with which floors the nodes of the new one grant.
+//! Decides when the old set's locks have all expired, and which floors the nodes of the new set get.
 //!
 //! A floor is the minimum for a node's fencing counters. A node gets it when it is admitted after its quarantine.
 //! An incarnation is the id of a node's data, and changes when the node may have lost locks.
@@ -9,7 +9,7 @@ use super::{Refusal, Role, SeenNode, View, refuses_old_set, require};
 use crate::id::{Incarnation, Instant, Marker, MemoryStatus, NodeSetConfig};
 use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 
-/// The evidence that no client of the old set gets a quorum any more.
+/// Evidence that clients of the old set can no longer reach a quorum.
 #[derive(Debug)]
 pub(crate) struct Closure {
     /// The old nodes that refuse those clients, each with its incarnation.
@@ -20,7 +20,8 @@ pub(crate) struct Closure {
     pub(crate) ends: Instant,
 }
 
-/// The quarantines of new nodes, each with its end by our clock. The node's own clock may have been set.
+/// The quarantines of new nodes, each with its end by our clock. We do not rely on the node's own clock, because it may
+/// have jumped.
 #[derive(Debug, Default)]
 pub(crate) struct Quarantines(BTreeMap<(usize, Incarnation), Instant>);
 
@@ -37,7 +38,7 @@ impl Quarantines {
                 continue;
             }
 
-            // A quarantine counts from the first view that has shown its incarnation.
+            // Count the quarantine from when we first saw this incarnation.
             let end = *self.0.entry((node.index, marker.incarnation)).or_insert(end_if_new);
             quarantined.push((node.index, marker, end));
         }
@@ -47,8 +48,8 @@ impl Quarantines {
 }
 
 impl View<'_> {
-    /// Fails if an unreachable node of both sets would serve clients of the old set again when it comes back.
-    /// Together with nodes that lose their data, it could give those clients a quorum.
+    /// Fails if a node that belongs to both sets is unreachable, because it would serve old clients again when it comes
+    /// back. Together with nodes that lose their data, it could give those clients a quorum.
     ///
     /// The node to be removed may be unreachable. So may a node that the operator has declared permanently gone.
     pub(crate) fn validate_presence(&self) -> Result<(), Refusal> {
@@ -92,8 +93,9 @@ impl View<'_> {
         Ok(Closure { closed, was_serving: self.serves_old_set(), ends })
     }
 
-    /// The floor with which the new set is settled, by a view from after the end of `closure`. `None` if the wait must be
-    /// repeated: too many nodes have lost their data meanwhile, or one has served the old set.
+    /// The floor with which to settle the new set. This view must have been taken after the wait in `closure` ended.
+    /// `None` if the wait must be repeated: too many nodes have lost their data meanwhile, or one has served the old
+    /// set.
     pub(crate) fn floor_after(&self, closure: &Closure) -> Result<Option<u64>, Refusal> {
         let protections = &self.plan.new.protections;
         if protections.node_set_closed() && (closure.was_serving || self.serves_old_set()) {
@@ -106,8 +108,8 @@ impl View<'_> {
             return Ok(None);
         }
 
-        // A quorum of witnesses meets every quorum of either set, so their counter bounds cover all tokens. If all
-        // nodes reply and too many have forgotten, nobody knows more than they do.
+        // A quorum of witnesses intersects every quorum of either set, so their counter bounds cover all tokens. If all
+        // nodes replied, we go ahead with fewer witnesses, because there is nobody else to ask.
         if self.new_nodes().any(|node| node.status == MemoryStatus::Unknown) {
             let witnesses = self.new_nodes().filter(|node| is_witness(node)).count();
             require(self.plan.new.quorum.size(), witnesses)?;
@@ -122,8 +124,8 @@ impl View<'_> {
         self.nodes.iter().filter_map(|node| node.counter_bound).max().unwrap_or(0)
     }
 
-    /// The floor of the added node. `None` until a quorum of admitted old nodes has reported its counters.
-    /// The added node has not voted yet, so that quorum shares a node with each one that has stored a token.
+    /// The floor of the added node. `None` until a quorum of admitted old nodes has reported its counters. The added
+    /// node has not voted yet, so that quorum shares a node with every quorum that stored a token.
     pub(crate) fn floor_of_joining(&self) -> Option<u64> {
         let reporting =
             self.old_nodes().filter(|node| node.counter_bound.is_some() && node.status.may_grant());
@@ -147,7 +149,8 @@ impl View<'_> {
     }
 }
 
-/// Whether the node has reported a counter bound, and its final floor covers any token that it has forgotten.
+/// Whether the node can vouch for past tokens: it reported a counter bound, and has a final floor that covers any
+/// tokens it lost.
 fn is_witness(node: &SeenNode<'_>) -> bool {
     let has_final_floor =
         node.status.marker().is_some_and(|marker| marker.floor.is_some() && !marker.provisional);
