@@ -14,7 +14,8 @@ const VARIABLE: &str = "REDLOCK_FOREGROUND";
 pub(crate) enum Grouping {
     /// The command leads a group of its own, and borrows the terminal.
     Own,
-    /// The command stays in the caller's group (`--foreground`). That group has strangers, so processes are signalled one by one.
+    /// The command stays in the caller's group (`--foreground`). That group contains unrelated processes, so ours
+    /// are signalled one by one.
     Caller,
 }
 

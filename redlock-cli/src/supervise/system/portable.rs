@@ -82,7 +82,7 @@ impl Process {
         Pid::from_raw(self.pid)
     }
 
-    /// Signals this descendant. A stranger that has got its id since would be in another group.
+    /// Signals this descendant. An unrelated process that has reused its id would be in another group.
     pub(crate) fn send(&self, signal: Signal) -> rustix::io::Result<()> {
         let pid = self.local_pid().ok_or(Errno::SRCH)?;
         let tracked = groups::groups();
@@ -93,7 +93,7 @@ impl Process {
         let group = group_of(pid).ok_or(Errno::SRCH)?;
         let has_stayed = group.as_raw_pid() == self.group;
 
-        // A stranger could lead a new group with the old id, but that group would not be tracked.
+        // An unrelated process could lead a new group with the old id, but that group would not be tracked.
         if tracked.contains(&group) || (has_stayed && group != pid) {
             return kill_process(pid, signal);
         }

@@ -36,7 +36,7 @@ pub(crate) fn track_group(group: Option<Pid>) {
     *tracked() = Tracked { groups: Vec::from_iter(group), last_search: None };
 }
 
-/// Forgets the empty groups, before strangers can get their ids. Call it at least once a second.
+/// Forgets the empty groups, before unrelated processes can reuse their ids. Call it at least once a second.
 pub(crate) fn forget_empty_groups() {
     tracked().groups.retain(|&group| test_kill_process_group(group) != Err(Errno::SRCH));
 }
@@ -46,7 +46,7 @@ pub(super) fn groups() -> Vec<Pid> {
     tracked().groups.clone()
 }
 
-/// Signals a group, unless its id may be a stranger's by now.
+/// Signals a group, unless its id may have been reused by an unrelated process.
 pub(crate) fn signal_group(group: Pid, signal: Signal) {
     if groups().contains(&group) {
         let _ = kill_process_group(group, signal);
@@ -116,7 +116,7 @@ fn search(all: &[Process]) -> Vec<Process> {
     }
     found.retain(|process| !process.is_zombie && process.pid != own);
 
-    // A group that a descendant has only joined may have strangers.
+    // A group that a descendant has only joined may contain unrelated processes.
     let leaders = found.iter().filter(|process| process.pid == process.group);
     for group in leaders.filter_map(Process::local_pid) {
         if !groups.contains(&group) {
