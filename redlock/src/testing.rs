@@ -29,7 +29,7 @@ pub fn owners_of(held: &crate::Held) -> Vec<crate::OwnerToken> {
 
 /// The number of rounds and queries that had to wait because no quorum of nodes had room.
 pub fn throttled_rounds(locks: &crate::Locks) -> u64 {
-    locks.core.driver.dispatcher.arrivals()
+    locks.client.driver.dispatcher.arrivals()
 }
 
 /// The lock behind a leadership.

@@ -70,7 +70,7 @@ pub(crate) use several::into_collection;
 #[doc(alias = "mutex")]
 pub struct Lock {
     /// `None` if no process-wide default was set when the lock was created.
-    core: Option<Arc<ClientState>>,
+    client: Option<Arc<ClientState>>,
     /// An invalid name is reported when the lock is acquired.
     name: Result<LockName, InvalidName>,
     ttl: Duration,
@@ -96,21 +96,21 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub(crate) fn new(core: Arc<ClientState>, name: Result<LockName, InvalidName>) -> Self {
+    pub(crate) fn new(client: Arc<ClientState>, name: Result<LockName, InvalidName>) -> Self {
         // The names of semaphores' permits are reserved.
         let name = match name {
             Ok(name) if slot::is_reserved(&name) => Err(InvalidName::Reserved),
             other => other,
         };
 
-        let settings = &core.settings;
+        let settings = &client.settings;
         Self {
             ttl: settings.ttl.get(),
             max_retries: settings.max_retries,
             wait_limit: settings.wait_limit,
             renew_limit: settings.renew_limit,
             takeover_delay: settings.takeover_delay,
-            core: Some(core),
+            client: Some(client),
             ..Self::without_locks(name)
         }
     }
@@ -119,7 +119,7 @@ impl Lock {
     pub(crate) fn without_locks(name: Result<LockName, InvalidName>) -> Self {
         let ttl = DEFAULT_TTL.get();
         Self {
-            core: None,
+            client: None,
             name,
             ttl,
             max_retries: None,

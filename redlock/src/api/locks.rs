@@ -41,7 +41,7 @@ use crate::telemetry::events;
 /// parent's lock.
 #[derive(Clone)]
 pub struct Locks {
-    pub(crate) core: Arc<ClientState>,
+    pub(crate) client: Arc<ClientState>,
     /// The queries that the observers of elections share.
     pub(super) feeds: Arc<Feeds>,
 }
@@ -55,7 +55,7 @@ impl Locks {
     /// Returns the lock with this name, which may be 1 to [`LockName::MAX_BYTES`] arbitrary bytes. This does
     /// not contact any node. An invalid name is reported when the lock is acquired.
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
-        Lock::new(Arc::clone(&self.core), LockName::new(name))
+        Lock::new(Arc::clone(&self.client), LockName::new(name))
     }
 
     /// A lock with this name that at most `permits` clients hold at the same time: 1 to
@@ -78,7 +78,7 @@ impl Locks {
     /// then runs on virtual time in tests.
     pub fn env(&self) -> &Arc<dyn Env> {
         // The client does not depend on a caller's tasks.
-        match self.core.driver.supervisor.get() {
+        match self.client.driver.supervisor.get() {
             Some(supervisor) => &supervisor.inner,
             None => self.supervised_env(),
         }
@@ -86,12 +86,12 @@ impl Locks {
 
     /// The environment for tasks that this client needs.
     pub(crate) fn supervised_env(&self) -> &Arc<dyn Env> {
-        &self.core.driver.env
+        &self.client.driver.env
     }
 
     /// Describes the fault if a background task of this client has ended early.
     pub(crate) fn lost_task(&self) -> Option<&'static str> {
-        let supervisor = self.core.driver.supervisor.get()?;
+        let supervisor = self.client.driver.supervisor.get()?;
         if !supervisor.has_lost_task() {
             return None;
         }
@@ -100,33 +100,33 @@ impl Locks {
     }
 
     pub(crate) fn holder_pid(&self) -> u32 {
-        self.core.settings.holder_pid()
+        self.client.settings.holder_pid()
     }
 
     pub(crate) fn protections(&self) -> &Protections {
-        &self.core.driver.protections
+        &self.client.driver.protections
     }
 
     /// How many nodes there are, and how many must grant.
     pub fn quorum(&self) -> Quorum {
-        self.core.driver.quorum
+        self.client.driver.quorum
     }
 
     /// The default TTL: how long nodes keep a lock without renewal ([`LocksBuilder::ttl`]). With
     /// [`LocksBuilder::max_ttl_from_nodes`] it is the part of it that a holder may rely on: 30 s at most.
     pub fn ttl(&self) -> Duration {
-        let (valid, _) = self.core.settings.split_ttl(self.core.settings.ttl);
+        let (valid, _) = self.client.settings.split_ttl(self.client.settings.ttl);
         valid.get()
     }
 
     /// The longest TTL that a lock may have ([`LocksBuilder::max_ttl`]), as given or as read from the nodes.
     pub fn max_ttl(&self) -> Duration {
-        self.core.settings.max_ttl.get()
+        self.client.settings.max_ttl.get()
     }
 
     /// The nodes, in the order in which they were given.
     pub fn nodes(&self) -> &[Arc<dyn Node>] {
-        self.core.driver.nodes()
+        self.client.driver.nodes()
     }
 
     /// Checks the nodes: their identities, how they are configured, and whether they are consistent with each
@@ -135,8 +135,8 @@ impl Locks {
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     pub fn preflight(&self) -> impl Future<Output = Report> + Send + use<> {
-        let core = Arc::clone(&self.core);
-        async move { core.queries.preflight(Criteria::new(core.driver.quorum, &core.settings)).await }
+        let client = Arc::clone(&self.client);
+        async move { client.queries.preflight(Criteria::new(client.driver.quorum, &client.settings)).await }
     }
 
     /// Whether a quorum of nodes would grant a free lock now, and otherwise what prevents it. Intended for
@@ -161,7 +161,7 @@ impl Locks {
 
     /// The nodes whose settings differ from those of this client, if they leave no quorum. Contacts no node.
     pub(crate) fn settings_conflict(&self) -> Option<Readiness> {
-        let driver = &self.core.driver;
+        let driver = &self.client.driver;
         let health = driver.health.as_ref()?;
 
         // A list that mixes two fleets is a conflict, whatever their sizes.
@@ -199,7 +199,7 @@ impl Locks {
 
     /// [`look`](Self::look) for a validated name.
     pub(super) async fn inspect(&self, name: LockName) -> LockView {
-        self.core.queries.inspect(name).await
+        self.client.queries.inspect(name).await
     }
 
     /// Returns all currently held locks, sorted by name. This lists the names on every node and inspects each
@@ -213,8 +213,8 @@ impl Locks {
     /// # Errors
     /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error contains what was found.
     pub fn list(&self) -> impl Future<Output = Result<Vec<LockView>, ListError>> + Send + use<> {
-        let core = Arc::clone(&self.core);
-        async move { core.queries.list().await }
+        let client = Arc::clone(&self.client);
+        async move { client.queries.list().await }
     }
 
     /// The running [period](Lock::once_per) of a name: who started the job, and when it is due. `None` if it
@@ -226,9 +226,9 @@ impl Locks {
         &self,
         name: N,
     ) -> impl Future<Output = Result<Option<Period>, PeriodError>> + Send + use<N> {
-        let core = Arc::clone(&self.core);
+        let client = Arc::clone(&self.client);
         let name = LockName::new(name);
-        async move { core.queries.period(name?).await }
+        async move { client.queries.period(name?).await }
     }
 
     /// All running [periods](Lock::once_per), sorted by name. Needs the same stores and permissions as
@@ -237,8 +237,8 @@ impl Locks {
     /// # Errors
     /// [`PeriodError::Unavailable`] if too few nodes reply.
     pub fn periods(&self) -> impl Future<Output = Result<Vec<Period>, PeriodError>> + Send + use<> {
-        let core = Arc::clone(&self.core);
-        async move { core.queries.periods().await }
+        let client = Arc::clone(&self.client);
+        async move { client.queries.periods().await }
     }
 
     /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. Use it on a
@@ -260,12 +260,12 @@ impl Locks {
         &self,
         name: N,
     ) -> impl Future<Output = Result<Option<Holding>, RevokeError>> + Send + use<N> {
-        let core = Arc::clone(&self.core);
+        let client = Arc::clone(&self.client);
         let name = LockName::new(name);
 
         async move {
             let name = name?;
-            revoke(&core, name.clone()).await.map_err(|failure| RevokeError::new(name, failure))
+            revoke(&client, name.clone()).await.map_err(|failure| RevokeError::new(name, failure))
         }
     }
 
@@ -289,24 +289,24 @@ impl Locks {
     /// This applies to all clones and cannot be undone. Cancel safe: if the future is dropped, acquiring
     /// stays disabled, and open guards are still renewed.
     pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
-        if self.core.driver.is_forked() {
+        if self.client.driver.is_forked() {
             // Everything that is open belongs to the parent.
             return ShutdownReport { open_guards: 0, unsettled: 0, unprotected_work: 0 };
         }
 
-        let core = &self.core;
-        let earlier_overruns = core.renewal.ended_overruns();
-        core.drain(timeout).await;
+        let client = &self.client;
+        let earlier_overruns = client.renewal.ended_overruns();
+        client.drain(timeout).await;
 
         let report = ShutdownReport {
-            open_guards: core.renewal.len(),
-            unsettled: core.driver.unsettled(),
-            unprotected_work: core.renewal.leases_with_work() + core.renewal.ended_overruns()
+            open_guards: client.renewal.len(),
+            unsettled: client.driver.unsettled(),
+            unprotected_work: client.renewal.leases_with_work() + client.renewal.ended_overruns()
                 - earlier_overruns,
         };
 
         // Open guards expire. A release would let others in while their holders may still act.
-        core.renewal.freeze();
+        client.renewal.freeze();
         if report.open_guards > 0 || report.unsettled > 0 {
             events::shutdown_incomplete(report.open_guards, report.unsettled);
         }
@@ -316,23 +316,23 @@ impl Locks {
 
     /// Stops acquiring, without waiting.
     pub(crate) fn close(&self) {
-        self.core.close();
+        self.client.close();
     }
 
     /// Completes once acquiring has stopped.
     pub(crate) async fn closed(&self) {
-        self.core.closed().await;
+        self.client.closed().await;
     }
 
     /// Receives `true` once [`shutdown`](Locks::shutdown) was called. The receiver does not keep these locks
     /// alive.
     pub(crate) fn watch_shutdown(&self) -> watch::Receiver<bool> {
-        self.core.shutdown.subscribe()
+        self.client.shutdown.subscribe()
     }
 
     /// Whether both are clones of the same `Locks`.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.core, &other.core)
+        Arc::ptr_eq(&self.client, &other.client)
     }
 
     /// The same locks with a blocking API, for code without an async runtime.
@@ -345,11 +345,11 @@ impl Locks {
     }
 
     pub(crate) fn has_fencing(&self) -> bool {
-        self.core.settings.fencing.is_some()
+        self.client.settings.fencing.is_some()
     }
 
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Self {
-        Self { core: ClientState::start(driver, settings), feeds: Arc::default() }
+        Self { client: ClientState::start(driver, settings), feeds: Arc::default() }
     }
 }
 

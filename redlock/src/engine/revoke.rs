@@ -43,14 +43,14 @@ pub(crate) enum Failure {
 }
 
 /// Returns the holder of the lock, once its validity has ended. `None`: nobody held it, and nothing was written.
-pub(crate) async fn revoke(core: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
-    let driver = &core.driver;
+pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
+    let driver = &client.driver;
     let env = &*driver.env;
     if let Some(node) = driver.nodes().iter().find(|node| !node.can_revoke()) {
         return Err(Failure::Unsupported(node.address().into()));
     }
 
-    let timeout = core.settings.node_timeout(core.settings.ttl);
+    let timeout = client.settings.node_timeout(client.settings.ttl);
     let mut view = inspect_with_retries(driver, name, timeout).await;
     // The inspection returns as soon as one holder is certain, but ruling out further readers may need the remaining
     // replies.
@@ -81,8 +81,8 @@ pub(crate) async fn revoke(core: &ClientState, name: LockName) -> Result<Option<
     }
 
     // The tombstones describe this process, so that others can see who has revoked the lock.
-    let description = HolderInfo::new(core.host_and_pid.clone(), None).now(env).description();
-    let revoker = Revoker { core, mode, timeout, description, started: env.now() };
+    let description = HolderInfo::new(client.host_and_pid.clone(), None).now(env).description();
+    let revoker = Revoker { client, mode, timeout, description, started: env.now() };
     revoker.run(targets, view).await?;
     Ok(Some(holding))
 }
@@ -95,7 +95,7 @@ fn select_targets(view: &LockView) -> Targets {
 
 /// The parameters that all owners of one lock share.
 struct Revoker<'a> {
-    core: &'a ClientState,
+    client: &'a ClientState,
     mode: LockMode,
     timeout: Duration,
     description: Option<Description>,
@@ -114,7 +114,7 @@ struct Target {
 impl Revoker<'_> {
     /// Alternates between writing tombstones and inspecting the nodes, until every owner's lock has ended.
     async fn run(&self, mut open: Vec<Target>, mut view: LockView) -> Result<(), Failure> {
-        let env = &self.core.driver.env;
+        let env = &self.client.driver.env;
         let mut has_written = false;
 
         loop {
@@ -149,17 +149,17 @@ impl Revoker<'_> {
             if let Some(pause) = pauses.into_iter().min() {
                 env.sleep_until(env.now().saturating_add(pause)).await;
             }
-            view = inspect_all_nodes(&self.core.driver, view.name, self.timeout).await;
+            view = inspect_all_nodes(&self.client.driver, view.name, self.timeout).await;
         }
     }
 
     /// Records an inspection, and removes the owners whose end it confirms. Returns the state of each remaining one.
     fn remove_ended(&self, targets: &mut Vec<Target>, snapshot: &Snapshot) -> Vec<RevocationState> {
-        let max_ttl = self.core.settings.max_ttl.get();
+        let max_ttl = self.client.settings.max_ttl.get();
         let mut states = Vec::new();
 
         for mut target in std::mem::take(targets) {
-            let state = target.revocation.observe(snapshot, self.core.driver.env.now(), max_ttl);
+            let state = target.revocation.observe(snapshot, self.client.driver.env.now(), max_ttl);
             if state != RevocationState::Ended {
                 targets.push(target);
                 states.push(state);
@@ -170,8 +170,8 @@ impl Revoker<'_> {
 
     /// Handles an owner whose lock has not ended yet. Returns the pause before the next inspection.
     async fn step(&self, target: &mut Target, view: &LockView, seen: &Snapshot) -> Result<Duration, Failure> {
-        let env = &self.core.driver.env;
-        let max_wait = LONG_WAIT.max(self.core.settings.ttl.get().saturating_mul(3));
+        let env = &self.client.driver.env;
+        let max_wait = LONG_WAIT.max(self.client.settings.ttl.get().saturating_mul(3));
         let blocked_for = target.blocked_for(seen);
         if let Some(remaining) = blocked_for
             && remaining > max_wait
@@ -208,8 +208,8 @@ impl Revoker<'_> {
         name: &LockName,
         seen: &Snapshot,
     ) -> Vec<NodeError> {
-        let driver = &self.core.driver;
-        let settings = &self.core.settings;
+        let driver = &self.client.driver;
+        let settings = &self.client.settings;
         let now = driver.env.now();
         let (nodes, left) = target.revocation.missing_tombstones(seen, now);
 

@@ -141,7 +141,7 @@ impl Election {
 
     /// The time since which work tokens count as stuck, unless a shutdown still waits for them.
     fn tokens_stuck_since(&self, now: Instant) -> Option<Instant> {
-        if self.locks.core.is_draining() {
+        if self.locks.client.is_draining() {
             return None;
         }
 

@@ -12,12 +12,12 @@ use crate::protocol::safety::failover;
 use crate::telemetry::{Conflict, LongMargin, Purpose};
 
 impl Lock {
-    pub(super) fn warn_of_conflicts(&self, core: &ClientState, ttl: Ttl) {
-        let conflicts = &core.driver.conflicts;
+    pub(super) fn warn_of_conflicts(&self, client: &ClientState, ttl: Ttl) {
+        let conflicts = &client.driver.conflicts;
 
-        let (valid, surplus) = core.settings.split_ttl(ttl);
+        let (valid, surplus) = client.settings.split_ttl(ttl);
         if !surplus.is_zero() {
-            let max = core.settings.max_ttl.get();
+            let max = client.settings.max_ttl.get();
             conflicts.warn(Conflict::UnstatedMaxTtl { ttl: ttl.get(), valid: valid.get(), max });
         }
 
@@ -28,7 +28,7 @@ impl Lock {
         }
 
         if self.purpose == Purpose::Campaign
-            && core.driver.awaits_replicas
+            && client.driver.awaits_replicas
             && let Some(conflict) = long_replica_wait(ttl.get(), self.takeover_delay)
         {
             conflicts.warn(conflict);
@@ -45,15 +45,16 @@ impl Lock {
     /// Warns of a stop margin that is too long for this lock, and returns the margin to use.
     pub(crate) fn fit_stop_margin(&self, wanted: Duration) -> Duration {
         // The campaign reports invalid settings.
-        let Ok((core, _, ttl)) = self.validate() else { return wanted };
-        let (valid, _) = core.settings.split_ttl(ttl);
-        let Some(margin) = long_margin(wanted, valid, core.driver.drift, core.driver.awaits_replicas) else {
+        let Ok((client, _, ttl)) = self.validate() else { return wanted };
+        let (valid, _) = client.settings.split_ttl(ttl);
+        let Some(margin) = long_margin(wanted, valid, client.driver.drift, client.driver.awaits_replicas)
+        else {
             return wanted;
         };
 
         // The work may need all of its margin, so it keeps any margin with which a term can last.
         let used = if margin.precedes_renewal { margin.max_margin } else { wanted };
-        core.driver.conflicts.warn(Conflict::StopMargin { margin, used });
+        client.driver.conflicts.warn(Conflict::StopMargin { margin, used });
         used
     }
 }

@@ -14,18 +14,18 @@ use crate::id::{LockName, OwnerToken};
 
 impl Lock {
     /// The `Locks` of each group that this lock is held in.
-    pub(super) fn cores(&self) -> impl Iterator<Item = &Arc<ClientState>> {
-        std::iter::once(self).chain(self.second.as_deref()).filter_map(|lock| lock.core.as_ref())
+    pub(super) fn clients(&self) -> impl Iterator<Item = &Arc<ClientState>> {
+        std::iter::once(self).chain(self.second.as_deref()).filter_map(|lock| lock.client.as_ref())
     }
 
     /// The sorted addresses of the nodes, for each group.
     pub(super) fn addresses(&self) -> Vec<Vec<&str>> {
-        self.cores().map(|core| sorted_addresses(core)).collect()
+        self.clients().map(|client| sorted_addresses(client)).collect()
     }
 
     /// Whether both locks come from the same `Locks`, so that equal names are certainly one lock.
     pub(super) fn has_same_source(&self, other: &Self) -> bool {
-        self.cores().map(Arc::as_ptr).eq(other.cores().map(Arc::as_ptr))
+        self.clients().map(Arc::as_ptr).eq(other.clients().map(Arc::as_ptr))
     }
 
     /// Combines two requests for one lock: the strongest protection and the tightest limits of both.
@@ -57,8 +57,8 @@ impl Lock {
     ) -> BoxFuture<'a, Result<(), AcquireError>> {
         Box::pin(async move {
             let (_, name, ttl) = self.validate()?;
-            for core in self.cores() {
-                let view = inspect(&core.driver, name.clone(), core.settings.node_timeout(ttl)).await;
+            for client in self.clients() {
+                let view = inspect(&client.driver, name.clone(), client.settings.node_timeout(ttl)).await;
                 if owners.iter().any(|owner| view.is_held_by(owner.into())) {
                     return Err(AcquireError::DuplicateName { name });
                 }
@@ -68,8 +68,8 @@ impl Lock {
     }
 }
 
-fn sorted_addresses(core: &ClientState) -> Vec<&str> {
-    let mut addresses: Vec<&str> = core.driver.nodes().iter().map(|node| node.address()).collect();
+fn sorted_addresses(client: &ClientState) -> Vec<&str> {
+    let mut addresses: Vec<&str> = client.driver.nodes().iter().map(|node| node.address()).collect();
     addresses.sort_unstable();
     addresses
 }

@@ -102,5 +102,5 @@ fn limits_attempts(lock: &Lock) -> bool {
 
 /// Whether flow control lets a round start at once. Other callers that wait for capacity go first.
 fn has_capacity(lock: &Lock) -> bool {
-    lock.cores().all(|core| core.driver.dispatcher.is_open())
+    lock.clients().all(|client| client.driver.dispatcher.is_open())
 }

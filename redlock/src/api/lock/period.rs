@@ -45,14 +45,14 @@ impl Lock {
     }
 
     /// Fails unless the period is in range, the lock is exclusive, and every node can keep the record.
-    pub(super) fn validate_period(&self, core: &ClientState, period: Duration) -> Result<(), AcquireError> {
+    pub(super) fn validate_period(&self, client: &ClientState, period: Duration) -> Result<(), AcquireError> {
         Ttl::new(period).map_err(|_| AcquireError::InvalidPeriod { period })?;
         if self.kind != LockKind::Exclusive {
             return Err(AcquireError::PeriodNotExclusive);
         }
 
         // A record has a fencing token as its version.
-        for node in core.driver.nodes() {
+        for node in client.driver.nodes() {
             if !node.has_periods() || !node.abilities().fencing {
                 return Err(AcquireError::PeriodUnsupported { node: node.address().into() });
             }
@@ -72,7 +72,7 @@ impl Lock {
         guards: Vec<LockGuard>,
     ) -> BoxFuture<'a, Result<Vec<LockGuard>, AcquireError>> {
         Box::pin(async move {
-            let driver = &locks[0].core.as_ref().ok_or(AcquireError::NoDefault)?.driver;
+            let driver = &locks[0].client.as_ref().ok_or(AcquireError::NoDefault)?.driver;
             let started = driver.env.now();
 
             // A lock has one period in each of its groups, or none. `ranges` has each guard's part of `periods`.
@@ -109,12 +109,12 @@ impl Lock {
 
     /// The register on the nodes of this `Locks`, with the hold that allows writing it.
     fn register(&self, name: &LockName, hold: &Hold) -> Option<LockedRegister> {
-        let core = self.core.as_ref()?;
+        let client = self.client.as_ref()?;
         let info =
-            HolderInfo::new(core.host_and_pid.clone(), self.description.clone()).now(&*core.driver.env);
+            HolderInfo::new(client.host_and_pid.clone(), self.description.clone()).now(&*client.driver.env);
 
         Some(LockedRegister {
-            register: Register::new(&core.driver, name.clone(), core.settings.node_timeout(hold.ttl)),
+            register: Register::new(&client.driver, name.clone(), client.settings.node_timeout(hold.ttl)),
             hold: hold.clone(),
             holder: info.description().map(|text| text.as_str().to_owned()).unwrap_or_default(),
         })

@@ -15,19 +15,19 @@ impl Lock {
 
     /// `Some` if the lock has a priority, and no ticket of its own in the queue of the nodes.
     pub(crate) fn ignored_priority(&self) -> Option<IgnoredPriority> {
-        let core = self.core.as_ref()?;
+        let client = self.client.as_ref()?;
         if self.priority == 0 {
             return None;
         }
 
-        if let Some(node) = core.driver.nodes().iter().find(|node| !node.has_queue()) {
+        if let Some(node) = client.driver.nodes().iter().find(|node| !node.has_queue()) {
             return Some(IgnoredPriority {
                 reason: format!("{} has no wait queue", node.address()),
                 advice: "use only Redis or Valkey nodes, or set no priority",
             });
         }
 
-        if !core.has_wait_queue {
+        if !client.has_wait_queue {
             return Some(IgnoredPriority {
                 reason: "the wait queue is switched off".into(),
                 advice: "remove waitQueue = false, or set no priority",

@@ -94,8 +94,8 @@ impl Lock {
         position: Position,
         attempts: Attempts,
     ) -> Result<Acquisition<'_>, AcquireError> {
-        let (core, name, ttl) = self.validate()?;
-        self.warn_of_conflicts(core, ttl);
+        let (client, name, ttl) = self.validate()?;
+        self.warn_of_conflicts(client, ttl);
 
         let permits = match self.kind {
             LockKind::Exclusive | LockKind::Shared => Vec::new(),
@@ -107,32 +107,32 @@ impl Lock {
         let request = Request {
             key: LockKey { name, kind: self.kind },
             permits,
-            options: self.hold_options(core, ttl),
+            options: self.hold_options(client, ttl),
             started,
             deadline,
             position,
             attempts,
-            priority: if core.has_wait_queue { self.priority } else { 0 },
+            priority: if client.has_wait_queue { self.priority } else { 0 },
             purpose: self.purpose,
         };
-        Ok(Acquisition::new(core, request))
+        Ok(Acquisition::new(client, request))
     }
 
     /// The number of handoffs in a row that this lock allows. `None` if it allows none.
-    fn handoff_limit(&self, core: &ClientState) -> Option<u32> {
+    fn handoff_limit(&self, client: &ClientState) -> Option<u32> {
         // A period record has a token as its version, and the next token must come from the nodes.
         if self.once_per.is_some() {
             return None;
         }
 
-        match self.handoff.unwrap_or(core.settings.handoff) {
+        match self.handoff.unwrap_or(client.settings.handoff) {
             0 => None,
             limit => Some(limit),
         }
     }
 
-    fn hold_options(&self, core: &ClientState, ttl: Ttl) -> HoldOptions {
-        let settings = &core.settings;
+    fn hold_options(&self, client: &ClientState, ttl: Ttl) -> HoldOptions {
+        let settings = &client.settings;
 
         // The nodes keep the lock for the whole TTL. The part that the holder must not rely on becomes a delay.
         let (ttl, surplus) = settings.split_ttl(ttl);
@@ -142,7 +142,7 @@ impl Lock {
             takeover_delay: self.takeover_delay.saturating_add(surplus),
             at_least: self.at_least,
             renew_limit: self.renew_limit,
-            handoff: self.handoff_limit(core),
+            handoff: self.handoff_limit(client),
             is_fenced: settings.fencing.is_some() || self.once_per.is_some(),
             is_shared: self.kind == LockKind::Shared,
         };
@@ -150,18 +150,18 @@ impl Lock {
         HoldOptions {
             terms,
             retention: settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION),
-            info: HolderInfo::new(core.host_and_pid.clone(), self.description.clone()),
+            info: HolderInfo::new(client.host_and_pid.clone(), self.description.clone()),
         }
     }
 
     pub(super) fn now(&self) -> Result<Instant, AcquireError> {
-        Ok(self.core.as_ref().ok_or(AcquireError::NoDefault)?.driver.env.now())
+        Ok(self.client.as_ref().ok_or(AcquireError::NoDefault)?.driver.env.now())
     }
 
     /// Fails if the lock cannot be acquired with its options. Contacts no node.
     pub(super) fn validate(&self) -> Result<(&Arc<ClientState>, LockName, Ttl), AcquireError> {
-        let core = self.core.as_ref().ok_or(AcquireError::NoDefault)?;
-        if core.driver.is_forked() {
+        let client = self.client.as_ref().ok_or(AcquireError::NoDefault)?;
+        if client.driver.is_forked() {
             return Err(AcquireError::Forked);
         }
 
@@ -169,21 +169,21 @@ impl Lock {
         let ttl = Ttl::new(self.ttl)?;
 
         // A restarted node is in quarantine for `maxExpiration`. No lock that it has forgotten may last longer.
-        let max = core.settings.max_ttl.get();
+        let max = client.settings.max_ttl.get();
         let on_nodes = self.ttl.saturating_add(self.takeover_delay);
         if on_nodes > max {
             return Err(AcquireError::TtlAboveMax { ttl: on_nodes, max });
         }
 
         if let Some(period) = self.once_per {
-            self.validate_period(core, period)?;
+            self.validate_period(client, period)?;
         }
         if let Some(time) = self.at_least {
-            validate_min_hold_time(core, time)?;
+            validate_min_hold_time(client, time)?;
         }
 
         if self.kind == LockKind::Shared
-            && let Some(node) = core.driver.nodes().iter().find(|node| !node.can_share())
+            && let Some(node) = client.driver.nodes().iter().find(|node| !node.can_share())
         {
             return Err(AcquireError::SharingUnsupported { node: node.address().into() });
         }
@@ -193,18 +193,18 @@ impl Lock {
             return Err(AcquireError::InvalidPermits { permits });
         }
 
-        Ok((core, name, ttl))
+        Ok((client, name, ttl))
     }
 }
 
 /// Fails unless every node keeps others out for this time, also after its restart or the holder's exit.
-fn validate_min_hold_time(core: &ClientState, time: Duration) -> Result<(), AcquireError> {
-    let max = core.settings.max_ttl.get();
+fn validate_min_hold_time(client: &ClientState, time: Duration) -> Result<(), AcquireError> {
+    let max = client.settings.max_ttl.get();
     if time > max {
         return Err(AcquireError::LeastTimeAboveMax { time, max });
     }
 
-    if let Some(node) = core.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
+    if let Some(node) = client.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
         return Err(AcquireError::EndsWithHolder { node: node.address().into() });
     }
 

@@ -36,11 +36,11 @@ impl Lock {
     ) -> BoxFuture<'a, Result<LockGuard, AcquireError>> {
         Box::pin(async move {
             // Report an invalid request before anything is held, so that it keeps nobody out.
-            let (core, name, _) = self.validate()?;
+            let (client, name, _) = self.validate()?;
             second.validate()?;
             let is_limited = deadline.is_some() || self.max_retries.is_some();
             let name = &name;
-            let env = &*core.driver.env;
+            let env = &*client.driver.env;
 
             // Both groups share one wait limit, even if the locks of the call do not.
             let own_rivals = Rivals::default();

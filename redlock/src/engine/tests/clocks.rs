@@ -166,7 +166,7 @@ fn one_coarse_clock_makes_hints_follow_the_wall_clock() {
     }
 
     let client = fleet.run(fleet.builder(0..3).build()).unwrap();
-    assert_eq!(client.core.driver.hint(), fleet.time.env().wall_micros());
+    assert_eq!(client.client.driver.hint(), fleet.time.env().wall_micros());
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn coarse_clock_that_is_not_watched_hides_no_jump_from_a_query() {
     let fleet = Fleet::new(3);
     fleet.server(2).abilities.settable_clock = false;
     let client = fleet.run(fleet.builder(0..3).build()).unwrap();
-    client.core.driver.health.as_ref().unwrap().close();
+    client.client.driver.health.as_ref().unwrap().close();
 
     fleet.server(2).clock =
         Some(ClockReading { least: -JUMP_MICROS, most: JUMP_MICROS, taken: fleet.time.now() });

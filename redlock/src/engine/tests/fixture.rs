@@ -82,7 +82,7 @@ impl Fleet {
     }
 
     pub(super) fn driver(&self) -> &Arc<Driver> {
-        &self.locks.core.driver
+        &self.locks.client.driver
     }
 
     pub(super) fn monitor(&self) -> NodeMonitor<'_> {

@@ -38,12 +38,12 @@ fn grant_is_lost_if_all_leases_were_given_up_before_it_had_a_guard() {
 
     let fleet = Fleet::new(3);
     let guard = fleet.acquire();
-    let open = fleet.locks.core.open_leases.register(&guard.holds[0].lease).unwrap();
+    let open = fleet.locks.client.open_leases.register(&guard.holds[0].lease).unwrap();
     let health = fleet.monitor().health;
     health.void_acquisitions(&mut health.state(), LostReason::OtherFleet);
 
     let key = LockKey { name: name(), kind: LockKind::Exclusive };
-    let late = LeaseGuard::new(fleet.locks.core.clone(), open, &key, None);
+    let late = LeaseGuard::new(fleet.locks.client.clone(), open, &key, None);
     assert_eq!(late.lease().state(), LockState::Lost(LostReason::OtherFleet));
 }
 
@@ -161,7 +161,7 @@ fn node_that_frees_its_locks_with_the_client_is_kept_until_they_expire() {
     let fleet = Fleet::new(3);
     fleet.server(0).abilities.outlives_holder = false;
     let client = fleet.run(fleet.builder(0..3).build()).unwrap();
-    let driver = std::sync::Arc::downgrade(&client.core.driver);
+    let driver = std::sync::Arc::downgrade(&client.client.driver);
     fleet.run(client.lock(NAME).acquire()).unwrap().let_expire();
     drop(client);
 

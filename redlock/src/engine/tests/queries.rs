@@ -86,7 +86,7 @@ fn revocation_returns_only_after_the_validity() {
 
     let request = fleet.server(0).revocations.remove(0);
     assert!(request.ttl.get() >= TTL);
-    assert_eq!(Some(request.retention), fleet.locks.core.settings.fencing);
+    assert_eq!(Some(request.retention), fleet.locks.client.settings.fencing);
 }
 
 #[test]

@@ -8,14 +8,14 @@ fn configured_drift_and_quorum_reach_the_rules() {
     let guard = fleet.run(client.lock(NAME).acquire()).unwrap();
 
     assert!(guard.remaining() <= 8 * SECOND);
-    assert!(client.core.driver.health.as_ref().unwrap().guard.quarantine >= 36 * SECOND);
+    assert!(client.client.driver.health.as_ref().unwrap().guard.quarantine >= 36 * SECOND);
     assert_eq!(fleet.marker(1).charter.quorum, 3);
 }
 
 #[test]
 fn defaults_trust_neither_an_aof_nor_eviction() {
     let fleet = Fleet::new(1);
-    let settings = &fleet.locks.core.settings;
+    let settings = &fleet.locks.client.settings;
 
     assert!(!settings.trust_aof && !settings.allow_eviction);
     assert_eq!(fleet.marker(0).charter.max_ttl, MAX_TTL);

@@ -82,7 +82,7 @@ fn node_that_misses_the_start_is_checked_later() {
 
     fleet.server(0).is_down = false;
     fleet.time.advance(2 * SECOND);
-    assert!(matches!(client.core.driver.checks.state(0), CheckState::Unfit(_)));
+    assert!(matches!(client.client.driver.checks.state(0), CheckState::Unfit(_)));
 }
 
 #[test]
