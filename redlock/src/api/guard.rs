@@ -285,11 +285,11 @@ enum Ownership {
 
 impl Ownership {
     /// Hands the lease over to its work tokens or to the next waiter, if possible.
-    fn hand_over(&mut self, hold: &Hold) {
+    fn hand_off(&mut self, hold: &Hold) {
         let previous = std::mem::replace(self, Self::Released);
 
         *self = match previous {
-            Self::Owned(lease) => match lease.hand_over(hold) {
+            Self::Owned(lease) => match lease.hand_off(hold) {
                 // Work tokens also take a lease that is lost.
                 Ok(()) if matches!(hold.state(), LockState::Lost(_)) => Self::NotHeld,
                 Ok(()) => Self::Released,
@@ -301,7 +301,7 @@ impl Ownership {
 
     /// Hands the lease over, or else releases it on the nodes. A repeated call returns the same final result.
     async fn release(&mut self, hold: &Hold) -> Result<(), ReleaseError> {
-        self.hand_over(hold);
+        self.hand_off(hold);
 
         let result = match self {
             Self::Owned(lease) => lease.release().await,
@@ -526,7 +526,7 @@ impl Drop for LockGuard {
     fn drop(&mut self) {
         // A lease that is not handed over is released in the background when it is dropped.
         for (mut lease, hold) in self.leases.drain(..).zip(&self.held.holds) {
-            lease.hand_over(hold);
+            lease.hand_off(hold);
         }
     }
 }

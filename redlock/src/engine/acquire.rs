@@ -289,8 +289,8 @@ impl<'a> Acquisition<'a> {
         // Each kind of caller has its own local queue.
         match self.request.caller() {
             CallerKind::Writer => {
-                let handed_over = interruptible(client, self.request.deadline, self.wait_for_turn());
-                if let Some(acquired) = handed_over.await? {
+                let handed_off = interruptible(client, self.request.deadline, self.wait_for_turn());
+                if let Some(acquired) = handed_off.await? {
                     return Ok(StepResult::Done(acquired));
                 }
             }

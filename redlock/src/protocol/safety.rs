@@ -34,7 +34,7 @@
 //! | Keys that are left to expire are never released | `LeaseMachine::let_expire` | | `no_event_releases_keys_left_to_expire` |
 //! | A handoff ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over`, `scenarios::handed_over_for_ever` |
 //! | The next hold begins with at least half of its TTL left | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
-//! | A reader's lease is never handed off | `Terms::handovers` | | `within::sharing` |
+//! | A reader's lease is never handed off | `Terms::handoffs` | | `within::sharing` |
 //! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |

@@ -70,7 +70,7 @@
 //! | **gaps and wait limits** | | |
 //! | Without a queue, a process hears of its own release first and would always win | `yielding::pause` | `process_without_time_for_any_gap_starves_nobody` |
 //! | With a queue, waiting for the confirmation of a release wastes a round trip | `LeaseGuard::release` | `tasks_that_meet_once_leave_no_gap` |
-//! | Permits need pauses more often than a lock does | `yielding::is_due` | `brief_holders_of_permits_keep_their_handovers` |
+//! | Permits need pauses more often than a lock does | `yielding::is_due` | `brief_holders_of_permits_keep_their_handoffs` |
 //! | Busy tasks starve libraries that do not queue | `BusyLock::gap_end` | `foreign_poller_is_served_beside_a_busy_client` |
 //! | Without a queue, a loop starves other processes | `Streak::next_hold` | `worker_loop_lets_a_rival_in` |
 //! | A gap would outlast a wait limit | `Gap::shorten_for` | `gaps_end_in_time_for_the_wait_limit` |

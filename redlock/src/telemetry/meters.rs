@@ -26,7 +26,7 @@ struct Handles {
     throttled: Gauge,
     locks_held: Gauge,
     hold: Vec<Histogram>,
-    handovers: Counter,
+    handoffs: Counter,
     losses: Vec<Counter>,
     renewal: Vec<Histogram>,
     releases: Vec<Counter>,
@@ -124,7 +124,7 @@ impl Meters {
             throttled: names::THROTTLED.gauge([]),
             locks_held: names::LOCKS_HELD.gauge([]),
             hold: histograms(&names::HOLD, "end", EndLabel::LABELS),
-            handovers: names::HANDOVERS.counter([]),
+            handoffs: names::HANDOFFS.counter([]),
             losses: counters(&names::LOSSES, "reason", loss_labels),
             renewal: histograms(&names::RENEWAL, "outcome", RenewalEnd::LABELS),
             releases: counters(&names::RELEASES, "outcome", ReleaseEnd::LABELS),
@@ -212,8 +212,8 @@ impl Meters {
     }
 
     /// A holder has handed the lock to the next one in this process, after this time.
-    pub(crate) fn handed_over(&self, held_for: Duration) {
-        self.0.handovers.increment(1);
+    pub(crate) fn handed_off(&self, held_for: Duration) {
+        self.0.handoffs.increment(1);
         record(&self.0.hold, EndLabel::of(None) as usize, held_for);
     }
 

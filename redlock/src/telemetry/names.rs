@@ -32,7 +32,7 @@ metrics! {
         "Locks that are held now";
     HOLD = Histogram Seconds "redlock_hold_seconds"
         "From the acquisition of a lock to its end, by how it ended";
-    HANDOVERS = Counter Count "redlock_handovers_total"
+    HANDOFFS = Counter Count "redlock_handovers_total"
         "Locks that were handed to the next waiter of this process";
     LOSSES = Counter Count "redlock_losses_total"
         "Locks that were lost, by reason";

@@ -204,8 +204,8 @@ impl Lease {
         let meters = &self.driver.meters;
         match change {
             Change::Granted => meters.held(),
-            Change::HandedOver { held_since } => {
-                meters.handed_over(now.saturating_since(held_since));
+            Change::HandedOff { held_since } => {
+                meters.handed_off(now.saturating_since(held_since));
                 self.changed.notify_waiters();
             }
             Change::Ended { lost, held_since } => {

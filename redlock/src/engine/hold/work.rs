@@ -63,7 +63,7 @@ impl Drop for Work {
 
         let inherited = lock(&self.inherited).take();
         match inherited {
-            Some((lease, DeferredEnd::Release)) => drop(lease.hand_over(&self.hold)),
+            Some((lease, DeferredEnd::Release)) => drop(lease.hand_off(&self.hold)),
             Some((lease, DeferredEnd::Expiry)) => lease.let_expire(&self.hold),
             None => {}
         }

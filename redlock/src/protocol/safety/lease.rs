@@ -12,7 +12,7 @@
 //! reserves all these tokens up front, as a range called the *span*.
 
 mod event;
-mod handover;
+mod handoff;
 mod rounds;
 #[cfg(test)]
 mod tests;
@@ -130,7 +130,7 @@ pub(crate) struct LeaseMachine {
     /// The last token of the span. A quorum stores it.
     top: Option<FencingToken>,
     /// The number of holds that may follow; `None` for no handoff.
-    handovers: Option<u32>,
+    handoffs: Option<u32>,
     /// For each earlier hold, the end of its validity when it was handed off. The length is the index of the current
     /// hold.
     former: Vec<Instant>,
@@ -170,7 +170,7 @@ impl LeaseMachine {
         }
 
         match self.state {
-            State::Offered if old_state == State::Held => Some(Change::HandedOver { held_since }),
+            State::Offered if old_state == State::Held => Some(Change::HandedOff { held_since }),
             State::Lost { reason, .. } => Some(Change::Ended { lost: Some(reason), held_since }),
             State::Released => Some(Change::Ended { lost: None, held_since }),
             State::Acquiring | State::Undelivered | State::Held | State::Offered => None,
@@ -187,7 +187,7 @@ impl LeaseMachine {
         }
         debug_assert!(self.session.valid_until() >= valid_until, "the validity is shortened");
 
-        let further_holds = u64::from(self.handovers.unwrap_or(0));
+        let further_holds = u64::from(self.handoffs.unwrap_or(0));
         let last_token = self.token.map(|token| token.get().saturating_add(further_holds));
         debug_assert!(self.token >= token, "the fencing token falls");
         debug_assert!(
@@ -228,7 +228,7 @@ impl LeaseMachine {
             Event::LetExpire => self.let_expire(now),
             Event::Abandon => self.abandon(),
             // The holder may still be working, so only stop further handoffs.
-            Event::Shutdown if self.is_delivered() => self.handovers = None,
+            Event::Shutdown if self.is_delivered() => self.handoffs = None,
             Event::Shutdown => self.abandon(),
         }
 
@@ -376,8 +376,8 @@ impl LeaseMachine {
     /// How a hold ended, or `None` while its holder may still act. Detects expiry even without an [`Event::Tick`].
     pub(crate) fn end_of(&self, hold: usize, now: Instant) -> Option<End> {
         // A former holder must not act on the validity of its successor.
-        let was_handed_over = hold < self.hold();
-        if was_handed_over && self.session.protections.handoff_hold() {
+        let was_handed_off = hold < self.hold();
+        if was_handed_off && self.session.protections.handoff_hold() {
             return Some(End::Released);
         }
 
@@ -397,9 +397,9 @@ impl LeaseMachine {
     /// The end of a hold's validity. Renewals for later holds do not move it.
     pub(crate) fn valid_until(&self, hold: usize) -> Instant {
         if self.session.protections.handoff_hold()
-            && let Some(&at_handover) = self.former.get(hold)
+            && let Some(&at_handoff) = self.former.get(hold)
         {
-            return at_handover;
+            return at_handoff;
         }
 
         self.session.valid_until()

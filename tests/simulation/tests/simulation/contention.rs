@@ -162,7 +162,7 @@ fn gaps_fail_no_call_with_a_short_wait() {
 }
 
 #[test]
-fn brief_holders_of_permits_keep_their_handovers() {
+fn brief_holders_of_permits_keep_their_handoffs() {
     let workload = on_redis(FAR, [Group::new(Kind::Permits(16), 1, 4, SHORT_HOLD)]);
     assert_reaches_percent_of_ideal(&workload, 150, 125);
 

@@ -80,7 +80,7 @@ pub(crate) enum Change {
     /// A quorum has granted the lease.
     Granted,
     /// A hold has ended, and the lease waits for its next holder.
-    HandedOver { held_since: Instant },
+    HandedOff { held_since: Instant },
     /// The lease ended. `lost` gives the reason, or is `None` if it was released.
     Ended { lost: Option<LostReason>, held_since: Instant },
 }

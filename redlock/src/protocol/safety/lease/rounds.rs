@@ -13,7 +13,7 @@ use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
 
 /// The number of handoffs if the safeguard `handoff_bound` is switched off.
-const UNBOUNDED_HANDOVERS: u32 = 1 << 20;
+const UNBOUNDED_HANDOFFS: u32 = 1 << 20;
 
 /// The request that every node gets in the first round.
 #[derive(Debug, Clone, Copy)]
@@ -58,9 +58,9 @@ impl LeaseMachine {
         give_up_at: Option<Instant>,
         now: Instant,
     ) -> (Self, Acquire) {
-        let mut handovers = terms.handovers();
-        if handovers.is_some() && !protections.handoff_bound() {
-            handovers = Some(UNBOUNDED_HANDOVERS);
+        let mut handoffs = terms.handoffs();
+        if handoffs.is_some() && !protections.handoff_bound() {
+            handoffs = Some(UNBOUNDED_HANDOFFS);
         }
 
         let mut lease = Self {
@@ -75,7 +75,7 @@ impl LeaseMachine {
             removal: Removal::Release,
             token: None,
             top: None,
-            handovers,
+            handoffs,
             former: Vec::new(),
         };
         lease.restart_min_hold_time(now);
@@ -86,7 +86,7 @@ impl LeaseMachine {
         let round = lease.session.acquire(&times, terms.is_fenced);
 
         // The first hold and each handoff need a token of their own.
-        let span = u64::from(handovers.unwrap_or(0)) + 1;
+        let span = u64::from(handoffs.unwrap_or(0)) + 1;
         (lease, Acquire { round, ttl, deadline, span })
     }
 

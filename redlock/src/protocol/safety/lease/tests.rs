@@ -98,7 +98,7 @@ fn stale_grant_needs_an_extension() {
 }
 
 #[test]
-fn handover_is_refused_when_unsafe_or_unfair() {
+fn handoff_is_refused_when_unsafe_or_unfair() {
     let offer = |terms, before, millis| {
         let mut lease = granted(terms, true, 0);
         let _ = (lease.step(Event::Deliver, at(0)), lease.step(before, at(0)));

@@ -70,7 +70,7 @@ fn acquire_reserves_one_token_for_each_possible_hold() {
 }
 
 #[test]
-fn counter_below_the_span_allows_no_handover() {
+fn counter_below_the_span_allows_no_handoff() {
     let lease = offered(Terms { handoff: Some(20), ..PLAIN });
     assert_eq!(lease.state(), State::Held);
     assert_eq!(lease.token(), FencingToken::new(TOP));
@@ -184,7 +184,7 @@ fn each_change_is_reported_once() {
 
     for (event, change, begins_release) in [
         (Event::Deliver, None, false),
-        (Event::Offer { hold: 0 }, Some(Change::HandedOver { held_since: at(1) }), false),
+        (Event::Offer { hold: 0 }, Some(Change::HandedOff { held_since: at(1) }), false),
         (Event::Tick, None, false),
         (Event::Drop, Some(Change::Ended { lost: None, held_since: at(2) }), true),
         (Event::Drop, None, false),
@@ -308,7 +308,7 @@ fn former_holder_gains_nothing_from_a_renewal() {
 }
 
 #[test]
-fn expired_lease_is_not_handed_over() {
+fn expired_lease_is_not_handed_off() {
     let mut lease = held(Terms { ttl: Ttl::from_const(Duration::from_millis(50)), ..PLAIN });
     assert_eq!(lease.step(Event::Offer { hold: 0 }, lease.lost_at()).outcome, Outcome::Refused);
 }
@@ -350,7 +350,7 @@ fn unfenced_lease_serves_an_unfenced_waiter() {
 #[should_panic = "a hold can get a token beyond the span"]
 fn each_step_checks_the_invariants() {
     let mut lease = held(PLAIN);
-    lease.handovers = Some(3);
+    lease.handoffs = Some(3);
     apply(&mut lease, Event::Tick, 0);
 }
 
@@ -387,7 +387,7 @@ fn keys_that_await_the_stop_outlast_a_loss_but_not_the_guard() {
 }
 
 #[test]
-fn keys_await_the_stop_only_until_a_handover() {
+fn keys_await_the_stop_only_until_a_handoff() {
     for (millis, outcome, is_released) in [(5, Outcome::Done, true), (100, Outcome::Yield, false)] {
         let mut lease = after(PLAIN, &[(Event::Deliver, 0), (Event::KeepUntilStopped, 0)]);
         assert_eq!(apply(&mut lease, Event::Offer { hold: 0 }, millis), outcome);

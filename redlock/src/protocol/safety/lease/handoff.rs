@@ -11,11 +11,11 @@ use crate::id::{FencingToken, Instant};
 
 /// Handoffs end this long after the grant. By then the cost of acquiring again is small in comparison, and other
 /// processes have waited long enough.
-const MAX_HANDOVER_AGE: Duration = Duration::from_millis(100);
+const MAX_HANDOFF_AGE: Duration = Duration::from_millis(100);
 
 impl Terms {
     /// The number of handoffs that these terms allow. `None` if the lease stays with one holder.
-    pub(super) fn handovers(&self) -> Option<u32> {
+    pub(super) fn handoffs(&self) -> Option<u32> {
         // A writer must not get a reader's entry, and nobody may get in during a minimum hold time.
         if self.is_shared || self.at_least.is_some() {
             return None;
@@ -34,12 +34,12 @@ impl LeaseMachine {
 
         // Without fencing or without handoffs, there is no span.
         let Some(top) = top else { return };
-        let Some(handovers) = self.handovers else { return };
+        let Some(handoffs) = self.handoffs else { return };
 
-        match top.get().checked_sub(handovers.into()).and_then(FencingToken::new) {
+        match top.get().checked_sub(handoffs.into()).and_then(FencingToken::new) {
             Some(first) => self.token = Some(first),
             // The counter is too small for a span, so the node ignored the span and issued a single token.
-            None => self.handovers = None,
+            None => self.handoffs = None,
         }
     }
 
@@ -51,7 +51,7 @@ impl LeaseMachine {
         self.top = self.top.max(Some(token));
 
         // Stop handoffs, because the tokens after this one may belong to somebody else.
-        self.handovers = None;
+        self.handoffs = None;
 
         if is_stored { Outcome::Done } else { Outcome::NeedsExtension }
     }
@@ -63,17 +63,17 @@ impl LeaseMachine {
         if !is_held {
             return Outcome::Refused;
         }
-        let Some(handovers) = self.handovers else { return Outcome::Refused };
+        let Some(handoffs) = self.handoffs else { return Outcome::Refused };
 
         // Other processes get their turn when the span or the time is used up.
         let protections = &self.session.protections;
         let is_too_old =
-            now.saturating_since(self.granted_at) >= MAX_HANDOVER_AGE && protections.handoff_bound();
-        if handovers == 0 || is_too_old {
+            now.saturating_since(self.granted_at) >= MAX_HANDOFF_AGE && protections.handoff_bound();
+        if handoffs == 0 || is_too_old {
             return Outcome::Yield;
         }
 
-        self.handovers = Some(handovers - 1);
+        self.handoffs = Some(handoffs - 1);
         if protections.handoff_token() {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
@@ -118,7 +118,7 @@ impl LeaseMachine {
 
         // The waiter must allow handoffs too. It also needs the same takeover delay, which is already part of the keys'
         // expiry.
-        wanted.handovers().is_some() && wanted.takeover_delay == self.terms.takeover_delay
+        wanted.handoffs().is_some() && wanted.takeover_delay == self.terms.takeover_delay
     }
 
     /// Begins the next hold on its own terms, with at least half of its TTL left.
