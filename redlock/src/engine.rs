@@ -28,7 +28,7 @@
 //! Locks -> ClientState +--> LocalQueues, Queries   local waiters, shared queries
 //!                ^     +--> Renewal                the schedule of all leases
 //!                |     +--> Driver --+--> Node (each store), Dispatcher
-//!                |            ^      +--> NodeHealth, Checks
+//!                |            ^      +--> RestartGuardState, Checks
 //!                |            |
 //! LockGuard -> LeaseGuard -> Lease --> LeaseMachine
 //! ```

@@ -162,14 +162,17 @@ impl Locks {
     /// The nodes whose settings differ from those of this client, if they leave no quorum. Contacts no node.
     pub(crate) fn settings_conflict(&self) -> Option<Readiness> {
         let driver = &self.client.driver;
-        let health = driver.health.as_ref()?;
+        let restart_guard = driver.restart_guard.as_ref()?;
 
         // A list that mixes two fleets is a conflict, whatever their sizes.
-        if health.is_mixed(driver.nodes()) {
-            return Some(Readiness::new(driver.quorum, health.obstacles(driver.nodes(), driver.env.now())));
+        if restart_guard.is_mixed(driver.nodes()) {
+            return Some(Readiness::new(
+                driver.quorum,
+                restart_guard.obstacles(driver.nodes(), driver.env.now()),
+            ));
         }
 
-        let foreign = health.foreign(driver.nodes());
+        let foreign = restart_guard.foreign(driver.nodes());
         let readiness = Readiness::new(driver.quorum, foreign.iter().map(Obstacle::failed));
         if readiness.is_ready() {
             return None;

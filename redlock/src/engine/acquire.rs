@@ -308,8 +308,8 @@ impl<'a> Acquisition<'a> {
             return Ok(StepResult::Done(acquired));
         }
 
-        if let Some(health) = &client.driver.health
-            && let Some((ours, theirs)) = health.replaced()
+        if let Some(restart_guard) = &client.driver.restart_guard
+            && let Some((ours, theirs)) = restart_guard.replaced()
         {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }

@@ -145,8 +145,8 @@ impl Drop for ClientState {
 
         self.renewal.close();
         self.driver.checks.closed.send_replace(true);
-        if let Some(health) = &self.driver.health {
-            health.close();
+        if let Some(restart_guard) = &self.driver.restart_guard {
+            restart_guard.close();
         }
 
         // The process may exit next, so pending releases get some time.

@@ -106,17 +106,17 @@
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and a step reads it under the mutex. Replies become events | | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
 //! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |
-//! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/health/evidence.rs`, `engine/fleet/voting/health/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
+//! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/restart_guard/evidence.rs`, `engine/fleet/voting/restart_guard/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
 //! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | | |
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
 //! | `engine/query/inspect.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
-//! | `api/builder/connect.rs`, `engine/fleet/voting/health/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
+//! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | | |
 //!

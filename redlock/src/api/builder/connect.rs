@@ -13,8 +13,8 @@ use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::backend::common::failure::lack_of_descriptors;
 use crate::engine::fleet::monitor::NodeMonitor;
-use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
+use crate::engine::fleet::voting::restart_guard::RestartGuardState;
 use crate::engine::fleet::voting::vetting;
 use crate::engine::fleet::{Driver, Probed, start, status_log};
 use crate::engine::settings::Settings;
@@ -60,16 +60,16 @@ impl LocksBuilder {
         if let Some(monitor) = NodeMonitor::of(&driver) {
             // A founding marker leads to the advice `redlock init`, which cannot reach the program's own nodes.
             if self.node_configs().next().is_some() {
-                monitor.health.usage.allow_founding_marker();
+                monitor.restart_guard.usage.allow_founding_marker();
             }
 
             // The markers show whether this client has an outdated list of nodes, or other settings than its fleet.
             monitor.inspect().await;
-            if let Some((ours, theirs)) = monitor.health.replaced() {
+            if let Some((ours, theirs)) = monitor.restart_guard.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });
             }
 
-            let nodes = monitor.health.foreign(driver.nodes());
+            let nodes = monitor.restart_guard.foreign(driver.nodes());
             if !nodes.is_empty() {
                 return Err(BuildError::Misconfigured { nodes });
             }
@@ -99,10 +99,10 @@ impl LocksBuilder {
         nodes: Vec<Arc<dyn Node>>,
         quorum: Quorum,
         settings: &Settings,
-        health: Option<NodeHealth>,
+        restart_guard: Option<RestartGuardState>,
     ) -> Arc<Driver> {
         let timeout = settings.max_node_timeout();
-        Driver::new(env, nodes, quorum, settings.drift_factor, timeout, self.protections, health)
+        Driver::new(env, nodes, quorum, settings.drift_factor, timeout, self.protections, restart_guard)
     }
 
     pub(super) fn quorum_of(&self, nodes: usize) -> Result<Quorum, BuildError> {
@@ -160,9 +160,9 @@ impl LocksBuilder {
             let settings = self.agreed_settings(settings, &nodes)?;
             warn_of_long_quarantine(&settings, &nodes);
 
-            let health = self.node_health(quorum, &settings, &env, &nodes, &replies);
+            let restart_guard = self.restart_guard_state(quorum, &settings, &env, &nodes, &replies);
             let servers = probed_servers(&nodes, &replies);
-            let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
+            let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, restart_guard);
             if let Some(monitor) = NodeMonitor::of(&driver)
                 && let Some(statuses) = statuses
                 && !settings.is_read_only

@@ -8,8 +8,8 @@ use futures::StreamExt as _;
 
 use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates};
 use crate::api::inspector::Inspector;
-use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Depth, Report};
+use crate::engine::fleet::voting::restart_guard::RestartGuardState;
 use crate::engine::fleet::{Driver, start};
 use crate::engine::period::{self, Period, PeriodError};
 use crate::engine::query::inspect::{self, FleetView, LockView, NodeState};
@@ -63,8 +63,8 @@ impl LocksBuilder {
         let (driver, settings) = client.connect(WaitFor::Quorum).await?;
 
         // A running client would refuse nodes whose settings differ from its own.
-        if let Some(health) = &driver.health {
-            let foreign = health.foreign(nodes);
+        if let Some(restart_guard) = &driver.restart_guard {
+            let foreign = restart_guard.foreign(nodes);
             if !foreign.is_empty() {
                 return Err(BuildError::Misconfigured { nodes: foreign });
             }
@@ -122,20 +122,20 @@ impl LocksBuilder {
         let criteria = Criteria::new(quorum, &settings);
 
         let identities = preflight::probe(&env, nodes, criteria).await;
-        let health = self.node_health(quorum, &settings, &env, nodes, &identities);
+        let restart_guard = self.restart_guard_state(quorum, &settings, &env, nodes, &identities);
         let mut report = preflight::run_for_client(&env, nodes, identities, criteria, Depth::Diagnosis).await;
         self.add_look_alike_warnings(&mut report);
         self.add_plain_text_warnings(&mut report);
 
         // The restart guard knows further reasons why a node cannot vote.
-        if let Some(health) = health {
-            for error in health.excluded(nodes) {
+        if let Some(restart_guard) = restart_guard {
+            for error in restart_guard.excluded(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
             }
-            for kind in health.roster_findings(nodes) {
+            for kind in restart_guard.roster_findings(nodes) {
                 report.add(Finding::new(None, kind));
             }
-            report = report.hindered_by(health.assess(&*env, nodes).await);
+            report = report.hindered_by(restart_guard.assess(&*env, nodes).await);
         }
 
         Ok(self.with_start_error(report, &env, nodes).await)
@@ -159,8 +159,8 @@ impl LocksBuilder {
 
         let identities = start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
-        let health = self.node_health(quorum, &settings, &env, &nodes, &identities);
-        let driver = self.driver(env, nodes, quorum, &settings, health);
+        let restart_guard = self.restart_guard_state(quorum, &settings, &env, &nodes, &identities);
+        let driver = self.driver(env, nodes, quorum, &settings, restart_guard);
 
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
         let locks = read_locks(&driver, names, timeout).await;
@@ -175,8 +175,8 @@ impl LocksBuilder {
             Depth::Readiness,
         )
         .await;
-        if let Some(health) = &driver.health {
-            report = report.hindered_by(health.assess(&*driver.env, driver.nodes()).await);
+        if let Some(restart_guard) = &driver.restart_guard {
+            report = report.hindered_by(restart_guard.assess(&*driver.env, driver.nodes()).await);
         }
         let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();
 
@@ -186,21 +186,22 @@ impl LocksBuilder {
     }
 
     /// The record of the nodes' settings, markers and clocks, if the restart guard is on.
-    pub(super) fn node_health(
+    pub(super) fn restart_guard_state(
         &self,
         quorum: Quorum,
         settings: &Settings,
         env: &Arc<dyn Env>,
         nodes: &[Arc<dyn Node>],
         identities: &[Result<Identity, NodeError>],
-    ) -> Option<NodeHealth> {
+    ) -> Option<RestartGuardState> {
         if !settings.restart_guard {
             return None;
         }
 
-        let health = NodeHealth::new(quorum, settings, self.protections, nodes, random_number(&**env));
-        health.note_first_probes(nodes, identities, env.now());
-        Some(health)
+        let restart_guard =
+            RestartGuardState::new(quorum, settings, self.protections, nodes, random_number(&**env));
+        restart_guard.note_first_probes(nodes, identities, env.now());
+        Some(restart_guard)
     }
 }
 
@@ -211,10 +212,10 @@ async fn read_locks(driver: &Arc<Driver>, names: &[LockName], timeout: Duration)
     let locks: Vec<_> = queries.buffered(MAX_CONCURRENT_QUERIES).collect().await;
 
     // Nodes with traces of a lock are not new, so the report must not advise `init` for them.
-    if let Some(health) = &driver.health
+    if let Some(restart_guard) = &driver.restart_guard
         && locks.iter().any(LockView::shows_use)
     {
-        health.usage.note_use();
+        restart_guard.usage.note_use();
     }
 
     locks

@@ -196,15 +196,15 @@ fn other_holder(acquisition: &Acquisition<'_>, slot: &SlotView) -> Option<Holdin
 /// Inspects the lock on nodes that look new, so that the error does not advise `init` if it was used there.
 async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeReport>) -> Vec<NodeReport> {
     let driver = &acquisition.client.driver;
-    let Some(health) = &driver.health else { return nodes };
+    let Some(restart_guard) = &driver.restart_guard else { return nodes };
     let has_quarantine = nodes.iter().any(|node| node.snapshot.is_some());
-    if !has_quarantine || health.usage.get() != Usage::New {
+    if !has_quarantine || restart_guard.usage.get() != Usage::New {
         return nodes;
     }
 
     let views = acquisition.diagnose().await;
     if views.iter().any(|slot| slot.view.shows_use()) {
-        health.usage.note_use();
+        restart_guard.usage.note_use();
     }
 
     // The new report has the same votes, and the updated usage.

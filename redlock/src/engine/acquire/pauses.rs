@@ -138,7 +138,13 @@ impl Acquisition<'_> {
     pub(super) fn check_holder(&mut self) -> BoxFuture<'_, Step> {
         Box::pin(async move {
             // If the node set has been replaced, start an attempt, which reports that.
-            if self.client.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
+            if self
+                .client
+                .driver
+                .restart_guard
+                .as_ref()
+                .is_some_and(|restart_guard| restart_guard.replaced().is_some())
+            {
                 return Step::Attempt;
             }
 

@@ -12,7 +12,7 @@ use super::voting::replies::Duplicates;
 use crate::engine::dispatch::Dispatcher;
 use crate::engine::fleet::readiness::{ObstacleKind, Usage};
 use crate::engine::fleet::report::{NodeReport, NodeVote};
-use crate::engine::fleet::voting::health::NodeHealth;
+use crate::engine::fleet::voting::restart_guard::RestartGuardState;
 use crate::engine::hold::renewal::Renewal;
 use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::id::MemoryStatus;
@@ -44,7 +44,7 @@ pub(crate) struct Driver {
     /// Whether the clock of any node is too coarse for its fencing counters.
     counts_from_coarse_clock: bool,
     /// The state of the restart guard, or `None` if it is off.
-    pub(crate) health: Option<NodeHealth>,
+    pub(crate) restart_guard: Option<RestartGuardState>,
     pub(crate) checks: Checks,
     pub(crate) dispatcher: Arc<Dispatcher>,
     /// The schedule of all leases, once the client has started.
@@ -68,7 +68,7 @@ impl Driver {
         drift: DriftFactor,
         node_timeout: Duration,
         protections: Protections,
-        health: Option<NodeHealth>,
+        restart_guard: Option<RestartGuardState>,
     ) -> Arc<Self> {
         let addresses: Arc<[Arc<str>]> = nodes.iter().map(|node| node.address().into()).collect();
         let meters = Meters::new(&addresses);
@@ -88,7 +88,7 @@ impl Driver {
             duplicates: Duplicates::new(nodes.len()),
             nodes,
             addresses,
-            health,
+            restart_guard,
             renewal: OnceLock::new(),
             outages: Outages::default(),
             meters,
@@ -217,7 +217,7 @@ impl Driver {
 
     /// The number of times that this client has given up all its leases.
     pub(crate) fn total_losses(&self) -> u64 {
-        self.health.as_ref().map_or(0, NodeHealth::total_losses)
+        self.restart_guard.as_ref().map_or(0, RestartGuardState::total_losses)
     }
 
     pub(crate) fn renewal(&self) -> Option<Arc<Renewal>> {
@@ -232,19 +232,21 @@ impl Driver {
     fn report_votes(&self, votes: Vec<NodeVote>) -> Vec<NodeReport> {
         // The end of one quarantine depends on the state of all nodes.
         let has_quarantine = votes.iter().enumerate().any(|(node, vote)| self.shows_quarantine(node, vote));
-        let snapshot = match &self.health {
-            Some(health) if has_quarantine => Some(health.snapshot(&self.nodes, self.env.now())),
+        let snapshot = match &self.restart_guard {
+            Some(restart_guard) if has_quarantine => {
+                Some(restart_guard.snapshot(&self.nodes, self.env.now()))
+            }
             _ => None,
         };
 
         // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
-        let health = self.health.as_ref().filter(|_| !self.is_forked());
+        let restart_guard = self.restart_guard.as_ref().filter(|_| !self.is_forked());
 
         let mut reports = Vec::with_capacity(votes.len());
         for (index, mut vote) in votes.into_iter().enumerate() {
             let address = &self.addresses[index];
-            if let Some(health) = health {
-                vote = health.explain(index, address, vote);
+            if let Some(restart_guard) = restart_guard {
+                vote = restart_guard.explain(index, address, vote);
             }
             if let NodeVote::Failed(error) = &mut vote {
                 self.explain_silence(error);
@@ -285,7 +287,8 @@ impl Driver {
         }
 
         // A new node fails requests until this client has read its first marker.
-        let is_new = self.health.as_ref().is_some_and(|health| health.usage.get() == Usage::New);
+        let is_new =
+            self.restart_guard.as_ref().is_some_and(|restart_guard| restart_guard.usage.get() == Usage::New);
         is_new && self.quarantine(node).is_some()
     }
 

@@ -19,7 +19,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use crate::engine::fleet::Driver;
-use crate::engine::fleet::voting::health::{NodeHealth, known_states};
+use crate::engine::fleet::voting::restart_guard::{RestartGuardState, known_states};
 use crate::env::random_number;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Identity, NodeError};
@@ -44,13 +44,13 @@ const BASE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Inspects the nodes of a driver, repairs their markers, and records their health.
 pub(crate) struct NodeMonitor<'a> {
     driver: &'a Driver,
-    pub(crate) health: &'a NodeHealth,
+    pub(crate) restart_guard: &'a RestartGuardState,
 }
 
 impl<'a> NodeMonitor<'a> {
     /// Returns `None` if the restart guard is off.
     pub(crate) fn of(driver: &'a Driver) -> Option<Self> {
-        Some(Self { driver, health: driver.health.as_ref()? })
+        Some(Self { driver, restart_guard: driver.restart_guard.as_ref()? })
     }
 
     /// Monitors the nodes in the background, if the restart guard is on.
@@ -73,11 +73,11 @@ impl<'a> NodeMonitor<'a> {
             let timer = env.sleep_until(env.now().saturating_add(pause));
             tokio::select! {
                 biased;
-                () = self.health.wake.notified() => env.sleep_until(env.now().saturating_add(WAKE_DELAY)).await,
+                () = self.restart_guard.wake.notified() => env.sleep_until(env.now().saturating_add(WAKE_DELAY)).await,
                 () = timer => {}
             }
 
-            if self.health.closed.load(Ordering::SeqCst) {
+            if self.restart_guard.closed.load(Ordering::SeqCst) {
                 return;
             }
         }
@@ -85,7 +85,7 @@ impl<'a> NodeMonitor<'a> {
 
     /// Picks a randomised pause before the next inspection. Several inspections fit into one quarantine.
     fn next_pause(&self, has_problem: bool) -> Duration {
-        let quarantine = self.health.guard.quarantine;
+        let quarantine = self.restart_guard.rules.quarantine;
         let pause = if has_problem {
             (quarantine / 64).clamp(MIN_PAUSE, MAX_PAUSE_WITH_PROBLEM)
         } else {
@@ -116,7 +116,7 @@ impl<'a> NodeMonitor<'a> {
 
         let seen = known_states(self.driver.nodes());
         let Some(judgement) = self.driver.judge(&seen) else { return };
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         let roster = roster_to_spread(&state.verdicts.list(&seen), &judgement);
 
         for &node in &replied {
@@ -138,14 +138,14 @@ impl<'a> NodeMonitor<'a> {
 
     /// The timeout of each request of the monitor. It is never longer than a quarantine.
     fn timeout(&self) -> Duration {
-        self.driver.check_timeout(BASE_TIMEOUT).min(self.health.guard.quarantine)
+        self.driver.check_timeout(BASE_TIMEOUT).min(self.restart_guard.rules.quarantine)
     }
 
     /// Inspects all nodes once, and does what is necessary. Returns whether there is a problem that needs
     /// another inspection soon.
     pub(crate) fn inspect(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
-            self.health.usage.observe_markers(self.driver.nodes());
+            self.restart_guard.usage.observe_markers(self.driver.nodes());
             let before = self.driver.statuses();
             let timeout = self.timeout();
             let now = self.driver.env.now();
@@ -154,7 +154,7 @@ impl<'a> NodeMonitor<'a> {
             // every token that a quarantined one may have forgotten.
             let mut quarantine_over = Vec::with_capacity(before.len());
             for (node, &status) in before.iter().enumerate() {
-                quarantine_over.push(self.health.guard.needs_floor(status, self.time_of(node, now)));
+                quarantine_over.push(self.restart_guard.rules.needs_floor(status, self.time_of(node, now)));
             }
 
             let due = self.take_due_probes(self.must_probe_all(&quarantine_over), now);
@@ -188,12 +188,12 @@ impl<'a> NodeMonitor<'a> {
     /// fleets, if a clock has jumped and must be compared with the others, or if a node is leaving quarantine and needs
     /// the others' fencing counters.
     fn must_probe_all(&self, quarantine_over: &[bool]) -> bool {
-        let has_short_quarantine = self.health.state().short_quarantines.end.is_some();
-        let is_divided = self.health.state().verdicts.is_divided();
+        let has_short_quarantine = self.restart_guard.state().short_quarantines.end.is_some();
+        let is_divided = self.restart_guard.state().verdicts.is_divided();
 
         has_short_quarantine
             || is_divided
-            || self.health.state().clocks.any_moved()
+            || self.restart_guard.state().clocks.any_moved()
             || quarantine_over.contains(&true)
     }
 
@@ -204,13 +204,13 @@ impl<'a> NodeMonitor<'a> {
         let known: Vec<usize> =
             (0..nodes.len()).filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
         // Every reply has the node's time. So only an idle client needs probes to notice that a clock was set.
-        let fresh_since = now.saturating_sub(self.health.guard.quarantine / 10);
+        let fresh_since = now.saturating_sub(self.restart_guard.rules.quarantine / 10);
 
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         let mut due = Vec::new();
         for node in known {
             let has_fresh_clock = nodes[node].clock().is_some_and(|reading| reading.taken >= fresh_since);
-            let needs_clock = self.health.watched[node] && !has_fresh_clock;
+            let needs_clock = self.restart_guard.watched[node] && !has_fresh_clock;
             let record = &mut state.nodes[node];
             let is_overdue = record.probed_at.is_none_or(|at| now.saturating_since(at) >= PROBE_INTERVAL);
 
@@ -226,7 +226,11 @@ impl<'a> NodeMonitor<'a> {
     fn observe(&self, before: &[MemoryStatus], counter_bounds: &[Option<u64>]) -> Vec<ObservedNode> {
         let mut seen = Vec::with_capacity(before.len());
         for (index, node) in self.driver.nodes().iter().enumerate() {
-            seen.push(self.health.guard.observed(before[index], counter_bounds[index], node.standing()));
+            seen.push(self.restart_guard.rules.observed(
+                before[index],
+                counter_bounds[index],
+                node.standing(),
+            ));
         }
         seen
     }
@@ -236,11 +240,16 @@ impl<'a> NodeMonitor<'a> {
     fn inspect_max_ttls(&self, seen: &[ObservedNode]) -> bool {
         let now = self.driver.env.now();
         let times: Vec<_> = (0..seen.len()).map(|node| self.time_of(node, now)).collect();
-        let risk = self.health.state().short_quarantines.observe(&self.health.guard, seen, &times, now);
+        let risk = self.restart_guard.state().short_quarantines.observe(
+            &self.restart_guard.rules,
+            seen,
+            &times,
+            now,
+        );
 
         match risk {
             // The next inspection probes all nodes, which may rule the risk out.
-            Risk::New => self.health.wake.notify_one(),
+            Risk::New => self.restart_guard.wake.notify_one(),
             Risk::Imminent => self.driver.lose_leases(LostReason::MaxTtlLowered),
             Risk::None | Risk::Pending => {}
         }

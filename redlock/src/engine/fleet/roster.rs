@@ -59,8 +59,8 @@ pub(crate) async fn update<E>(
         };
 
         copy = RosterCopy::of(stored.as_deref());
-        if let Some(health) = &driver.health {
-            health.note_roster(node, copy.clone());
+        if let Some(restart_guard) = &driver.restart_guard {
+            restart_guard.note_roster(node, copy.clone());
         }
 
         let has_conflict = stored.is_some_and(|stored| stored != new);

@@ -232,7 +232,7 @@ impl Lease {
 
     /// The reason, if the client has given up all its leases since the first request.
     pub(crate) fn voided(&self) -> Option<LostReason> {
-        self.driver.health.as_ref()?.loss_since(self.total_losses)
+        self.driver.restart_guard.as_ref()?.loss_since(self.total_losses)
     }
 
     /// The state of a hold, or of the current one. Exact, because it reads the clock.

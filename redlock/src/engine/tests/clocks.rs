@@ -16,11 +16,11 @@ fn jump(fleet: &Fleet, node: usize, micros: i64) {
 fn jump_costs_the_vote_that_shows_it_and_wakes_the_monitor() {
     let fleet = Fleet::new(3);
     assert_eq!(fleet.vote(0), Ok(()));
-    fleet.monitor().health.wake.notified().now_or_never();
+    fleet.monitor().restart_guard.wake.notified().now_or_never();
 
     fleet.stores[0].step_clock(JUMP_MICROS);
     assert_eq!(fleet.vote(0), Err(Rejection::ClockMoved(JUMP_MICROS)));
-    assert!(fleet.monitor().health.wake.notified().now_or_never().is_some());
+    assert!(fleet.monitor().restart_guard.wake.notified().now_or_never().is_some());
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn wrong_own_clock_ends_leases_and_pending_acquisitions() {
 
     assert_fails(&pending, "its clock or this machine's has recently jumped");
     assert_eq!(guard.state(), LockState::Lost(LostReason::ClockMoved));
-    assert_eq!(fleet.monitor().health.loss_since(0), Some(LostReason::ClockMoved));
+    assert_eq!(fleet.monitor().restart_guard.loss_since(0), Some(LostReason::ClockMoved));
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn coarse_clock_that_is_not_watched_hides_no_jump_from_a_query() {
     let fleet = Fleet::new(3);
     fleet.server(2).abilities.settable_clock = false;
     let client = fleet.run(fleet.builder(0..3).build()).unwrap();
-    client.client.driver.health.as_ref().unwrap().close();
+    client.client.driver.restart_guard.as_ref().unwrap().close();
 
     fleet.server(2).clock =
         Some(ClockReading { least: -JUMP_MICROS, most: JUMP_MICROS, taken: fleet.time.now() });

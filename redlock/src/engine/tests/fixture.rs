@@ -71,7 +71,7 @@ impl Fleet {
 
         let locks = time.block_on(builder_of(&time, &servers[..nodes]).init()).unwrap();
         let fleet = Self { locks, stores, servers, time };
-        fleet.monitor().health.close();
+        fleet.monitor().restart_guard.close();
         fleet.time.advance(MOMENT);
         fleet.forget_requests();
         fleet

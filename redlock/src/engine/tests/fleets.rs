@@ -27,7 +27,7 @@ fn probes_of_another_fleet_end_leases_and_void_acquisitions() {
     move_addresses(&fleet);
 
     assert_eq!(guard.state(), LockState::Lost(LostReason::OtherFleet));
-    assert_eq!(fleet.monitor().health.loss_since(0), Some(LostReason::OtherFleet));
+    assert_eq!(fleet.monitor().restart_guard.loss_since(0), Some(LostReason::OtherFleet));
 }
 
 #[test]

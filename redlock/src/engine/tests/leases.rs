@@ -21,11 +21,11 @@ fn validity_counts_from_before_the_request() {
 #[test]
 fn grant_is_void_if_all_leases_were_given_up_during_its_round() {
     let fleet = Fleet::new(3);
-    let health = fleet.monitor().health;
+    let restart_guard = fleet.monitor().restart_guard;
     fleet.delay(0..3, Call::Acquire, MOMENT);
 
     let result = fleet.interrupt(fleet.locks.lock(NAME).retries(0).acquire(), || {
-        health.void_acquisitions(&mut health.state(), LostReason::OtherFleet);
+        restart_guard.void_acquisitions(&mut restart_guard.state(), LostReason::OtherFleet);
     });
     assert!(result.unwrap().is_valid());
     assert_eq!(fleet.count(0, Call::Acquire), 2, "the lock comes from a second round");
@@ -39,8 +39,8 @@ fn grant_is_lost_if_all_leases_were_given_up_before_it_had_a_guard() {
     let fleet = Fleet::new(3);
     let guard = fleet.acquire();
     let open = fleet.locks.client.open_leases.register(&guard.holds[0].lease).unwrap();
-    let health = fleet.monitor().health;
-    health.void_acquisitions(&mut health.state(), LostReason::OtherFleet);
+    let restart_guard = fleet.monitor().restart_guard;
+    restart_guard.void_acquisitions(&mut restart_guard.state(), LostReason::OtherFleet);
 
     let key = LockKey { name: name(), kind: LockKind::Exclusive };
     let late = LeaseGuard::new(fleet.locks.client.clone(), open, &key, None);

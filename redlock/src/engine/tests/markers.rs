@@ -64,7 +64,7 @@ fn update_of_a_roster_builds_on_the_stored_one() {
 
     let stored = fleet.roster(0).unwrap();
     assert!(stored.set(0).is_some() && stored.set(1).is_some());
-    assert_eq!(fleet.monitor().health.state().verdicts.roster(0).roster(), Some(&stored));
+    assert_eq!(fleet.monitor().restart_guard.state().verdicts.roster(0).roster(), Some(&stored));
 }
 
 #[test]
@@ -206,32 +206,32 @@ fn start_fails_if_a_majority_is_outside_the_roster() {
 #[test]
 fn probe_of_a_changing_or_new_marker_needs_a_verdict() {
     let fleet = Fleet::new(3);
-    let health = fleet.monitor().health;
+    let restart_guard = fleet.monitor().restart_guard;
     let store = &*fleet.stores[0];
     let identity = fleet.run(fleet.store(0).probe()).unwrap();
     let now = fleet.time.now();
-    assert!(!health.note_probe(0, store, &identity, store.standing(), now));
-    assert!(health.note_probe(0, store, &identity, MemoryStatus::Unknown, now));
+    assert!(!restart_guard.note_probe(0, store, &identity, store.standing(), now));
+    assert!(restart_guard.note_probe(0, store, &identity, MemoryStatus::Unknown, now));
 
     fleet.mark(
         0,
         fleet.marker(0).charter,
         Mark::Quarantine { incarnation: Incarnation::new(7), lasts: MAX_TTL },
     );
-    assert!(health.note_probe(0, store, &identity, store.standing(), now));
+    assert!(restart_guard.note_probe(0, store, &identity, store.standing(), now));
 }
 
 #[test]
 fn returned_server_or_changed_verdict_wakes_the_monitor() {
     let fleet = Fleet::new(3);
-    let health = fleet.monitor().health;
-    health.wake.notified().now_or_never();
+    let restart_guard = fleet.monitor().restart_guard;
+    restart_guard.wake.notified().now_or_never();
 
     let returned = Rejection::Foreign(ConfigMismatch::ReturnedServer);
-    health.notify_of_vote(0, &Ok(Reply::Granted(Grant::default())), Some(returned));
-    assert!(health.wake.notified().now_or_never().is_some());
+    restart_guard.notify_of_vote(0, &Ok(Reply::Granted(Grant::default())), Some(returned));
+    assert!(restart_guard.wake.notified().now_or_never().is_some());
 
     fleet.stores[0].flush();
     fleet.driver().judge_promptly();
-    assert!(health.wake.notified().now_or_never().is_some());
+    assert!(restart_guard.wake.notified().now_or_never().is_some());
 }

@@ -8,7 +8,7 @@ fn configured_drift_and_quorum_reach_the_rules() {
     let guard = fleet.run(client.lock(NAME).acquire()).unwrap();
 
     assert!(guard.remaining() <= 8 * SECOND);
-    assert!(client.client.driver.health.as_ref().unwrap().guard.quarantine >= 36 * SECOND);
+    assert!(client.client.driver.restart_guard.as_ref().unwrap().rules.quarantine >= 36 * SECOND);
     assert_eq!(fleet.marker(1).charter.quorum, 3);
 }
 

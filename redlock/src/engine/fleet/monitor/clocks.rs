@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::engine::fleet::voting::health::Shift;
+use crate::engine::fleet::voting::restart_guard::Shift;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::MarkRequest;
 use crate::protocol::LostReason;
@@ -28,10 +28,10 @@ impl NodeMonitor<'_> {
 
     /// Records the latest reading of each watched clock, and compares them.
     fn find_clock_fault(&self, now: Instant) -> ClockFault {
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         for (index, node) in self.driver.nodes().iter().enumerate() {
             if let Some(reading) = node.clock()
-                && self.health.is_watched(index)
+                && self.restart_guard.is_watched(index)
             {
                 state.clocks.observe(index, reading.least, reading.most, reading.taken);
             }
@@ -45,12 +45,13 @@ impl NodeMonitor<'_> {
         events::own_clock_moved();
         self.driver.meters.own_clock_moved();
 
-        let are_lost = self.health.guard.after_own_clock_move(&mut self.health.state().clocks, now);
+        let are_lost =
+            self.restart_guard.rules.after_own_clock_move(&mut self.restart_guard.state().clocks, now);
         // This is false only in tests that switch the safeguard off.
         if are_lost {
             // Void pending acquisitions first, so that none of them succeeds just after we have ended the existing
             // leases.
-            self.health.void_acquisitions(&mut self.health.state(), LostReason::ClockMoved);
+            self.restart_guard.void_acquisitions(&mut self.restart_guard.state(), LostReason::ClockMoved);
             self.driver.lose_leases(LostReason::ClockMoved);
         }
     }
@@ -72,7 +73,7 @@ impl NodeMonitor<'_> {
         let recipients: Vec<usize> = requests.iter().map(|(node, _)| *node).collect();
         let failed = self.driver.mark(requests, timeout).await;
 
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         for &(node, _) in moves {
             let address = self.driver.nodes()[node].address();
             let is_done = if recipients.contains(&node) {
@@ -104,8 +105,8 @@ impl NodeMonitor<'_> {
         }
 
         // `forget` distrusts the clock for the length of a quarantine. That time has already passed, so backdate it.
-        let quarantine_ago = now.saturating_sub(self.health.guard.quarantine);
-        let mut state = self.health.state();
+        let quarantine_ago = now.saturating_sub(self.restart_guard.rules.quarantine);
+        let mut state = self.restart_guard.state();
         for &(node, _) in moved {
             state.clocks.forget(node, quarantine_ago);
         }
@@ -121,13 +122,13 @@ impl NodeMonitor<'_> {
         seen: &[ObservedNode],
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         let mut requests = Vec::new();
 
         for (node, moved) in moved {
             let min_floor = &mut state.nodes[node].min_floor;
             let request =
-                self.health.guard.after_clock_move(seen[node].status, moved, now, min_floor, || {
+                self.restart_guard.rules.after_clock_move(seen[node].status, moved, now, min_floor, || {
                     new_incarnation(self.driver)
                 });
             if let Some(request) = request {
@@ -140,7 +141,7 @@ impl NodeMonitor<'_> {
     /// Logs that the clock of a node has moved: once for each move, even if it takes several attempts to
     /// handle it.
     fn log_clock_move(&self, node: usize, moved: Moved) {
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         let Some(record) = state.nodes.get_mut(node) else { return };
         if record.moved == Some(moved.at) {
             return;

@@ -34,7 +34,7 @@ impl NodeMonitor<'_> {
     /// This client's configuration, with the fleet id that is most common among admitted nodes that have the same
     /// settings.
     fn existing_fleet(&self, statuses: &[MemoryStatus]) -> Option<NodeSetConfig> {
-        let wanted = self.health.guard.wanted;
+        let wanted = self.restart_guard.rules.wanted;
         let admitted = statuses.iter().filter_map(|status| status.admitted());
         let fitting: Vec<_> = admitted.filter(|theirs| theirs.has_settings_of(&wanted)).collect();
         Some(NodeSetConfig { fleet: most_frequent(&fitting)?, ..wanted })
@@ -54,7 +54,7 @@ impl NodeMonitor<'_> {
                     Ok(marked) if marked.is_empty() => {
                         // The operator guarantees that nobody holds a lock, so there is no need to wait for the
                         // previous fleet.
-                        self.health.state().verdicts.forget_home();
+                        self.restart_guard.state().verdicts.forget_home();
                         let has_changed_markers = pass > 1;
                         return self.start_roster(has_changed_markers).await;
                     }
@@ -80,11 +80,11 @@ impl NodeMonitor<'_> {
         let nodes = self.driver.nodes();
         let Some(marker) = nodes.iter().find_map(|node| node.standing().marker()) else { return Ok(()) };
         let fleet = marker.charter.fleet;
-        let number = self.health.guard.wanted.epoch;
+        let number = self.restart_guard.rules.wanted.epoch;
         let list = Members::of(nodes.iter().map(|node| node.address()));
 
         let copies: Vec<Roster> = (0..nodes.len())
-            .filter_map(|node| self.health.state().verdicts.roster(node).roster().cloned())
+            .filter_map(|node| self.restart_guard.state().verdicts.roster(node).roster().cloned())
             .collect();
         let known = Roster::merged(fleet, &copies);
 
@@ -112,7 +112,7 @@ impl NodeMonitor<'_> {
     /// Reads all markers and takes the next step. Returns the nodes that were written to.
     async fn init_pass(&self) -> Result<Vec<usize>, Vec<NodeError>> {
         let timeout = self.driver.admin_timeout();
-        let replies = self.driver.probe_each(0..self.health.guard.quorum.nodes(), timeout).await;
+        let replies = self.driver.probe_each(0..self.restart_guard.rules.quorum.nodes(), timeout).await;
 
         // The floor keeps new fencing tokens above the counters of every node.
         let mut floor = 0;
@@ -150,7 +150,7 @@ impl NodeMonitor<'_> {
             // Create a fleet on the first node alone. Of several clients only one succeeds.
             let Some(first) = guarded.next() else { return Vec::new() };
             let mark = Mark::Init { incarnation: new_incarnation(self.driver), floor };
-            return vec![(first, MarkRequest::new(self.health.guard.wanted, mark))];
+            return vec![(first, MarkRequest::new(self.restart_guard.rules.wanted, mark))];
         };
 
         let mut requests = Vec::new();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::engine::fleet::voting::health::LoggedState;
+use crate::engine::fleet::voting::restart_guard::LoggedState;
 use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
 use crate::protocol::Trust;
 use crate::protocol::safety::membership::{self, Judgement};
@@ -21,7 +21,8 @@ impl NodeMonitor<'_> {
         timeout: Duration,
     ) -> bool {
         let Some(judgement) = self.driver.judge(seen) else { return false };
-        let roster = membership::roster_to_spread(&self.health.state().verdicts.list(seen), &judgement);
+        let roster =
+            membership::roster_to_spread(&self.restart_guard.state().verdicts.list(seen), &judgement);
         let now = self.driver.env.now();
 
         let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
@@ -30,7 +31,7 @@ impl NodeMonitor<'_> {
         // While locks of an earlier fleet may be valid, the roster is written only for a new marker. Otherwise other
         // clients would find our addresses in it, assume that the new fleet was created at those addresses, and skip
         // the wait.
-        let awaits_old_fleet = self.health.state().verdicts.is_waiting(now);
+        let awaits_old_fleet = self.restart_guard.state().verdicts.is_waiting(now);
         let has_new_marker = requests.iter().any(|(_, request)| !matches!(request.mark, Mark::Raise { .. }));
         let may_spread = !awaits_old_fleet || has_new_marker;
         if may_spread && let Some(roster) = roster {
@@ -58,7 +59,8 @@ impl NodeMonitor<'_> {
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
         // If the nodes are unused, the first new marker gets a special incarnation that tells other clients so.
-        let mut founding = self.health.usage.take_founding_incarnation(self.health.guard.wanted.fleet);
+        let mut founding =
+            self.restart_guard.usage.take_founding_incarnation(self.restart_guard.rules.wanted.fleet);
         let mut requests = Vec::new();
 
         for (node, store) in self.driver.nodes().iter().enumerate() {
@@ -66,7 +68,7 @@ impl NodeMonitor<'_> {
             self.log_state(node, store.address(), status, judgement.exclusions[node]);
 
             let timing = self.timing(node, quarantine_over[node], now);
-            let next_mark = self.health.guard.next_mark(node, status, judgement, timing, || {
+            let next_mark = self.restart_guard.rules.next_mark(node, status, judgement, timing, || {
                 founding.take().unwrap_or_else(|| new_incarnation(self.driver))
             });
             let raise = self.raise_above_old_fleet(node, status, judgement);
@@ -90,7 +92,7 @@ impl NodeMonitor<'_> {
             return None;
         }
 
-        let floor = self.health.state().verdicts.token_floor(node);
+        let floor = self.restart_guard.state().verdicts.token_floor(node);
         RestartGuard::raise_floor(status, floor)
     }
 
@@ -104,24 +106,24 @@ impl NodeMonitor<'_> {
             }
         }
 
-        if later_sets.len() >= self.health.guard.quorum.blocking() {
-            self.health.note_replaced(later_sets.into_iter().max());
+        if later_sets.len() >= self.restart_guard.rules.quorum.blocking() {
+            self.restart_guard.note_replaced(later_sets.into_iter().max());
         }
     }
 
     /// The latest known status of a node, in the form that an [`ObservedNode`] has.
     fn current_status(&self, node: usize) -> MemoryStatus {
-        self.health.guard.effective(self.driver.nodes()[node].standing())
+        self.restart_guard.rules.effective(self.driver.nodes()[node].standing())
     }
 
     /// The state of a node's clock. `was_due` says that its quarantine was over before the probes. In that case the
     /// latest clock reading is checked first.
     fn timing(&self, node: usize, was_due: bool, now: Instant) -> NodeTiming {
         let reading = self.driver.nodes()[node].clock();
-        let is_watched = self.health.is_watched(node);
+        let is_watched = self.restart_guard.is_watched(node);
 
         // The quarantine may only seem to be over, because the clock was set forward.
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         if is_watched
             && was_due
             && let Some(reading) = reading
@@ -133,7 +135,7 @@ impl NodeMonitor<'_> {
             time: reading.map(|reading| reading.at(now)),
             was_due,
             is_trusted: !is_watched || state.clocks.trust(node, now) == Trust::Trusted,
-            is_too_far: self.health.guard.clock_too_far(&state.clocks, node, now).is_some(),
+            is_too_far: self.restart_guard.rules.clock_too_far(&state.clocks, node, now).is_some(),
             min_floor: state.nodes[node].min_floor,
         }
     }
@@ -142,7 +144,7 @@ impl NodeMonitor<'_> {
     fn remaining_quarantine(&self, node: usize, status: MemoryStatus) -> Duration {
         let time = self.time_of(node, self.driver.env.now());
         let Some((marker, time)) = status.marker().zip(time) else {
-            return self.health.guard.quarantine;
+            return self.restart_guard.rules.quarantine;
         };
 
         let micros = marker.until.saturating_sub(time);
@@ -151,7 +153,7 @@ impl NodeMonitor<'_> {
 
     /// Logs each state of a node once.
     fn log_state(&self, node: usize, address: &str, status: MemoryStatus, exclusion: Option<ConfigMismatch>) {
-        let mut state = self.health.state();
+        let mut state = self.restart_guard.state();
         let Some(record) = state.nodes.get_mut(node) else { return };
         let Some(current) = state_to_log(status, exclusion) else { return };
         let before = record.logged.replace(current);
@@ -163,7 +165,7 @@ impl NodeMonitor<'_> {
 
         match current {
             LoggedState::Foreign(mismatch) => {
-                let reason = self.health.error(node, &address.into(), mismatch).detail;
+                let reason = self.restart_guard.error(node, &address.into(), mismatch).detail;
                 match mismatch {
                     ConfigMismatch::NotInRoster { .. } => events::node_not_member(address, &reason),
                     _ => events::node_foreign(Route::InPlace, address, reason),

@@ -58,7 +58,7 @@ impl NodeMonitor<'_> {
         let is_member = matches!(judgement.seen[node].status, MemoryStatus::Marked(_));
         // Only a node that has just replied has a counter bound.
         let has_replied = judgement.seen[node].counter_bound.is_some();
-        is_member && has_replied && self.health.state().verdicts.roster(node).lacks(known)
+        is_member && has_replied && self.restart_guard.state().verdicts.roster(node).lacks(known)
     }
 
     /// Changes the rosters of these nodes. Returns the failures.
@@ -70,7 +70,7 @@ impl NodeMonitor<'_> {
     ) -> Vec<(usize, NodeError)> {
         let change = &|stored: Option<&Roster>| Ok::<_, Infallible>(change(stored));
         let writes = nodes.into_iter().map(|node| {
-            let copy = self.health.state().verdicts.roster(node).clone();
+            let copy = self.restart_guard.state().verdicts.roster(node).clone();
             async move {
                 match roster::update(self.driver, node, copy, timeout, change).await {
                     Ok(()) => None,

@@ -225,8 +225,8 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
             driver.await_vetting(&[node], 1, deadline).await;
         }
 
-        if let Some(health) = &driver.health {
-            report = report.hindered_by(health.assess(&**env, nodes).await);
+        if let Some(restart_guard) = &driver.restart_guard {
+            report = report.hindered_by(restart_guard.assess(&**env, nodes).await);
         }
 
         // A server that failed vetting cannot vote, even after its quarantine.

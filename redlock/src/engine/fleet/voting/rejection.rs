@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::fleet::voting::health::{NodeHealth, Shift};
+use crate::engine::fleet::voting::restart_guard::{RestartGuardState, Shift};
 use crate::node::{Cause, Effect, Node, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::ConfigMismatch;
 use crate::protocol::safety::validation::{Purpose, Rejection};
@@ -32,9 +32,9 @@ pub(crate) fn error(
     purpose: Purpose,
     node: usize,
     nodes: &[Arc<dyn Node>],
-    health: Option<&NodeHealth>,
+    restart_guard: Option<&RestartGuardState>,
 ) -> NodeError {
-    let window = health.map(|health| health.guard.quarantine).unwrap_or_default();
+    let window = restart_guard.map(|restart_guard| restart_guard.rules.quarantine).unwrap_or_default();
     let (kind, detail) = match rejection {
         Rejection::Foreign(mismatch) => (kind_of(mismatch), mismatch.to_string()),
         Rejection::SameServer(first) => (NodeErrorKind::Foreign, same_server(nodes[first].address())),

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 
-use crate::engine::fleet::voting::health::{NodeHealth, known_states};
 use crate::engine::fleet::voting::rejection;
+use crate::engine::fleet::voting::restart_guard::{RestartGuardState, known_states};
 use crate::engine::fleet::{CheckState, Driver, IndexedReply, vote_of};
 use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
@@ -71,8 +71,8 @@ impl Driver {
         let decision = admit(&evidence);
         let rejection = decision.err();
 
-        if let Some(health) = &self.health {
-            health.notify_of_vote(node, &reply, rejection);
+        if let Some(restart_guard) = &self.restart_guard {
+            restart_guard.notify_of_vote(node, &reply, rejection);
         }
         if let Some(server) = evidence.server {
             self.detect_duplicate(node, server);
@@ -127,8 +127,8 @@ impl Driver {
         let processes = Processes { ids: grant.process.as_slice(), incarnation: store.incarnation() };
         let is_checked = self.checks.observe(node, processes);
 
-        let (membership, clock, clock_too_far) = match &self.health {
-            Some(health) => health.examine_grant(node, store, grant, self.env.now()),
+        let (membership, clock, clock_too_far) = match &self.restart_guard {
+            Some(restart_guard) => restart_guard.examine_grant(node, store, grant, self.env.now()),
             // Without the restart guard, neither markers nor clocks are judged.
             None => (Membership::Unguarded, Trust::Trusted, None),
         };
@@ -168,7 +168,8 @@ impl Driver {
             self.report_duplicate(server, node, first);
         }
 
-        let error = rejection::error(rejection, evidence.purpose(), node, &self.nodes, self.health.as_ref());
+        let error =
+            rejection::error(rejection, evidence.purpose(), node, &self.nodes, self.restart_guard.as_ref());
         if !rejection::awaits_vetting(&error) {
             return error;
         }
@@ -259,13 +260,19 @@ impl Driver {
         // A forked child gets no replies, and must not lock its parent's mutexes.
         if self.is_forked() {
             let servers = vec![None; self.nodes.len()];
-            return QueryValidator { driver: self, health: None, purpose, sent_at: self.env.now(), servers };
+            return QueryValidator {
+                driver: self,
+                restart_guard: None,
+                purpose,
+                sent_at: self.env.now(),
+                servers,
+            };
         }
 
         let servers = self.nodes.iter().map(|node| node.incarnation()).collect();
         QueryValidator {
             driver: self,
-            health: self.health.as_ref(),
+            restart_guard: self.restart_guard.as_ref(),
             purpose,
             sent_at: self.env.now(),
             servers,
@@ -277,7 +284,7 @@ impl Driver {
 pub(crate) struct QueryValidator<'a> {
     driver: &'a Driver,
     /// If this is `None`, markers are not checked and the node set is assumed never to change.
-    health: Option<&'a NodeHealth>,
+    restart_guard: Option<&'a RestartGuardState>,
     purpose: Purpose,
     sent_at: Instant,
     /// The server of each node before the requests were sent.
@@ -339,8 +346,10 @@ impl QueryValidator<'_> {
         let driver = self.driver;
         let seen = known_states(&driver.nodes);
         driver.judge(&seen);
-        let verdicts = match self.health {
-            Some(health) => health.examine_replies(&driver.nodes, &seen, self.sent_at, driver.env.now()),
+        let verdicts = match self.restart_guard {
+            Some(restart_guard) => {
+                restart_guard.examine_replies(&driver.nodes, &seen, self.sent_at, driver.env.now())
+            }
             None => vec![(Membership::Unguarded, Trust::Trusted); seen.len()],
         };
 
@@ -374,9 +383,9 @@ impl QueryValidator<'_> {
 
     /// Whether a node of a second fleet has yet to reply. Only it can show the holders of that fleet.
     pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
-        let Some(health) = self.health else { return false };
+        let Some(restart_guard) = self.restart_guard else { return false };
 
-        for (node, mismatch) in health.exclusions(&self.driver.nodes).into_iter().enumerate() {
+        for (node, mismatch) in restart_guard.exclusions(&self.driver.nodes).into_iter().enumerate() {
             let has_replied = replies.iter().any(|(sender, _)| *sender == node);
             if !has_replied && mismatch.is_some_and(ConfigMismatch::hides_holders) {
                 return true;
@@ -409,7 +418,7 @@ impl QueryValidator<'_> {
 
     /// Whether the restart guard covers every node.
     fn has_markers(&self) -> bool {
-        self.health.is_some()
+        self.restart_guard.is_some()
             && self.driver.nodes.iter().all(|node| node.standing() != MemoryStatus::Unguarded)
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
-use crate::engine::fleet::voting::health::known_states;
 use crate::engine::fleet::voting::rejection;
+use crate::engine::fleet::voting::restart_guard::known_states;
 use crate::engine::fleet::{CheckState, Driver};
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Identity, NodeError};
@@ -48,8 +48,8 @@ impl Driver {
         // A new process gets its preflight checks.
         self.checks.observe(node, Processes { ids: &identity.processes, incarnation: store.incarnation() });
 
-        if let Some(health) = &self.health {
-            let may_change_verdict = health.note_probe(node, &**store, identity, status_before, sent);
+        if let Some(restart_guard) = &self.restart_guard {
+            let may_change_verdict = restart_guard.note_probe(node, &**store, identity, status_before, sent);
             if may_change_verdict {
                 self.judge_promptly();
             }
@@ -70,14 +70,14 @@ impl Driver {
     /// Judges all nodes. Ends all leases if another fleet may have granted them, or renews them if a new server votes.
     /// Returns `None` without the restart guard.
     pub(crate) fn judge(&self, seen: &[ObservedNode]) -> Option<Judgement> {
-        let health = self.health.as_ref()?;
+        let restart_guard = self.restart_guard.as_ref()?;
         let now = self.env.now();
 
-        let mut state = health.state();
+        let mut state = restart_guard.state();
         let (judgement, effects) = state.verdicts.judge(seen, now);
         if effects.ends_leases {
             // Do this while holding the mutex, so that a pending acquisition cannot succeed under the new verdicts.
-            health.void_acquisitions(&mut state, LostReason::OtherFleet);
+            restart_guard.void_acquisitions(&mut state, LostReason::OtherFleet);
         }
         drop(state);
 
@@ -88,7 +88,7 @@ impl Driver {
         }
 
         if effects.has_changed {
-            health.wake.notify_one();
+            restart_guard.wake.notify_one();
         }
         Some(judgement)
     }
@@ -118,7 +118,9 @@ impl Driver {
 
     fn needs_probe(&self, node: usize) -> bool {
         let status = self.nodes[node].standing();
-        self.health.as_ref().is_some_and(|health| health.state().verdicts.needs_probe(node, status))
+        self.restart_guard
+            .as_ref()
+            .is_some_and(|restart_guard| restart_guard.state().verdicts.needs_probe(node, status))
     }
 
     /// Whether the node's known process has passed the checks, and its known marker was probed.

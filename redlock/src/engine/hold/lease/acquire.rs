@@ -214,8 +214,8 @@ impl Lease {
             return RoundOutcome::Failed(lease.into_late_error(&replies, round, started));
         }
 
-        if let Some(health) = &driver.health {
-            health.usage.note_use();
+        if let Some(restart_guard) = &driver.restart_guard {
+            restart_guard.usage.note_use();
         }
         RoundOutcome::Granted(open)
     }

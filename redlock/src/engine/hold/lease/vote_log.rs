@@ -54,8 +54,8 @@ impl Lease {
     /// Formats one vote. This avoids `Driver::report`, which also updates the trust in the nodes' clocks, and that must
     /// not depend on the log level.
     fn describe_vote(&self, node: usize, mut vote: NodeVote) -> String {
-        if let Some(health) = &self.driver.health {
-            vote = health.explain(node, &self.driver.nodes()[node].address().into(), vote);
+        if let Some(restart_guard) = &self.driver.restart_guard {
+            vote = restart_guard.explain(node, &self.driver.nodes()[node].address().into(), vote);
         }
 
         match vote {

@@ -119,7 +119,7 @@ async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<Loc
 
     // Check the clock with a probe, because a list does not include the time. A clock that jumped forward may have
     // expired keys early.
-    let is_clock_watched = driver.health.is_some() && driver.nodes()[node].abilities().settable_clock;
+    let is_clock_watched = driver.restart_guard.is_some() && driver.nodes()[node].abilities().settable_clock;
     if is_clock_watched {
         for (_, reply) in driver.probe_each([node], driver.admin_timeout()).await {
             reply?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::NodeHealth;
+use super::RestartGuardState;
 use crate::engine::fleet::readiness::{FleetSnapshot, NodeSnapshot, Obstacle, ObstacleKind, Usage};
 use crate::engine::fleet::voting::rejection;
 use crate::env::Env;
@@ -15,7 +15,7 @@ use crate::protocol::safety::validation::{
     Evidence, Facts, GrantFacts, Purpose, Servers, Validated, validate_reply,
 };
 
-impl NodeHealth {
+impl RestartGuardState {
     /// The nodes that would not grant now, and a snapshot for predicting when they will. Does not write to the nodes.
     pub(crate) fn assess<'a>(
         &'a self,
@@ -52,7 +52,7 @@ impl NodeHealth {
             clock: reading.map(|reading| reading.at(now)),
             is_clock_trusted: !self.is_watched(index) || state.clocks.trust(index, now) == Trust::Trusted,
         });
-        Arc::new(FleetSnapshot { wanted: self.guard.wanted, usage: self.usage.get(), nodes: nodes.collect() })
+        Arc::new(FleetSnapshot { wanted: self.rules.wanted, usage: self.usage.get(), nodes: nodes.collect() })
     }
 
     /// Records the latest reading of each watched clock.
@@ -117,7 +117,7 @@ impl NodeHealth {
         };
         let evidence = Evidence { server: node.incarnation(), facts: Facts::Grant(facts) };
 
-        validate_reply(index, &evidence, counted, &self.guard.protections)
+        validate_reply(index, &evidence, counted, &self.rules.protections)
             .map_err(|reason| rejection::error(reason, Purpose::Vote, index, nodes, Some(self)))
     }
 }

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use super::{NodeHealth, known_states};
+use super::{RestartGuardState, known_states};
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::fleet::voting::rejection;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::safety::restart::ConfigMismatch;
 
-impl NodeHealth {
+impl RestartGuardState {
     /// Replaces a "quarantined" or "not ready" vote with the real cause if the node is excluded, because this client
     /// will never admit it.
     pub(crate) fn explain(&self, node: usize, address: &Arc<str>, vote: NodeVote) -> NodeVote {
@@ -74,7 +74,7 @@ impl NodeHealth {
             lost_votes += 1;
         }
 
-        !self.guard.quorum.blocked_by(lost_votes)
+        !self.rules.quorum.blocked_by(lost_votes)
     }
 
     /// An error for each node that has a mismatch.

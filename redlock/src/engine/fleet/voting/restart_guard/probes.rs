@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::NodeHealth;
+use super::RestartGuardState;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{FindingKind, Identity, Node, NodeError, Severity};
 use crate::protocol::safety::membership::{self, RosterCopy};
@@ -14,7 +14,7 @@ pub(crate) fn known_states(nodes: &[Arc<dyn Node>]) -> Vec<ObservedNode> {
     nodes.iter().map(|node| ObservedNode { status: node.standing(), counter_bound: None }).collect()
 }
 
-impl NodeHealth {
+impl RestartGuardState {
     /// Records and judges the replies to the first probe of every node.
     pub(crate) fn note_first_probes(
         &self,

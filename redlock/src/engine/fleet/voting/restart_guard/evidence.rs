@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::NodeHealth;
+use super::RestartGuardState;
 use crate::id::Instant;
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
 use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
@@ -10,7 +10,7 @@ use crate::protocol::safety::validation::{Membership, Rejection};
 use crate::protocol::safety::verdict::{MarkerId, marker_id};
 use crate::protocol::{Clocks, Trust};
 
-impl NodeHealth {
+impl RestartGuardState {
     /// Returns whether the granting node is a member, whether its clock is trusted, and the clock's offset if that is
     /// too large for fencing tokens.
     pub(crate) fn examine_grant(
@@ -36,7 +36,7 @@ impl NodeHealth {
 
         // Fencing counters follow the time. So a clock that is far from the others endangers the order of tokens.
         let has_token = grant.counter.is_some();
-        let too_far = if has_token { self.guard.clock_too_far(&state.clocks, index, now) } else { None };
+        let too_far = if has_token { self.rules.clock_too_far(&state.clocks, index, now) } else { None };
         (membership, state.clocks.trust(index, now), too_far)
     }
 

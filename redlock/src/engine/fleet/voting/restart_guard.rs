@@ -1,4 +1,4 @@
-//! The health of the nodes: their markers and clocks, and whether their grants count.
+//! The state of the restart guard: the nodes' markers and clocks, and whether their grants count.
 //!
 //! This module does not send requests. The monitor inspects the nodes, and records its results here.
 
@@ -28,8 +28,8 @@ use usage::UsageRecord;
 
 /// The known state of the nodes, shared by all rounds.
 #[derive(Debug)]
-pub(crate) struct NodeHealth {
-    pub(crate) guard: RestartGuard,
+pub(crate) struct RestartGuardState {
+    pub(crate) rules: RestartGuard,
     /// For each node, whether its clock can be set, and so must be watched.
     pub(crate) watched: Vec<bool>,
     has_fencing: bool,
@@ -45,7 +45,7 @@ pub(crate) struct NodeHealth {
     pub(crate) usage: UsageRecord,
 }
 
-/// The part of [`NodeHealth`] that its mutex protects.
+/// The part of [`RestartGuardState`] that its mutex protects.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) clocks: Clocks,
@@ -82,7 +82,7 @@ pub(crate) enum LoggedState {
     Foreign(ConfigMismatch),
 }
 
-impl NodeHealth {
+impl RestartGuardState {
     /// `fleet` is a random id to use if the nodes do not belong to a fleet yet.
     pub(crate) fn new(
         quorum: Quorum,
@@ -92,16 +92,16 @@ impl NodeHealth {
         fleet: u64,
     ) -> Self {
         let &Settings { ttl, max_ttl, drift_factor: drift, node_set, .. } = settings;
-        let guard = RestartGuard::new(fleet, node_set, quorum, max_ttl, drift, protections);
+        let rules = RestartGuard::new(fleet, node_set, quorum, max_ttl, drift, protections);
         let state = State {
-            clocks: Clocks::new(quorum, guard.quarantine, ttl, drift),
-            verdicts: Verdicts::new(guard, nodes.iter().map(|node| node.address()), !settings.is_read_only),
+            clocks: Clocks::new(quorum, rules.quarantine, ttl, drift),
+            verdicts: Verdicts::new(rules, nodes.iter().map(|node| node.address()), !settings.is_read_only),
             total_loss: None,
             nodes: vec![NodeRecord::default(); quorum.nodes()],
             short_quarantines: ShortQuarantines::default(),
         };
         Self {
-            guard,
+            rules,
             watched: nodes.iter().map(|node| node.abilities().settable_clock).collect(),
             has_fencing: settings.fencing.is_some(),
             state: Mutex::new(state),
@@ -135,7 +135,7 @@ impl NodeHealth {
     /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes refuse this
     /// client that it can no longer reach a quorum.
     pub(crate) fn replaced(&self) -> Option<(u64, u64)> {
-        self.replaced.get().map(|&theirs| (self.guard.wanted.epoch, theirs))
+        self.replaced.get().map(|&theirs| (self.rules.wanted.epoch, theirs))
     }
 
     /// Records the node set that has replaced this client's. That is final, even if nodes forget the new set later.
@@ -151,7 +151,7 @@ impl NodeHealth {
 
     /// Whether this node's clock is checked for jumps. Only a clock that can be set needs that.
     pub(crate) fn is_watched(&self, node: usize) -> bool {
-        self.guard.watches(self.watched.get(node) == Some(&true))
+        self.rules.watches(self.watched.get(node) == Some(&true))
     }
 
     /// Ends the monitor.
