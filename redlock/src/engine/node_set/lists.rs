@@ -32,19 +32,19 @@ impl Call<'_> {
     /// Stores the plan on enough old nodes to block all competing plans, unless the new set is open already.
     pub(super) async fn store_plan(&mut self, view: &View<'_>) -> Result<(), Refusal> {
         let proposal = Proposal::new(view)?;
-        let Some(keepers) = proposal.keepers() else { return Ok(()) };
+        let Some(plan_nodes) = proposal.plan_nodes() else { return Ok(()) };
 
         // Nothing is written if too few nodes could store the plan.
-        proposal.validate_keepers(keepers.len())?;
+        proposal.validate_plan_nodes(plan_nodes.len())?;
 
         let mut stored = 0;
-        for node in keepers {
+        for node in plan_nodes {
             match self.update(node, |stored| proposal.with_plan(stored)).await? {
                 None => stored += 1,
                 Some(error) => self.failed.push(error),
             }
         }
-        proposal.validate_keepers(stored)
+        proposal.validate_plan_nodes(stored)
     }
 
     /// Changes the roster of a node. Returns whether that succeeded, in which case the marker may be written.

@@ -150,7 +150,7 @@ impl<'a> Proposal<'a> {
     }
 
     /// The nodes that must store the plan. `None` if the new set is open already.
-    pub(crate) fn keepers(&self) -> Option<Vec<&'a SeenNode<'a>>> {
+    pub(crate) fn plan_nodes(&self) -> Option<Vec<&'a SeenNode<'a>>> {
         if self.is_open() || !self.view.plan.new.protections.node_set_plan() {
             return None;
         }
@@ -162,7 +162,7 @@ impl<'a> Proposal<'a> {
     }
 
     /// Fails unless storing the plan on `found` nodes is enough to block every competing plan.
-    pub(crate) fn validate_keepers(&self, found: usize) -> Result<(), Refusal> {
+    pub(crate) fn validate_plan_nodes(&self, found: usize) -> Result<(), Refusal> {
         let before = self.view.plan.before;
 
         // A node is gone if it is unreachable, and the operator has given it up or is removing it.

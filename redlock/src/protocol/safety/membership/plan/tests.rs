@@ -84,10 +84,13 @@ fn plan_of_another_fleet_or_number_is_no_obstacle() {
 
 #[test]
 fn admitted_members_keep_the_plan_in_the_order_of_their_addresses() {
-    for (third, keepers) in
+    for (third, plan_nodes) in
         [(admitted(3, OURS), "abc"), (quarantined(3, OURS), "ab"), (admitted(3, FOREIGN), "ab")]
     {
-        assert_eq!(addresses(propose(&removal(admitted(2, OURS), third, ABC)).keepers().unwrap()), keepers);
+        assert_eq!(
+            addresses(propose(&removal(admitted(2, OURS), third, ABC)).plan_nodes().unwrap()),
+            plan_nodes
+        );
     }
 }
 
@@ -97,13 +100,13 @@ fn node_that_has_missed_a_change_keeps_no_plan() {
     plan.new.wanted.epoch = 2;
 
     let view = view(&plan, &[admitted(1, NEXT), admitted(2, NEXT), admitted(3, OURS)]);
-    assert_eq!(propose(&view).keepers().unwrap().len(), 2);
+    assert_eq!(propose(&view).plan_nodes().unwrap().len(), 2);
 }
 
 #[test]
 fn one_open_marker_or_roster_ends_the_planning() {
     for view in [removal(admitted(2, OPENED), admitted(3, OURS), ABC), healthy(BOTH_SETS)] {
-        assert!(propose(&view).keepers().is_none());
+        assert!(propose(&view).plan_nodes().is_none());
         assert_eq!(propose(&view).to_abandon().unwrap_err(), Refusal::AlreadyOpen);
     }
 }
@@ -118,7 +121,7 @@ fn one_keeper_is_enough_only_if_all_others_are_gone() {
     ] {
         let mut view = removal(second, leaver, ABC);
         view.nodes[1].is_given_up = is_given_up;
-        assert_eq!(propose(&view).validate_keepers(1).is_ok(), is_enough, "{view:?}");
+        assert_eq!(propose(&view).validate_plan_nodes(1).is_ok(), is_enough, "{view:?}");
     }
 }
 
@@ -181,5 +184,5 @@ fn plan_is_removed_unless_its_set_was_opened_meanwhile() {
 fn half_of_the_nodes_decide_no_plan() {
     let plan = plan(4, (3, Role::Leaves));
     let view = view(&plan, &[1, 2, 3, 4].map(|server| admitted(server, OURS)));
-    assert_eq!(propose(&view).validate_keepers(2), Err(Refusal::TooFew { needed: 3, found: 2 }));
+    assert_eq!(propose(&view).validate_plan_nodes(2), Err(Refusal::TooFew { needed: 3, found: 2 }));
 }
