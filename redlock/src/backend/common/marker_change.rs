@@ -6,13 +6,20 @@ use super::marker_text::{self, Text};
 use crate::id::micros;
 use crate::node::{Incarnation, Mark, MarkRequest, NodeSetConfig};
 
+/// When the quarantine in a new marker starts and ends.
+#[derive(Clone, Copy)]
+pub(crate) enum QuarantineTimes {
+    /// At these times on the server's clock, in microseconds.
+    Fixed { start: u64, end: u64 },
+    /// It starts when the marker is written, and lasts this long.
+    FromNow(Duration),
+}
+
 /// The content of a new marker.
 pub(crate) struct NewMarker<'a> {
     pub(crate) incarnation: Incarnation,
     pub(crate) config: &'a NodeSetConfig,
-    /// Birth and end of the quarantine, in the server's microseconds. `Err`: it begins now and lasts this
-    /// long.
-    pub(crate) times: Result<(u64, u64), Duration>,
+    pub(crate) times: QuarantineTimes,
     pub(crate) floor: Option<u64>,
     /// The change must wait until the server's clock shows this time, in microseconds.
     pub(crate) not_before: Option<u64>,
@@ -29,7 +36,7 @@ pub(crate) fn changed<'a>(
 
     match request.mark {
         Mark::Quarantine { incarnation, lasts } => {
-            let times = Err(lasts.saturating_sub(past));
+            let times = QuarantineTimes::FromNow(lasts.saturating_sub(past));
             Some(NewMarker { incarnation, config, times, floor: None, not_before: None })
         }
         Mark::Join => join(text?, config),
@@ -53,7 +60,7 @@ fn join<'a>(text: &Text, config: &'a NodeSetConfig) -> Option<NewMarker<'a>> {
 fn admit<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> Option<NewMarker<'a>> {
     if text.marker.provisional {
         // A provisional floor has replaced the end of the quarantine, which is long past.
-        let times = Ok((text.born, text.born));
+        let times = QuarantineTimes::Fixed { start: text.born, end: text.born };
         let floor = text.marker.floor.max(Some(floor));
         return Some(NewMarker { times, floor, ..with_config(text, config) });
     }
@@ -78,7 +85,7 @@ fn admit_provisionally<'a>(
 
     let after = micros(after);
     Some(NewMarker {
-        times: Ok((text.born, marker_text::PROVISIONAL)),
+        times: QuarantineTimes::Fixed { start: text.born, end: marker_text::PROVISIONAL },
         floor: Some(floor),
         not_before: Some(text.marker.until.saturating_add(after)),
         ..with_config(text, config)
@@ -105,7 +112,7 @@ fn init<'a>(
     Some(NewMarker {
         incarnation,
         config: &request.charter,
-        times: Err(Duration::ZERO),
+        times: QuarantineTimes::FromNow(Duration::ZERO),
         floor: Some(floor),
         not_before: None,
     })
@@ -127,7 +134,7 @@ fn with_config<'a>(text: &Text, config: &'a NodeSetConfig) -> NewMarker<'a> {
     NewMarker {
         incarnation: text.marker.incarnation,
         config,
-        times: Ok((text.born, text.marker.until)),
+        times: QuarantineTimes::Fixed { start: text.born, end: text.marker.until },
         floor: text.marker.floor,
         not_before: None,
     }
@@ -154,7 +161,9 @@ mod tests {
     fn after(text: &Text, mark: Mark) -> Option<(Text, Option<u64>)> {
         let request = MarkRequest::new(config(), mark);
         let new = changed(&request, Some(text), Duration::ZERO)?;
-        let (born, until) = new.times.unwrap();
+        let QuarantineTimes::Fixed { start: born, end: until } = new.times else {
+            panic!("the change starts a new quarantine")
+        };
         let (head, floor) = (marker_text::head(new.incarnation, new.config), marker_text::floor(new.floor));
         let written = format!("{head} {born} {until} {floor} - 0a1b cdef");
         assert_eq!(written.split(' ').count(), 13, "as many fields as every client reads");

@@ -7,7 +7,7 @@ use super::codec::{Item, Pipeline, Response};
 use super::link::number;
 use super::shard::{Marker, Session, Shard};
 use super::{canary, counter, keys};
-use crate::backend::common::marker_change::{NewMarker, changed};
+use crate::backend::common::marker_change::{NewMarker, QuarantineTimes, changed};
 use crate::backend::common::marker_text;
 use crate::backend::common::reconnect::ControlRequest;
 use crate::id::micros;
@@ -128,7 +128,10 @@ impl Shard {
         new: &NewMarker<'_>,
         flushes: u64,
     ) -> Result<(), NodeError> {
-        let (born, until) = new.times.unwrap_or_else(|lasts| self.quarantine_from_now(lasts));
+        let (born, until) = match new.times {
+            QuarantineTimes::Fixed { start, end } => (start, end),
+            QuarantineTimes::FromNow(lasts) => self.quarantine_from_now(lasts),
+        };
         let text = format!(
             "{} {born} {until} {} {}",
             marker_text::head(new.incarnation, new.config),

@@ -10,6 +10,7 @@ use super::marker::{self, Marker, MarkerUpdate};
 use super::state::NodeState;
 use super::{aof, script_loading};
 use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_change::QuarantineTimes;
 use crate::backend::common::marker_text::{self, Text};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::{Guard, Script};
@@ -87,7 +88,7 @@ async fn update(
     let update = MarkerUpdate {
         expected: marker.stored().cloned().unwrap_or_default(),
         head: marker_text::head(text.marker.incarnation, &text.marker.charter),
-        times: Ok((text.born, text.marker.until)),
+        times: QuarantineTimes::Fixed { start: text.born, end: text.marker.until },
         floor: text.marker.floor,
         tail: marker_text::tail(is_synced, &server.run_id, &server.history),
         not_before: None,

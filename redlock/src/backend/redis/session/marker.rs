@@ -1,13 +1,13 @@
 //! Reads a server's marker, and detects a restart or replaced data.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use futures::future::BoxFuture;
 
 use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_change::QuarantineTimes;
 use crate::backend::common::marker_text::{self, MarkerState};
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::script_call::ScriptCall;
@@ -85,8 +85,7 @@ pub(crate) struct MarkerUpdate {
     /// The update does nothing unless this text is still stored.
     pub(crate) expected: String,
     pub(crate) head: String,
-    /// The start and the end of the quarantine in the server's microseconds, or the length of one that starts now.
-    pub(crate) times: Result<(u64, u64), Duration>,
+    pub(crate) times: QuarantineTimes,
     pub(crate) floor: Option<u64>,
     pub(crate) tail: String,
     /// The server refuses the update until its clock shows this time.
@@ -97,8 +96,10 @@ impl MarkerUpdate {
     pub(crate) fn call(&self, hash: &Str) -> ScriptCall {
         let mut texts = vec![self.expected.clone(), self.head.clone()];
         match self.times {
-            Ok((born, until)) => texts.extend([born.to_string(), until.to_string(), "0".to_owned()]),
-            Err(length) => {
+            QuarantineTimes::Fixed { start, end } => {
+                texts.extend([start.to_string(), end.to_string(), "0".to_owned()]);
+            }
+            QuarantineTimes::FromNow(length) => {
                 let micros = micros(length);
                 texts.extend([String::new(), String::new(), micros.to_string()]);
             }
