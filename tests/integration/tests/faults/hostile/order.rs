@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
+use std::time::Instant;
 
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
@@ -17,7 +18,9 @@ use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use redlock_testkit::network::{Network, Proxy, SentinelGroup};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
-use redlock_testkit::support::{CONNECT_TIMEOUT, eventually, redis_config, steady_cluster, steady_sentinels};
+use redlock_testkit::support::{
+    CONNECT_TIMEOUT, LIMIT, eventually, redis_config, steady_cluster, steady_sentinels,
+};
 
 use crate::hostile::{cases, ends, environment};
 
@@ -79,7 +82,9 @@ fn try_streams(count: u32, proxy: &Proxy, start: impl Fn() -> Arc<dyn Node>) -> 
             });
 
             // Concurrent requests share a batch, so one burst may end before the first fault.
+            let start = Instant::now();
             while !fault.has_fired() {
+                prop_assert!(start.elapsed() < LIMIT, "no request has met a fault");
                 for result in ends(
                     &env,
                     "asking",

@@ -1,10 +1,9 @@
 //! A fleet some of whose servers are hostile.
 
-use std::thread;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use futures::executor::block_on;
-use futures::future::join_all;
 use redlock::testing::servers::RedisFleet;
 use redlock::{Lock, Locks};
 use redlock_testkit::armed::ArmedFault;
@@ -56,19 +55,24 @@ impl Besieged {
         self.faults.iter().for_each(ArmedFault::wait);
     }
 
-    fn be_honest(&self) {
-        self.hostile.iter().for_each(HostileServer::be_honest);
+    /// Checks that no connection is left. This runs in the background, because some clients wait for a timeout.
+    fn shut_down(self) -> JoinHandle<()> {
+        let Self { hostile, locks, .. } = self;
+        hostile.iter().for_each(HostileServer::be_honest);
+
+        thread::spawn(move || {
+            block_on(locks.shutdown(Duration::from_secs(20)));
+            drop(locks);
+            eventually("no connection is left", || hostile.iter().all(|server| server.connections() == 0));
+        })
     }
 }
 
-/// Checks that no key or connection is left. The clients shut down together, because some wait for a timeout.
-fn shut_down(fleet: &RedisFleet, clients: Vec<Besieged>) {
-    let shutdowns = clients.iter().map(|client| client.locks.shutdown(Duration::from_secs(20)));
-    ends(&environment(), "shutting down", join_all(shutdowns));
+fn assert_nothing_is_left(fleet: &RedisFleet, shutdowns: Vec<JoinHandle<()>>) {
+    for shutdown in shutdowns {
+        shutdown.join().unwrap();
+    }
     assert_no_key_is_left(fleet);
-
-    let servers: Vec<_> = clients.into_iter().flat_map(|client| client.hostile).collect();
-    eventually("no connection is left", || servers.iter().all(|server| server.connections() == 0));
     assert_no_panic();
 }
 
@@ -81,7 +85,7 @@ fn treatments() -> Vec<Treatment> {
 fn hostile_minority_blocks_no_lock() {
     let fleet = RedisFleet::start(NODES).unwrap();
     let env = environment();
-    let mut clients = Vec::new();
+    let mut shutdowns = Vec::new();
 
     for (case, treatment) in [LATE].into_iter().chain(treatments()).enumerate() {
         println!("{treatment}");
@@ -100,10 +104,9 @@ fn hostile_minority_blocks_no_lock() {
         ends(&env, "extending", guard.extend()).unwrap();
         ends(&env, "releasing", guard.release()).unwrap();
 
-        client.be_honest();
-        clients.push(client);
+        shutdowns.push(client.shut_down());
     }
-    shut_down(&fleet, clients);
+    assert_nothing_is_left(&fleet, shutdowns);
 }
 
 #[test]
@@ -111,7 +114,7 @@ fn hostile_minority_blocks_no_lock() {
 fn malformed_replies_of_a_majority_grant_nothing() {
     let fleet = RedisFleet::start(NODES).unwrap();
     let env = environment();
-    let mut clients = Vec::new();
+    let mut shutdowns = Vec::new();
 
     for (case, treatment) in treatments().into_iter().enumerate() {
         println!("{treatment}");
@@ -121,8 +124,7 @@ fn malformed_replies_of_a_majority_grant_nothing() {
         ends(&env, "acquiring", client.falsified_lock(case, &treatment).try_acquire()).unwrap_err();
         client.await_faults();
 
-        client.be_honest();
-        clients.push(client);
+        shutdowns.push(client.shut_down());
     }
-    shut_down(&fleet, clients);
+    assert_nothing_is_left(&fleet, shutdowns);
 }
