@@ -121,6 +121,7 @@ impl LocksBuilder {
     ///   and if a Cluster, etcd or ZooKeeper is not the one that the client knows.
     /// - `myhostname` follows `dns` in the `hosts` line of `/etc/nsswitch.conf`, as on RHEL. glibc then reports a failed
     ///   lookup as "no such name", which discards the addresses. Use the order `files myhostname dns` instead.
+    ///   The machine's own name then no longer comes from DNS, so put its full name into `/etc/hosts` if needed.
     ///
     /// The client logs in before it can recognise a server. Without TLS, a server that has taken over one of these
     /// addresses therefore receives the password.
