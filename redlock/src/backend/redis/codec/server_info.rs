@@ -186,8 +186,17 @@ fn require_master(replication: &str) -> Result<(), Failure> {
 
 /// The value of a field of INFO. `None`: it is missing or empty.
 pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?.trim();
-    Some(value).filter(|value| !value.is_empty())
+    // A new client reads dozens of fields, and a search is several times cheaper than splitting the text into lines.
+    for (start, _) in info.match_indices(name) {
+        let (before, rest) = info.split_at(start);
+        let starts_line = before.is_empty() || before.ends_with('\n');
+
+        if starts_line && let Some(after_colon) = rest[name.len()..].strip_prefix(':') {
+            let value = after_colon.lines().next()?.trim();
+            return Some(value).filter(|value| !value.is_empty());
+        }
+    }
+    None
 }
 
 fn unsupported(detail: impl Into<String>) -> Failure {
@@ -237,6 +246,19 @@ mod tests {
                 judged,
                 Server { run_id, version, history, was_promoted, is_member, compatible, uptime }
             );
+        }
+    }
+
+    #[test]
+    fn field_matches_only_a_whole_name_at_the_start_of_a_line() {
+        let info = "first:1\r\nasync_loading:2\r\nloading_eta:3\r\npath:/é/loading:4\r\nloading:5\nloading:6\r\n\
+                    empty:\r\nlast:a:b";
+
+        assert_eq!(field(info, "first"), Some("1"));
+        assert_eq!(field(info, "loading"), Some("5"));
+        assert_eq!(field(info, "last"), Some("a:b"));
+        for name in ["empty", "eta", "async", "a", "b"] {
+            assert_eq!(field(info, name), None, "{name}");
         }
     }
 
