@@ -11,6 +11,7 @@ mod full;
 mod lost_scripts;
 mod permissions;
 mod persistence;
+mod receipts;
 mod refusals;
 mod strangers;
 mod tls;

@@ -25,10 +25,9 @@
 //! if the server has another one.
 
 mod assemble;
+mod hashes;
 
 use std::sync::OnceLock;
-
-use fred::bytes_utils::Str;
 
 use super::readers::{self, Action};
 use super::{call_id, keys};
@@ -36,6 +35,7 @@ use crate::backend::common::marker_text::{self, MarkerState};
 use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
 use crate::protections::Protections;
 use assemble::Constants;
+pub(crate) use hashes::{Hashes, ScriptInputs, hash_of};
 
 /// Encloses the name of a constant in a template.
 const PLACEHOLDER: char = '\0';
@@ -399,40 +399,6 @@ fn rust_constants() -> Constants {
 
 fn quoted(text: &str) -> String {
     format!("'{text}'")
-}
-
-/// The hashes under which one server process knows the scripts.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Hashes {
-    hashes: [Str; Script::ALL.len()],
-    /// The hash of `sign.lua`.
-    pub(crate) sign: Str,
-    /// The hash of `echo.lua`.
-    pub(crate) echo: Str,
-    is_guarded: bool,
-}
-
-impl Hashes {
-    pub(crate) fn new(hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
-        Self { hashes, sign, echo, is_guarded }
-    }
-
-    pub(crate) fn of(&self, script: Script) -> &Str {
-        &self.hashes[script as usize]
-    }
-
-    /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
-    pub(crate) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
-        match script {
-            Script::Release
-            | Script::Settle
-            | Script::Leave
-            | Script::ReleaseShared
-            | Script::ReleaseAndLeave => &[],
-            _ if self.is_guarded => &[keys::MARKER, keys::TOP],
-            _ => &[],
-        }
-    }
 }
 
 #[cfg(test)]

@@ -214,10 +214,7 @@ async fn set_up(state: &NodeState, connection: &Arc<Connection>) -> Result<Hashe
     }
 
     let bundle = Bundle::new(state, &Server::from_info(&info, &info)?, &Marker::Unguarded);
-    if bundle.is_loaded(connection).await {
-        return Ok(bundle.hashes);
-    }
-    bundle.load(connection).await
+    bundle.load_if_missing(connection).await
 }
 
 async fn select_database(state: &NodeState, connection: &Connection) -> Result<(), Failure> {

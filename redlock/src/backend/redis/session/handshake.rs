@@ -1,8 +1,8 @@
 //! Sets up a session, in two round trips if the server has a valid marker and our scripts.
 //!
 //! 1. The login, the load of `echo.lua` if that may be missing, and the reads: the clock, the ids, the marker and the evidence on the AOF.
-//!    A node's first set-up also asks for its permissions.
-//! 2. The test for the scripts, the signature and the first probe. The readings for preflight follow if the permissions are known,
+//!    A node's first set-up also asks for its permissions, and whether the server has any short [`Receipt`].
+//! 2. The test for the scripts or their load, the signature and the first probe. The readings for preflight follow if the permissions are known,
 //!    and otherwise the permissions. Then the process id is read again.
 //!
 //! A command is sent when it is first polled, so each `join` is a pipeline in the order of its arguments.
@@ -18,7 +18,7 @@ use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join
 use super::carry_over::carry_over;
 use super::marker::{self, Marker};
 use super::preflight::{self, Checked, Preview, Readings};
-use super::script_loading::{Bundle, load_echo};
+use super::script_loading::{Bundle, Receipt, ScriptStep, lacks_short_receipts, load_echo};
 use super::server_reads::{read_clock, read_server};
 use super::state::{NodeState, Session};
 use super::{aof, roster};
@@ -47,6 +47,8 @@ pub(crate) struct Facts {
     clock: ClockReading,
     /// Known only if the second round trip is to take the readings for preflight.
     permissions: Option<Checked>,
+    /// The receipt to test for. `None` if the server is known to lack it.
+    receipt: Option<Receipt>,
 }
 
 /// Each step has its own timeout. Nothing is written before `login` has succeeded.
@@ -76,12 +78,12 @@ pub(crate) fn set_up<'a>(
 
         let bundle = Bundle::new(state, &facts.server, &facts.marker);
         let mut session = None;
-        if !lacks_scripts {
-            let test = open(state, config, connection, &facts, &bundle, Scripts::Test);
+        if !lacks_scripts && let Some(receipt) = facts.receipt {
+            let test = open(state, config, connection, &facts, &bundle, bundle.prepare_test(receipt));
             session = state.dialer.step("the test for the scripts", test).await?;
         }
         if session.is_none() {
-            let load = open(state, config, connection, &facts, &bundle, Scripts::Load);
+            let load = open(state, config, connection, &facts, &bundle, bundle.prepare_load());
             session = with_load_timeout(state, load).await?;
         }
         let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
@@ -118,6 +120,7 @@ fn read_facts<'a>(
         let config = &state.config;
         let is_new = state.is_new.load(Ordering::Relaxed);
         let has_failed = state.has_failed.load(Ordering::Relaxed);
+        let is_first_attempt = is_new && !has_failed;
 
         // After a failed attempt, the server has probably restarted and lost its scripts.
         let echo = run_if(is_new || has_failed, || load_echo(connection));
@@ -132,11 +135,12 @@ fn read_facts<'a>(
         });
 
         // A later session is probed anew before it is examined.
-        let is_examined_next = is_new && !has_failed && state.protections.preflight();
+        let is_examined_next = is_first_attempt && state.protections.preflight();
         let permissions = run_if(is_examined_next, || preflight::permissions(connection));
+        let lacks_receipt = run_if(is_first_attempt, || lacks_short_receipts(connection));
 
-        let (echo, (selected, clock, server), stored, evidence, permissions) =
-            join5(echo, identify, stored, evidence, permissions).await;
+        let (echo, (selected, clock, server), stored, evidence, (permissions, lacks_receipt)) =
+            join5(echo, identify, stored, evidence, join(permissions, lacks_receipt)).await;
 
         // The server's identity comes first, since it explains why other commands fail.
         let server = server?;
@@ -164,7 +168,14 @@ fn read_facts<'a>(
         // A shard may refuse the key of the check, which would then be repeated after the handshake's last command.
         let permissions = if server.accepts_batches() { permissions.flatten() } else { None };
 
-        Ok(Facts { server, marker, aof, replay, clock, permissions })
+        let receipt = match lacks_receipt {
+            Some(true) => None,
+            Some(false) => Some(Receipt::Short),
+            // After a restart or a change of the marker, an older client may have been the first to load the scripts.
+            None => Some(Receipt::Full),
+        };
+
+        Ok(Facts { server, marker, aof, replay, clock, permissions, receipt })
     })
 }
 
@@ -173,23 +184,14 @@ fn run_if<F: Future>(is_needed: bool, start: impl FnOnce() -> F) -> OptionFuture
     is_needed.then(start).into()
 }
 
-/// The way in which the second round trip makes sure of the scripts.
-#[derive(Clone, Copy)]
-enum Scripts {
-    /// Test whether the server has them already.
-    Test,
-    /// Load them all.
-    Load,
-}
-
-/// The second round trip. Returns `None` if [`Scripts::Test`] finds that the server lacks the scripts.
+/// The second round trip. Returns `None` if [`ScriptStep::Test`] finds that the server lacks the scripts.
 fn open<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
     facts: &'a Facts,
     bundle: &'a Bundle,
-    scripts: Scripts,
+    scripts: ScriptStep,
 ) -> BoxFuture<'a, Result<Option<Session>, Failure>> {
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;
@@ -203,7 +205,7 @@ fn open<'a>(
         let sent = state.env.now();
         let (clock, hashes, (_, mut identity, mut preview), last_info) = join4(
             read_clock(state, connection),
-            script_hashes(connection, bundle, scripts),
+            bundle.run(connection, scripts),
             optional,
             connection.command("INFO", vec!["server".into()]),
         )
@@ -221,7 +223,7 @@ fn open<'a>(
         connection.set_echo_script(Some(hashes.echo.clone()));
 
         // A server or proxy that edits scripts names other hashes than those that were called.
-        if hashes != bundle.hashes {
+        if hashes.contradict(&bundle.hashes) {
             let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
             identity = None;
             preview = None;
@@ -240,20 +242,6 @@ fn open<'a>(
             preview: Mutex::new(preview),
         }))
     })
-}
-
-/// The hashes under which the server has the scripts, or `None` if it lacks them.
-async fn script_hashes(
-    connection: &Arc<Connection>,
-    bundle: &Bundle,
-    scripts: Scripts,
-) -> Result<Option<Hashes>, Failure> {
-    if let Scripts::Load = scripts {
-        return bundle.load(connection).await.map(Some);
-    }
-
-    let is_loaded = bundle.is_loaded(connection).await;
-    Ok(is_loaded.then(|| bundle.hashes.clone()))
 }
 
 /// Takes the readings for preflight if the permissions are known. Otherwise it reads only the permissions.

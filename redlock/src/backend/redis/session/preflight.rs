@@ -16,12 +16,12 @@ use futures::future::{BoxFuture, join, join3, join5};
 
 use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
 use super::marker::{self, Marker};
-use super::script_loading::hash_of;
 use super::server_reads::{info_text, read_clock};
 use super::state::{NodeState, Session};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;

@@ -1,9 +1,11 @@
 //! Loads the scripts of a connection.
 //!
 //! That costs a server as much as a hundred rounds, so only the first client does it. The ACL rule has no
-//! `SCRIPT EXISTS`. Instead, that client loads a *receipt* last: an empty script that lists the hashes of all others.
-//! A later client calls the receipt, and loads nothing if the server knows it. A server without ids gets the scripts at
-//! each connection.
+//! `SCRIPT EXISTS`. Instead, that client loads *receipts* last: empty scripts whose presence shows that the others are
+//! there. A later client calls a [`Receipt`], and loads nothing if the server knows it. A server without ids gets the
+//! scripts at each connection.
+//!
+//! Safety does not depend on a receipt. If a script is missing all the same, the first NOSCRIPT loads it.
 
 use std::sync::Arc;
 
@@ -16,70 +18,143 @@ use super::{aof, preflight};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
-use crate::backend::redis::codec::scripts::{Guard, Hashes, Script};
+use crate::backend::redis::codec::scripts::{Hashes, Script, ScriptInputs, hash_of};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::transport::connection::Connection;
 use crate::compact::try_join_all;
-use crate::node::NodeErrorKind;
+use crate::node::{Cause, NodeErrorKind};
 
 /// The same on every server, because it grants nothing.
 const ECHO: &str = include_str!("../codec/scripts/echo.lua");
 
+/// Identifies the scripts of this build, without the cost of rendering them. The crate's version would not do, because
+/// builds from git can share it. After a script has changed, the test `revision_matches_the_scripts` prints the new value.
+const REVISION: &str = "c7e22e0fbbe71598313849a94f3dcc03a07e1dd5";
+
+/// An empty script which shows that a server has all scripts of a [`Bundle`].
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Receipt {
+    /// Lists the hash of every script. It is costly to compute, but versions up to 0.2.7 load and call only this one.
+    Full,
+    /// Names only the [`REVISION`] and the inputs of the scripts, which keeps the start of a client cheap.
+    Short,
+}
+
+/// The way in which a set-up makes sure that the server has the scripts.
+///
+/// It is prepared before the round trip begins. Otherwise, the time to render scripts would count as the server's latency.
+pub(crate) enum ScriptStep {
+    /// Call the receipt with this hash.
+    Test(Str),
+    /// Load these texts.
+    Load(Vec<String>),
+}
+
 /// The scripts for one server process and marker.
 pub(crate) struct Bundle {
-    /// Begins with `echo.lua`, [`Script::ALL`] and `sign.lua`, and ends with the receipt.
-    texts: Vec<String>,
-    receipt: Str,
+    inputs: Arc<ScriptInputs>,
     is_guarded: bool,
     pub(crate) hashes: Hashes,
 }
 
 impl Bundle {
     pub(crate) fn new(state: &NodeState, server: &Server, marker: &Marker) -> Self {
-        let guard = Guard::of(marker);
-        let operations =
-            Script::ALL.map(|script| server.bind(script.render(&server.run_id, guard, &state.protections)));
-        let others = [aof::script(server), preflight::SCRIPT.to_owned()];
+        let inputs =
+            ScriptInputs { server: server.clone(), marker: marker.clone(), protections: state.protections };
+        Self::from_inputs(inputs, state.config.restart_guard)
+    }
 
-        let hashes = operations.each_ref().map(|text| hash_of(text));
-        let [sign, check] = others.each_ref().map(|text| hash_of(text));
-        let echo = hash_of(ECHO);
+    fn from_inputs(inputs: ScriptInputs, is_guarded: bool) -> Self {
+        let inputs = Arc::new(inputs);
+        let sign = hash_of(&aof::script(&inputs.server));
+        let hashes = Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], is_guarded);
+        Self { inputs, is_guarded, hashes }
+    }
 
-        let mut receipt = format!("-- redlock {}", server.run_id);
-        for hash in hashes.iter().chain([&sign, &check, &echo]) {
+    fn full_receipt(&self) -> String {
+        let operations = Script::ALL.map(|script| self.hashes.of(script));
+        let check = hash_of(preflight::SCRIPT);
+
+        let mut receipt = format!("-- redlock {}", self.inputs.server.run_id);
+        for hash in operations.into_iter().chain([&self.hashes.sign, &check, &self.hashes.echo]) {
             receipt.extend([" ", hash]);
         }
-        receipt.push('\n');
+        receipt + "\n"
+    }
 
-        let is_guarded = state.config.restart_guard;
-        Self {
-            receipt: hash_of(&receipt),
-            texts: [ECHO.to_owned()].into_iter().chain(operations).chain(others).chain([receipt]).collect(),
-            is_guarded,
-            hashes: Hashes::new(hashes, [sign, echo], is_guarded),
+    fn short_receipt(&self) -> String {
+        format!("-- redlock {} {REVISION} {}\n", self.inputs.server.run_id, self.inputs.digest())
+    }
+
+    pub(crate) fn prepare_test(&self, receipt: Receipt) -> ScriptStep {
+        let text = match receipt {
+            Receipt::Full => self.full_receipt(),
+            Receipt::Short => self.short_receipt(),
+        };
+        ScriptStep::Test(hash_of(&text))
+    }
+
+    pub(crate) fn prepare_load(&self) -> ScriptStep {
+        let mut texts = vec![ECHO.to_owned()];
+        texts.extend(Script::ALL.map(|script| self.inputs.render(script)));
+        texts.extend([aof::script(&self.inputs.server), preflight::SCRIPT.to_owned()]);
+        texts.extend([self.full_receipt(), self.short_receipt(), revision_script()]);
+        ScriptStep::Load(texts)
+    }
+
+    /// Returns the hashes under which the server has the scripts, or `None` if it lacks them.
+    pub(crate) async fn run(
+        &self,
+        connection: &Arc<Connection>,
+        step: ScriptStep,
+    ) -> Result<Option<Hashes>, Failure> {
+        match step {
+            ScriptStep::Test(receipt) => {
+                let is_loaded = call_empty_script(connection, receipt).await.is_ok();
+                Ok(is_loaded.then(|| self.hashes.clone()))
+            }
+            ScriptStep::Load(texts) => {
+                expect_echo(connection);
+                let hashes = try_join_all(texts.into_iter().map(|text| load(connection, text))).await?;
+                Ok(self.assign(&hashes))
+            }
         }
     }
 
-    /// Whether the server has the receipt. If it lacks another script all the same, the first NOSCRIPT repairs that.
-    pub(crate) async fn is_loaded(&self, connection: &Connection) -> bool {
-        connection.command("EVALSHA", vec![self.receipt.clone().into(), 0.into()]).await.is_ok()
+    /// Loads the scripts unless the server has them, and returns their hashes.
+    pub(crate) async fn load_if_missing(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
+        if let Some(hashes) = self.run(connection, self.prepare_test(Receipt::Full)).await? {
+            return Ok(hashes);
+        }
+
+        let hashes = self.run(connection, self.prepare_load()).await?;
+        hashes.ok_or_else(|| not_redis("it has lost a script"))
     }
 
-    /// Returns the hashes that the server has named.
-    pub(crate) async fn load(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
-        expect_echo(connection);
-        let hashes = try_join_all(self.texts.iter().map(|text| load(connection, text.clone()))).await?;
-
-        self.assign(&hashes).ok_or_else(|| not_redis("it has lost a script"))
-    }
-
-    /// Assigns hashes to their scripts, by the order of `texts`.
+    /// Assigns hashes to their scripts, by the order of [`Self::prepare_load`].
     fn assign(&self, hashes: &[Str]) -> Option<Hashes> {
         let (echo, rest) = hashes.split_first()?;
         let (operations, rest) = rest.split_first_chunk()?;
         let sign = rest.first()?;
         Some(Hashes::new(operations.clone(), [sign.clone(), echo.clone()], self.is_guarded))
     }
+}
+
+/// An empty script that is loaded with every short receipt. It is the same on all servers, so a client can call it
+/// before it knows the process and the marker.
+fn revision_script() -> String {
+    format!("-- redlock {REVISION}\n")
+}
+
+/// Whether the server has no short receipt at all, for example because only older clients have used it.
+/// Testing for one would then waste a round trip.
+pub(crate) async fn lacks_short_receipts(connection: &Connection) -> bool {
+    let called = call_empty_script(connection, hash_of(&revision_script())).await;
+    called.is_err_and(|failure| failure.cause == Cause::NoScript)
+}
+
+async fn call_empty_script(connection: &Connection, hash: Str) -> Result<(), Failure> {
+    connection.command("EVALSHA", vec![hash.into(), 0.into()]).await.map(drop)
 }
 
 /// Lets a new connection call `echo.lua`. The server has that script, or the set-up loads it first.
@@ -104,11 +179,6 @@ pub(crate) async fn load_and_call<F: Future>(
     Ok(if hash == expected { reply } else { call(hash).await })
 }
 
-/// The hash under which a server stores this script.
-pub(crate) fn hash_of(text: &str) -> Str {
-    sha1_smol::Sha1::from(text).digest().to_string().into()
-}
-
 /// Loads a script and returns its hash. A full server may refuse it (Valkey after 9.1), but still runs
 /// scripts that it knows. So locks can be renewed and released over a new connection.
 pub(crate) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, Result<Str, Failure>> {
@@ -129,4 +199,67 @@ pub(crate) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, 
             _ => Err(not_redis("its reply to SCRIPT LOAD is not a hash")),
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+    use crate::backend::common::marker_text;
+    use crate::protections::Protections;
+
+    fn bundle(version: &str, marker: Marker, protections: Protections) -> Bundle {
+        let run_id = version.replace('.', "");
+        let info = format!("redis_version:{version}\nrun_id:{run_id}\nrole:master\nmaster_replid:repl1\n");
+        let server = Server::from_info(&info, &info).unwrap();
+        Bundle::from_inputs(ScriptInputs { server, marker, protections }, true)
+    }
+
+    fn marked(quarantine_end: &str, floor: &str) -> Marker {
+        let stored = format!(
+            "1 0000000000000abc 000000000000feed 1 3 2 30000 1000 {quarantine_end} {floor} a run1 repl1"
+        );
+        Marker::Marked { text: marker_text::parse(&stored).unwrap(), stored }
+    }
+
+    /// A bundle for each kind of server and marker that has different scripts.
+    fn bundles() -> Vec<Bundle> {
+        let markers = [
+            Marker::Unguarded,
+            Marker::Unmarked { stored: String::new(), earlier: None },
+            Marker::Unmarked { stored: "not\n'plain'".to_owned(), earlier: None },
+            marked("31000", "-"),
+            marked("31000", "77"),
+            marked("0", "77"),
+        ];
+
+        let mut bundles = Vec::new();
+        for version in ["6.0.0", "6.2.0", "7.0.0"] {
+            bundles.extend(markers.clone().map(|marker| bundle(version, marker, Protections::default())));
+        }
+        bundles
+    }
+
+    #[test]
+    fn revision_matches_the_scripts() {
+        let receipts: String = bundles().iter().map(Bundle::full_receipt).collect();
+        let revision = hash_of(&receipts);
+        assert!(REVISION == &revision[..], "the scripts have changed; set REVISION to {revision}");
+    }
+
+    #[test]
+    fn each_process_and_marker_has_its_own_short_receipt() {
+        let bundles = bundles();
+        let receipts: BTreeSet<_> = bundles.iter().map(Bundle::short_receipt).collect();
+        assert_eq!(receipts.len(), bundles.len());
+    }
+
+    #[cfg(feature = "testing")]
+    #[test]
+    fn disabled_safeguard_changes_the_short_receipt() {
+        let all = bundle("7.0.0", Marker::Unguarded, Protections::default());
+        let fewer = bundle("7.0.0", Marker::Unguarded, Protections::without("never_shorten").unwrap());
+        assert_ne!(all.short_receipt(), fewer.short_receipt());
+    }
 }

@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use super::server::*;
 use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::scripts::hash_of;
 use crate::backend::redis::session::preflight;
-use crate::backend::redis::session::script_loading::hash_of;
 use crate::env::lock;
 use crate::node::{FindingKind, Incarnation, Mark, MarkRequest, Node, NodeErrorKind};
 

@@ -14,11 +14,15 @@ use super::*;
 #[test]
 fn server_change_during_the_handshake_is_detected() {
     // The id is read again after the test for the scripts, and after their load.
-    for (has_scripts, read) in [(true, 1), (false, 1), (false, 2)] {
+    // An earlier client with the restart guard leaves other scripts, so the test fails and a load follows.
+    for (has_guard, read) in [(false, 1), (true, 1), (true, 2)] {
         let server = RedisServer::start().unwrap();
-        drop(has_scripts.then(|| connected(config(&server))));
+        drop(connected(config(&server).restart_guard(has_guard)));
         assert_takeover_is_noticed(&server, read);
     }
+
+    // A server without any scripts gets them without a test.
+    assert_takeover_is_noticed(&RedisServer::start().unwrap(), 1);
 }
 
 fn assert_takeover_is_noticed(server: &RedisServer, read: u32) {

@@ -1,0 +1,112 @@
+//! The hashes by which a session calls its scripts.
+//!
+//! Rendering and hashing every script would cost a new process more than all the rest of its first lock. Most
+//! clients call only a few scripts, so each hash is computed when it is first needed.
+
+use std::sync::{Arc, OnceLock};
+
+use fred::bytes_utils::Str;
+
+use super::{Guard, Script};
+use crate::backend::common::marker_text::MarkerState;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::server_info::Server;
+use crate::protections::Protections;
+
+/// The hash under which a server stores this script.
+pub(crate) fn hash_of(text: &str) -> Str {
+    sha1_smol::Sha1::from(text).digest().to_string().into()
+}
+
+/// The inputs from which a session's scripts are rendered. They are fixed when the session is set up, so a hash
+/// that is computed later still belongs to the same process and marker.
+#[derive(Debug)]
+pub(crate) struct ScriptInputs {
+    pub(crate) server: Server,
+    pub(crate) marker: MarkerState<String>,
+    pub(crate) protections: Protections,
+}
+
+impl ScriptInputs {
+    /// The script as the server gets it.
+    pub(crate) fn render(&self, script: Script) -> String {
+        let text = script.render(&self.server.run_id, Guard::of(&self.marker), &self.protections);
+        self.server.bind(text)
+    }
+
+    /// A hash of the inputs that can differ between the sessions of one server process.
+    pub(crate) fn digest(&self) -> Str {
+        let constants = Guard::of(&self.marker).constants();
+        let mut text = constants.map(|(_, value)| value).join("\n");
+
+        // The defaults are left out, because their text depends on the feature `testing`.
+        if self.protections != Protections::default() {
+            text += &format!("\n{:?}", self.protections);
+        }
+        hash_of(&text)
+    }
+}
+
+/// The hashes under which one server process knows the scripts.
+#[derive(Debug, Clone)]
+pub(crate) struct Hashes {
+    operations: OperationHashes,
+    /// The hash of `sign.lua`.
+    pub(crate) sign: Str,
+    /// The hash of `echo.lua`.
+    pub(crate) echo: Str,
+    is_guarded: bool,
+}
+
+/// The hashes of [`Script::ALL`].
+#[derive(Debug, Clone)]
+enum OperationHashes {
+    /// The server's replies to `SCRIPT LOAD`.
+    Reported([Str; Script::ALL.len()]),
+    /// Computed on first use.
+    Lazy { inputs: Arc<ScriptInputs>, cache: [OnceLock<Str>; Script::ALL.len()] },
+}
+
+impl Hashes {
+    /// Uses the hashes that the server has reported.
+    pub(crate) fn new(hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
+        Self { operations: OperationHashes::Reported(hashes), sign, echo, is_guarded }
+    }
+
+    /// Computes the hash of each operation on first use.
+    pub(crate) fn lazy(inputs: Arc<ScriptInputs>, [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
+        let operations = OperationHashes::Lazy { inputs, cache: Default::default() };
+        Self { operations, sign, echo, is_guarded }
+    }
+
+    pub(crate) fn of(&self, script: Script) -> &Str {
+        match &self.operations {
+            OperationHashes::Reported(hashes) => &hashes[script as usize],
+            OperationHashes::Lazy { inputs, cache } => {
+                cache[script as usize].get_or_init(|| hash_of(&inputs.render(script)))
+            }
+        }
+    }
+
+    /// Whether the server has reported other hashes than `expected`, as a proxy does that edits scripts.
+    pub(crate) fn contradict(&self, expected: &Self) -> bool {
+        let OperationHashes::Reported(reported) = &self.operations else { return false };
+
+        self.sign != expected.sign
+            || self.echo != expected.echo
+            || reported.each_ref() != Script::ALL.map(|script| expected.of(script))
+    }
+
+    /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
+    pub(crate) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
+        match script {
+            Script::Release
+            | Script::Settle
+            | Script::Leave
+            | Script::ReleaseShared
+            | Script::ReleaseAndLeave => &[],
+            _ if self.is_guarded => &[keys::MARKER, keys::TOP],
+            _ => &[],
+        }
+    }
+}
