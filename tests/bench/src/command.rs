@@ -47,6 +47,9 @@ enum What {
     /// The other process with a leader and a quiet lock
     #[command(hide = true)]
     OverloadBystander(overload::bystander::Options),
+    /// The process with the burst of readers
+    #[command(hide = true)]
+    OverloadReaders(overload::readers::Options),
     /// Processes that want one lock at the same moment, or all the time
     Contention(contention::Effort),
     /// One of those processes
@@ -103,6 +106,7 @@ pub fn main() -> Result<()> {
         What::ContentionClient(options) => return contention::client::run(options),
         What::FailoverCandidate(options) => return failover::candidate::run(options),
         What::OverloadBystander(options) => return overload::bystander::run(options),
+        What::OverloadReaders(options) => return overload::readers::run(options),
         What::InstructionsClient(load) => return load.run(),
         _ => {}
     }
@@ -155,6 +159,7 @@ fn run(what: &What) -> Result<Section> {
         | What::ContentionClient(_)
         | What::FailoverCandidate(_)
         | What::OverloadBystander(_)
+        | What::OverloadReaders(_)
         | What::InstructionsClient(_) => Err("not one benchmark".into()),
         What::Latency(effort) => latency::run(effort),
         What::Throughput(effort) => throughput::run(effort),

@@ -5,7 +5,7 @@ mod extremes;
 mod rounds;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum as _;
@@ -261,22 +261,28 @@ pub(super) fn in_blocks<T>(
     Ok(())
 }
 
-/// Clients of one kind, each a process of this very program.
+/// Clients of one kind, each a process of this program or of another build of it.
 pub(super) struct Crowd(Vec<JsonProcess>);
 
 impl Crowd {
     /// Returns when all are connected.
     pub(super) fn start(strategy: Strategy, count: usize, urls: &[String]) -> Result<Self> {
-        Self::start_with(strategy, &[], count, urls)
+        Self::start_with(&std::env::current_exe()?, strategy, &[], count, urls)
     }
 
-    fn start_with(strategy: Strategy, options: &[&str], count: usize, urls: &[String]) -> Result<Self> {
+    pub(super) fn start_with(
+        program: &Path,
+        strategy: Strategy,
+        options: &[&str],
+        count: usize,
+        urls: &[String],
+    ) -> Result<Self> {
         let strategy = strategy.to_possible_value().ok_or("every strategy has a name")?;
         let words = [&["contention-client", strategy.get_name()], options].concat();
         let mut members = Vec::with_capacity(count);
         // One at a time: hundreds of starting processes would leave the servers no CPU time.
         for _ in 0..count {
-            let mut member = JsonProcess::start_self(&words, urls, drop)?;
+            let mut member = JsonProcess::start(program, &words, urls, drop)?;
             member.reply::<()>()?;
             members.push(member);
         }

@@ -1,6 +1,7 @@
 //! Child processes that read orders from stdin and reply on stdout, in lines of JSON.
 
 use std::io::{self, Write};
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -25,7 +26,17 @@ impl JsonProcess {
         urls: &[String],
         on_line: impl FnMut(String) + Send + 'static,
     ) -> Result<Self> {
-        let mut command = Command::new(std::env::current_exe()?);
+        Self::start(&std::env::current_exe()?, words, urls, on_line)
+    }
+
+    /// Like [`Self::start_self`], for any build of this program.
+    pub(super) fn start(
+        program: &Path,
+        words: &[&str],
+        urls: &[String],
+        on_line: impl FnMut(String) + Send + 'static,
+    ) -> Result<Self> {
+        let mut command = Command::new(program);
         command.args(words).args(urls).stdin(Stdio::piped()).stdout(Stdio::piped());
         Ok(Self(Process::try_spawn(&mut command, on_line)?))
     }

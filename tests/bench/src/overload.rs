@@ -3,12 +3,12 @@
 mod bursts;
 pub mod bystander;
 mod load;
+pub mod readers;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::try_join_all;
 use redlock::Locks;
-use redlock::node::ReaderEntry;
 use redlock::testing::servers::RedisFleet;
 use tokio::runtime::Runtime;
 
@@ -17,8 +17,7 @@ use super::layout::{NODES, SyncedFleet};
 use super::progress::Progress;
 use super::section::Section;
 use super::table::Table;
-use super::usage::resident;
-use bystander::{Bystanders, LEADER_TTL, NODE_TIMEOUT, QUIET_WAIT};
+use bystander::{Bystanders, LEADER_TTL, NODE_TIMEOUT};
 use load::{CLIENTS, Load};
 
 /// How much to measure.
@@ -40,8 +39,6 @@ pub struct Effort {
 
 /// The offered rates, as multiples of the highest rate that was served before.
 const FACTORS: [f64; 3] = [1.0, 2.0, 10.0];
-/// The time for which each reader of the burst holds the lock.
-const READ_TIME: Duration = Duration::from_millis(200);
 /// The bytes a second of a link. So the nodes are the limit, and the callers have CPU time for ten times as much.
 const BANDWIDTH: u32 = 400_000;
 
@@ -82,7 +79,7 @@ struct Bench<'a> {
 pub fn run(effort: &Effort) -> Result<Section> {
     use Load::*;
     let Effort { lasts, wait, burst, .. } = *effort;
-    let runtime = &tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = &start_runtime()?;
     let mut section = Section::new("Overload")
         .text(format!(
             "One process calls at 1, 2 and 10 times the capacity, for {lasts:?} each, with a wait limit of {wait:?}. The peak is the best rate. \
@@ -110,8 +107,9 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let clients = runtime.block_on(try_join_all((0..CLIENTS).map(|_| builder.clone().build())))?;
     let bench = Bench { effort, runtime, urls: fleet.admin_urls(), clients };
     if burst > 0 {
-        // The readers come first, because other loads would hide their memory.
-        section = section.text(bench.readers()?).text(runtime.block_on(bursts::describe(burst))?);
+        section = section
+            .text(readers::describe(burst, &bench.urls)?)
+            .text(runtime.block_on(bursts::describe(burst))?);
     }
     for (index, layout) in LAYOUTS.iter().enumerate() {
         let (fleet, locks) = runtime.block_on(layout.start())?;
@@ -128,17 +126,17 @@ pub fn run(effort: &Effort) -> Result<Section> {
     Ok(section.table(table))
 }
 
-impl Bench<'_> {
-    fn bystanders(&self) -> Result<Bystanders> {
-        Bystanders::start(self.runtime, &self.clients[0], &self.urls)
-    }
+fn start_runtime() -> Result<Runtime> {
+    Ok(tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?)
+}
 
+impl Bench<'_> {
     fn add_rows(&self, layout: &str, loads: &[Load], table: &mut Table) -> Result<()> {
         let Effort { lasts, wait, loads: ref chosen, .. } = *self.effort;
         for &load in loads.iter().filter(|load| chosen.is_empty() || chosen.contains(load)) {
             let label = format!("{layout}, {}", load.label());
             let mut progress = Progress::start(&label, FACTORS.len());
-            let bystanders = self.bystanders()?;
+            let bystanders = Bystanders::start(self.runtime, &self.clients[0], &self.urls)?;
             let capacity = self.runtime.block_on(load.capacity(&self.clients, lasts / 2))?;
             let mut peak = 1.0_f64;
             let offered = FACTORS.map(|factor| {
@@ -166,28 +164,5 @@ impl Bench<'_> {
             ]);
         }
         Ok(())
-    }
-
-    /// Lets all readers ask at once, and describes the result.
-    fn readers(&self) -> Result<String> {
-        let readers = self.effort.burst;
-        let possible = READ_TIME * readers.div_ceil(ReaderEntry::MAX_PER_NAME as u32);
-        let lock = self.clients[0].lock("burst").shared().wait_at_most(possible * 3 + QUIET_WAIT);
-        let bystanders = self.bystanders()?;
-        let (memory, started) = (resident()?, Instant::now());
-        let read = |_| self.runtime.spawn(lock.run(|_| tokio::time::sleep(READ_TIME)));
-        let results = self.runtime.block_on(join_all((0..readers).map(read)));
-        let (took, grown) = (started.elapsed(), resident()?.saturating_sub(memory));
-        let served = results.iter().filter(|result| matches!(result, Ok(Ok(())))).count();
-        let [same, other] = bystanders.stop(self.runtime)?;
-        Ok(format!(
-            "**{readers} readers** asked for one name at once, to hold it for {READ_TIME:?} each. {served} were served in {took:.1?}, {:.2} \
-             times the possible {possible:?}. The process grew by {:.1} KB a reader. {} leaders were lost, and {} of {} quiet calls failed.",
-            took.as_secs_f64() / possible.as_secs_f64(),
-            grown as f64 / 1e3 / f64::from(readers),
-            same.lost + other.lost,
-            same.failed + other.failed,
-            same.calls + other.calls,
-        ))
     }
 }

@@ -1,12 +1,13 @@
 //! Free locks, contended locks and cold starts on the recommended set-up, beside rslock and etcd's own lock API.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use redlock::Instant;
 use redlock::testing::servers::EtcdEnsemble;
 
 use super::Result;
-use super::contention::client::{Account, Order, Strategy};
+use super::contention::client::{Account, Order, PAUSE, Strategy};
 use super::contention::{Crowd, HOLD, in_blocks};
 use super::figures::counted;
 use super::layout::{FLOOR_LEAD, NODES, SyncedFleet, delayed};
@@ -29,15 +30,18 @@ pub struct Effort {
     /// Processes that want one lock
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u16).range(2..))]
     pub processes: u16,
-    /// Measure only the rows whose label contains this text
+    /// Measure only the rows whose label contains this text; can be repeated
     #[arg(long, value_name = "TEXT", conflicts_with = "write")]
-    pub only: Option<String>,
+    pub only: Vec<String>,
+    /// Also measure the library in another build of this benchmark, such as that of the last release
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
+    pub baseline: Option<PathBuf>,
 }
 
 const NEAR: [u64; NODES] = [2; NODES];
+const FAR: [u64; NODES] = [40; NODES];
 /// Round trips in milliseconds, the shortest first.
-const LAYOUTS: [(&str, [u64; NODES]); 3] =
-    [("2 ms", NEAR), ("40 ms", [40; NODES]), ("2+2+80 ms", [2, 2, 80])];
+const LAYOUTS: [(&str, [u64; NODES]); 3] = [("2 ms", NEAR), ("40 ms", FAR), ("2+2+80 ms", [2, 2, 80])];
 
 /// The blocks of contended locks are so many times as long as the others.
 const CONTENDED_FACTOR: u32 = 2;
@@ -50,12 +54,32 @@ const TASKS_IN_TURN: u32 = 4;
 /// The library passes a lock on through the nodes after a hold of this length.
 const LONG_HOLD: Duration = Duration::from_millis(120);
 
-const CLIENTS: &[(Strategy, &str)] = &[
-    (Strategy::Synced, "redlock"),
-    (Strategy::Rslock, "rslock"),
+/// A column of the table.
+struct Client {
+    name: &'static str,
+    strategy: Strategy,
+    /// The build of this benchmark that runs it.
+    program: PathBuf,
+}
+
+/// The clients of a row in which the library uses this strategy. The library comes first.
+fn clients(effort: &Effort, ours: Strategy) -> Result<Vec<Client>> {
+    let program = std::env::current_exe()?;
+    let client = |name, strategy| Client { name, strategy, program: program.clone() };
+    let mut clients = vec![client("redlock", ours), client("rslock", Strategy::Rslock)];
+
+    // The rows without fairness or fencing only explain the difference to rslock.
+    if ours != Strategy::Synced {
+        return Ok(clients);
+    }
+
     #[cfg(feature = "etcd")]
-    (Strategy::Etcd, "etcd"),
-];
+    clients.push(client("etcd", Strategy::Etcd));
+    if let Some(program) = effort.baseline.clone() {
+        clients.push(Client { name: "baseline", strategy: ours, program });
+    }
+    Ok(clients)
+}
 
 /// The workload of a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -67,14 +91,31 @@ enum Load {
 }
 
 impl Load {
-    fn label(self, layout: &str) -> String {
+    /// The library's strategy in each row of this workload. Where rslock is faster than the defaults, a second row
+    /// leaves out the feature that rslock lacks.
+    fn strategies(self, effort: &Effort, round_trips: [u64; NODES]) -> &'static [Strategy] {
+        let most_tasks = effort.tasks.iter().copied().max();
+        match (self, round_trips) {
+            (Self::Free { tasks }, NEAR) if Some(tasks) == most_tasks => {
+                &[Strategy::Synced, Strategy::Unfenced]
+            }
+            (Self::OneLock, NEAR | FAR) => &[Strategy::Synced, Strategy::TryAcquire],
+            _ => &[Strategy::Synced],
+        }
+    }
+
+    fn label(self, layout: &str, ours: Strategy) -> String {
         let name = match self {
             Self::Free { tasks } => &counted(tasks as usize, "task"),
             Self::NextTask => "next task",
             Self::OneLock => "one lock",
             Self::ColdStart => "cold start",
         };
-        format!("{layout}, {name}")
+        match ours {
+            Strategy::Unfenced => format!("{layout}, {name}, no fencing"),
+            Strategy::TryAcquire => format!("{layout}, {name}, `try_acquire`"),
+            _ => format!("{layout}, {name}"),
+        }
     }
 
     /// The length of a block, in multiples of [`Effort::lasts`].
@@ -131,15 +172,28 @@ struct Samples {
 }
 
 pub fn run(effort: &Effort) -> Result<Section> {
-    let names = || CLIENTS.iter().map(|(_, name)| (*name).to_owned());
+    if let Some(baseline) = &effort.baseline
+        && !baseline.is_file()
+    {
+        return Err(format!(
+            "{} is not a file; --baseline needs the path of a redlock-bench",
+            baseline.display()
+        )
+        .into());
+    }
+
+    let columns = clients(effort, Strategy::Synced)?;
+    let names = || columns.iter().map(|client| client.name.to_owned());
     let ratios = names().skip(1).map(|name| format!("redlock/{name}"));
     let waits = ["median acquire, ms", "p99 acquire, ms"].map(String::from);
     let mut table = Table::new(["cycles/s".to_owned()].into_iter().chain(names()).chain(ratios).chain(waits));
 
-    let layouts: Vec<_> =
-        LAYOUTS.into_iter().filter(|(layout, _)| !chosen_loads(effort, layout).is_empty()).collect();
+    let layouts: Vec<_> = LAYOUTS
+        .into_iter()
+        .filter(|&(layout, round_trips)| !chosen_rows(effort, layout, round_trips).is_empty())
+        .collect();
     if layouts.is_empty() {
-        let only = effort.only.as_deref().unwrap_or_default();
+        let only = effort.only.join("` or `");
         return Err(format!("no row's label contains `{only}`; try `cold` or `2+2+80`").into());
     }
 
@@ -150,39 +204,47 @@ pub fn run(effort: &Effort) -> Result<Section> {
     for (layout, round_trips) in layouts {
         let fleet = SyncedFleet::start(round_trips)?;
         let to_etcd = delayed(&[etcd.member(etcd.leader()?).address()], &round_trips)?;
-        let urls = [&fleet.urls, &fleet.urls, &to_etcd.reached_at(0)];
-        let start = |count| -> Result<Vec<_>> {
-            CLIENTS
-                .iter()
-                .zip(urls)
-                .map(|((strategy, _), urls)| Crowd::start(*strategy, count, urls))
-                .collect()
+        let etcd_urls = to_etcd.reached_at(0);
+        let start = |client: &Client, processes| {
+            let urls = if client.name == "etcd" { &etcd_urls } else { &fleet.urls };
+            Crowd::start_with(&client.program, client.strategy, &[], processes, urls)
         };
-        let mut size = 1;
-        let mut crowds = start(size)?;
         std::thread::sleep(FLOOR_LEAD);
 
-        for load in chosen_loads(effort, layout) {
+        // Consecutive rows share their processes if they can.
+        let mut crowds = Vec::new();
+        let mut started_for = None;
+        for (load, ours) in chosen_rows(effort, layout, round_trips) {
+            let clients = clients(effort, ours)?;
             let processes = if load == Load::OneLock { effort.processes.into() } else { 1 };
-            if processes != size {
-                size = processes;
-                crowds = start(size)?;
+            if started_for != Some((ours, processes)) {
+                crowds = clients.iter().map(|client| start(client, processes)).collect::<Result<_>>()?;
+                started_for = Some((ours, processes));
             }
 
-            let label = load.label(layout);
-            let samples = measure(effort, &label, load, round_trips, &mut crowds)?;
-            table.row(row(label, load, &samples));
+            let label = load.label(layout, ours);
+            let samples = measure(effort, &label, load, round_trips, &clients, &mut crowds)?;
+            table.row(row(label, load, &samples, columns.len()));
             holds_millis.extend(samples.into_iter().flat_map(|client| client.holds_millis));
         }
     }
     Ok(describe(effort, &holds_millis).table(table))
 }
 
-fn chosen_loads(effort: &Effort, layout: &str) -> Vec<Load> {
-    let only = effort.only.as_deref().unwrap_or_default();
+/// The workload and the library's strategy in each row that `--only` selects.
+fn chosen_rows(effort: &Effort, layout: &str, round_trips: [u64; NODES]) -> Vec<(Load, Strategy)> {
     let free = effort.tasks.iter().map(|&tasks| Load::Free { tasks });
-    let all = free.chain([Load::NextTask, Load::OneLock, Load::ColdStart]);
-    all.filter(|load| load.label(layout).contains(only)).collect()
+
+    let mut rows = Vec::new();
+    for load in free.chain([Load::NextTask, Load::OneLock, Load::ColdStart]) {
+        for &ours in load.strategies(effort, round_trips) {
+            let label = load.label(layout, ours);
+            if effort.only.is_empty() || effort.only.iter().any(|text| label.contains(text)) {
+                rows.push((load, ours));
+            }
+        }
+    }
+    rows
 }
 
 fn measure(
@@ -190,12 +252,12 @@ fn measure(
     label: &str,
     load: Load,
     round_trips: [u64; NODES],
+    clients: &[Client],
     crowds: &mut [Crowd],
 ) -> Result<Vec<Samples>> {
     let mut samples = vec![Samples::default(); crowds.len()];
     in_blocks(label, effort.blocks, crowds, |index, crowd, _| {
-        let (strategy, _) = CLIENTS[index];
-        let lasts = effort.lasts * load.block_factor(strategy, round_trips);
+        let lasts = effort.lasts * load.block_factor(clients[index].strategy, round_trips);
         let started = Instant::now();
         let accounts = crowd.all(&load.order(lasts)?)?;
 
@@ -210,7 +272,9 @@ fn measure(
     Ok(samples)
 }
 
-fn row(label: String, load: Load, samples: &[Samples]) -> Vec<String> {
+fn row(label: String, load: Load, samples: &[Samples], client_count: usize) -> Vec<String> {
+    let left_out = vec!["-".to_owned(); client_count - samples.len()];
+
     let mut cells = vec![label];
     for client in samples {
         let rate = stats::median(&client.rates);
@@ -220,9 +284,13 @@ fn row(label: String, load: Load, samples: &[Samples]) -> Vec<String> {
             rounded(rate)
         });
     }
+    cells.extend_from_slice(&left_out);
+
     for peer in &samples[1..] {
         cells.push(Ratio::told(Ratio::paired(&samples[0].rates, &peer.rates)));
     }
+    cells.extend(left_out);
+
     for share in [0.5, 0.99] {
         let waits: Vec<_> =
             samples.iter().map(|client| rounded(stats::share(&client.waits_millis, share))).collect();
@@ -254,18 +322,19 @@ fn describe(effort: &Effort, holds_millis: &[f64]) -> Section {
 
     Section::new("The recommended set-up")
         .text(format!(
-            "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. \
+            "The {NODES} Redis servers run with `appendfsync always`, and redlock uses `trustAof`. Proxies add the network latency. \
              Rates are medians of {blocks} blocks of {lasts:?}. A ratio above 1 means that redlock is faster. \
-             The last two columns show redlock, rslock and etcd."
+             The last two columns list the clients in the same order as the first ones."
         ))
         .text(format!(
-            "- **Tasks** take free locks.\n\
-             - **One lock** is wanted by {processes} processes, and held {hold}. A block lasts {contended:?}, or {distant:?} \
-             with a distant node. The rate leaves out its first quarter.\n\
-             - **Next task:** {TASKS_IN_TURN} tasks of one process hold one lock for {LONG_HOLD:?} each. The row shows the mean \
+            "- **Tasks** acquire and release uncontended locks. \"No fencing\" sets `fencing = false`.\n\
+             - **One lock:** {processes} processes compete for a lock, and hold it {hold}. A block lasts {contended:?}, or {distant:?} \
+             with a distant node, and its first quarter is a warm-up. With `try_acquire`, redlock polls in the same loop as rslock, \
+             pausing for up to {PAUSE:?}.\n\
+             - **Next task:** {TASKS_IN_TURN} tasks in one process take turns holding a lock for {LONG_HOLD:?}. The row shows the mean \
              time from a release to the next holder. A block lasts {contended:?}, or {with_gaps:?} for redlock, to include its \
              gaps for other libraries.\n\
-             - **A cold start** builds a client for each lock, on etcd with a lease. It includes the TCP connect, which the \
+             - **Cold start:** each lock uses a new client, and on etcd a new lease. This includes the TCP handshake, which the \
              proxies do not delay."
         ))
         .text(about_etcd)

@@ -57,7 +57,8 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let blocks = Effort { blocks: effort.blocks, cycles: effort.cycles };
     let all = harness::measure_each("stores", entries, &effort.tasks, &blocks)?;
     let section = Section::new("All stores side by side").text(format!(
-        "Tasks on a current-thread runtime take free locks. ZooKeeper runs without fsync, so it is slower in production. {}",
+        "Tasks on a current-thread runtime acquire and release uncontended locks. ZooKeeper runs without fsync here, \
+         so expect it to be slower in production. {}",
         extent(&all)
     ));
     let columns = all.iter().flat_map(|measured| {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use redlock::testing::servers::RedisServer;
-pub use redlock_testkit::support::resident;
+pub use redlock_testkit::support::{peak_resident, resident};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::Result;
@@ -25,7 +25,7 @@ fn cpu(clock: ClockId) -> Duration {
 /// The usage so far of one server, or the sum of several.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Served {
-    /// Script calls, which cover all the client's requests except its checks of the server.
+    /// Script calls, including those with which idle clients check the server.
     pub scripts: f64,
     /// Commands, those within scripts too.
     pub commands: f64,

@@ -59,9 +59,10 @@ macro_rules! benchmarks {
 benchmarks! {
     latency "| fred, current-thread ",
     throughput,
-    production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, next task ",
+    production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, next task "
+        "| 2 ms, 2 tasks, no fencing " "| 40 ms, one lock, `try_acquire` ",
     one_key "| `handoff` ",
-    overload "**Bursts** of 130" "| one weak, `acquire_each` ",
+    overload "**130 readers**" "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,
     workloads "| 40 ms, 16 permits ",
     stores,
@@ -78,6 +79,17 @@ benchmarks! {
 fn workloads_run_on_real_servers() {
     let table = bench(&["workloads", "--real", "300ms"]).stdout;
     assert!(table.contains("three real servers") && table.contains("| 40 ms, memcached, lock "), "{table}");
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn production_compares_with_another_build() {
+    let baseline = env!("CARGO_BIN_EXE_redlock-bench");
+    let table =
+        bench(&["production", "--only", "2 ms, cold", "--for", "20ms", "--baseline", baseline]).stdout;
+
+    let row = table.lines().find(|line| line.starts_with("| 2 ms, cold start ")).unwrap();
+    assert!(table.contains(" redlock/baseline |") && !row.contains(" - |"), "{table}");
 }
 
 #[test]

@@ -23,8 +23,8 @@ use crate::Result;
 use crate::lines::{orders, say};
 
 const TTL: Duration = Duration::from_secs(30);
-/// The longest pause between two rounds of rslock.
-const PAUSE: Duration = Duration::from_millis(20);
+/// The longest pause between two attempts of a client that polls.
+pub(crate) const PAUSE: Duration = Duration::from_millis(20);
 /// Tasks start within this time, so that they do not run in step.
 const ARRIVALS: Duration = Duration::from_millis(50);
 
@@ -44,9 +44,19 @@ pub enum Strategy {
     Rslock,
     /// The library with `trustAof`. Its rounds are not counted, because that takes time.
     Synced,
+    /// Like `synced`, but without fencing tokens.
+    Unfenced,
+    /// Like `synced`, but it calls `try_acquire` with the same pauses as rslock.
+    TryAcquire,
     /// etcd's own lock API, with one lease for all locks.
     #[cfg(feature = "etcd")]
     Etcd,
+}
+
+impl Strategy {
+    fn trusts_aof(self) -> bool {
+        matches!(self, Self::Synced | Self::Unfenced | Self::TryAcquire)
+    }
 }
 
 /// What such a process is started with.
@@ -115,7 +125,7 @@ pub fn run(options: &Options) -> Result<()> {
         // Threads inherit it, so this comes before the first.
         rustix::process::nice(19)?;
     }
-    let rounds = if options.strategy == Strategy::Synced { Rounds::default() } else { Rounds::count()? };
+    let rounds = if options.strategy.trusts_aof() { Rounds::default() } else { Rounds::count()? };
     let (mut lines, (forward, orders)) = (orders(), mpsc::unbounded_channel());
     // A client must end with its benchmark, even while it waits for a lock.
     let until_input_ends = async {
@@ -251,6 +261,7 @@ fn since(started: Instant) -> u64 {
 
 enum Client {
     Ours(Locks),
+    TryAcquire(Locks),
     Rslock(LockManager),
     #[cfg(feature = "etcd")]
     Etcd(Box<etcd_client::LockClient>, etcd_client::LockOptions),
@@ -282,9 +293,12 @@ impl Client {
                 etcd_client::LockOptions::new().with_lease(lease),
             ));
         }
-        let has_queue = matches!(strategy, Strategy::Queue | Strategy::Synced);
-        let mut builder =
-            Locks::builder().ttl(TTL).wait_queue(has_queue).trust_aof(strategy == Strategy::Synced);
+        let has_queue = !matches!(strategy, Strategy::NoQueue | Strategy::Polling);
+        let mut builder = Locks::builder()
+            .ttl(TTL)
+            .wait_queue(has_queue)
+            .trust_aof(strategy.trusts_aof())
+            .fencing(strategy != Strategy::Unfenced);
         for url in &options.urls {
             let config = RedisConfig::from_url(url)?;
             builder = builder.redis(if strategy != Strategy::Polling {
@@ -293,12 +307,14 @@ impl Client {
                 config.username("nottold").password("pw")
             });
         }
-        Ok(Self::Ours(builder.build().await?))
+
+        let locks = builder.build().await?;
+        Ok(if strategy == Strategy::TryAcquire { Self::TryAcquire(locks) } else { Self::Ours(locks) })
     }
 
     /// Tasks share a client. On etcd each needs its own, because users of one lease do not exclude each other.
     async fn for_task(self: &Arc<Self>, options: &Options) -> Result<Arc<Self>> {
-        let is_shared = matches!(**self, Self::Ours(_) | Self::Rslock(_));
+        let is_shared = matches!(**self, Self::Ours(_) | Self::TryAcquire(_) | Self::Rslock(_));
         Ok(if is_shared { Arc::clone(self) } else { Arc::new(Self::connect(options).await?) })
     }
 
@@ -312,17 +328,39 @@ impl Client {
                 let lock = client.lock(name, Some(options.clone())).await?;
                 Ok((Held::Etcd(client, lock), None))
             }
-            Self::Rslock(manager) => {
-                let mut rounds = 1;
-                loop {
-                    match manager.lock(name, TTL).await {
-                        Err(LockError::Unavailable) => tokio::time::sleep(jittered(PAUSE)).await,
-                        lock => return Ok((Held::Rslock(lock?), Some(rounds))),
-                    }
-                    rounds += 1;
-                }
-            }
+            Self::TryAcquire(locks) => poll(|| try_ours(locks, name)).await,
+            Self::Rslock(manager) => poll(|| try_rslock(manager, name)).await,
         }
+    }
+}
+
+/// Repeats an attempt with random pauses until it gets the lock. Also returns the number of attempts.
+async fn poll<F: Future<Output = Result<Option<Held>>>>(
+    attempt: impl Fn() -> F,
+) -> Result<(Held, Option<u64>)> {
+    let mut attempts = 1;
+    loop {
+        if let Some(held) = attempt().await? {
+            return Ok((held, Some(attempts)));
+        }
+
+        tokio::time::sleep(jittered(PAUSE)).await;
+        attempts += 1;
+    }
+}
+
+async fn try_ours(locks: &Locks, name: &str) -> Result<Option<Held>> {
+    match locks.lock(name).try_acquire().await {
+        // rslock reports stalled servers like a busy lock, so both clients try again.
+        Err(error) if error.is_unavailable() => Ok(None),
+        guard => Ok(guard?.map(Held::Ours)),
+    }
+}
+
+async fn try_rslock(manager: &LockManager, name: &str) -> Result<Option<Held>> {
+    match manager.lock(name, TTL).await {
+        Err(LockError::Unavailable) => Ok(None),
+        lock => Ok(Some(Held::Rslock(lock?))),
     }
 }
 

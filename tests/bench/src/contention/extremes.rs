@@ -49,9 +49,15 @@ impl Stage<'_> {
     /// Compares the time of a turn in a usual queue and in a very long one.
     fn flood(&self, locks: &Locks) -> Result<String> {
         let counts = [self.usual_count().min(self.effort.flood), self.effort.flood];
+        let program = std::env::current_exe()?;
         // At the same priority, each server would get the share of one client: too little to reply in time.
-        let mut crowd =
-            Crowd::start_with(Strategy::Queue, &["--low-priority"], self.effort.flood.into(), &self.urls)?;
+        let mut crowd = Crowd::start_with(
+            &program,
+            Strategy::Queue,
+            &["--low-priority"],
+            self.effort.flood.into(),
+            &self.urls,
+        )?;
         let bystander = block_on(locks.lock("bystander").ttl(Duration::from_secs(3)).acquire())?;
         let (mut millis, mut scripts) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
         let mut progress = Progress::start("long queue", self.effort.blocks);
@@ -67,7 +73,8 @@ impl Stage<'_> {
         let [millis, scripts] = [millis, scripts].map(|sides| sides.map(|blocks| median(&blocks)));
         Ok(format!(
             "A turn took {:.2} ms when {few} of {many} connected processes waited, and {:.2} ms when all did: {ratio} times as long. \
-             It cost a node {:.1} and {:.1} script calls. Another lock with a TTL of 3 s was {} meanwhile. The waiters arrived {:?} apart, \
+             It cost a node {:.1} and {:.1} script calls, including the periodic checks of all connected clients, \
+             so these counts grow with the duration of a turn. Another lock with a TTL of 3 s was {} meanwhile. The waiters arrived {:?} apart, \
              and ran at a lower priority than the servers and that holder.",
             millis[0],
             millis[1],
