@@ -137,7 +137,7 @@ pub(crate) struct Acquisition<'a> {
     search: PermitSearch,
     /// The inspection that made the caller give up. It is reused for the error.
     final_inspection: Option<SlotViews>,
-    /// When the series of back-to-back holds began that this call continues.
+    /// If this call continues a series of back-to-back holds, the time when that series began.
     streak_began: Option<Instant>,
     outage: Outage,
     /// Whether the log shows already that a holder in this process blocks the caller.
@@ -223,7 +223,8 @@ impl<'a> Acquisition<'a> {
         signal: &'s WaitSignal,
     ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
-            // A caller that is shed from its queue does not send a round. It just waits until its limit.
+            // Signal at once if a round has already failed, or if the caller is about to be turned away and will just
+            // wait out its limit.
             let has_failed = self.failure.is_some();
             if has_failed || (step == Step::Round && self.should_leave_queue()) {
                 signal.raise();
@@ -234,7 +235,7 @@ impl<'a> Acquisition<'a> {
                 return outcome;
             }
 
-            // An uncontended lock only ever waits for its round.
+            // Any other step that blocks is a sign of contention, because an uncontended lock only waits for its round.
             if step != Step::Round {
                 signal.raise();
             }
@@ -301,7 +302,8 @@ impl<'a> Acquisition<'a> {
             CallerKind::Prioritized | CallerKind::Try => {}
         }
 
-        // Without a wait queue, other processes get the lock only in the gaps that this one leaves.
+        // Pause first if other processes are due a turn. Without a wait queue, this is their only chance to get the
+        // lock.
         if let Some(gap) = self.join_streak()
             && let Some(acquired) = interruptible(client, self.request.deadline, self.leave_gap(gap)).await?
         {
@@ -316,7 +318,7 @@ impl<'a> Acquisition<'a> {
 
         let is_held_here = |slot: usize| client.local_queues.holder(&self.request.names()[slot]).is_some();
         let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
-        // Clients that return to their earlier slots seldom collide.
+        // Prefer a slot that this client held before, so that clients seldom collide.
         if self.request.permits.len() > 1 && self.attempts() == 1 {
             self.return_to_own_slot();
         }
@@ -359,7 +361,8 @@ impl<'a> Acquisition<'a> {
 
     /// Lets the waiter decide the next step. A reader may have to return to its local queue instead.
     fn step_after(&mut self, round: &FailedRound<'_, OwnerId>, failure: &RoundError) -> Step {
-        // Without a wait queue, each caller passes its evidence of contention on to the next one.
+        // After the first failure, load what earlier callers learned about contention. This is only needed without a
+        // wait queue.
         if self.failure.is_none() && !self.client.has_wait_queue {
             self.recall_rivals(round.ended);
         }

@@ -27,7 +27,8 @@ pub(crate) struct ClientState {
     /// Host and process id, as every holder stores them on the nodes.
     pub(crate) host_and_pid: Option<Arc<str>>,
     pub(crate) renewal: Arc<Renewal>,
-    /// In a separate `Arc`, so that background releases do not keep the whole `ClientState` alive after its last user.
+    /// The queues of this client's waiters. They have their own `Arc`, so that background releases do not keep the
+    /// whole `ClientState` alive.
     pub(crate) local_queues: Arc<LocalQueues>,
     pub(super) recent_names: RecentNames,
     /// Whether waiters use the wait queue of the nodes.
@@ -42,7 +43,7 @@ pub(crate) struct ClientState {
     /// Whether leaders must stop. This is separate from `closed`, because replacing the default `Locks` closes it but
     /// lets its leaders continue.
     pub(crate) shutdown: watch::Sender<bool>,
-    /// Each shutdown holds a clone while it waits.
+    /// Counts the shutdowns in progress. Each holds a clone of this `Arc` while it waits.
     drains: Arc<()>,
 }
 
@@ -92,14 +93,15 @@ impl ClientState {
         Box::pin(async move {
             let _draining = Arc::clone(&self.drains);
 
-            // An election candidate that finds the locks closed must see that a shutdown is the reason.
+            // Set the shutdown flag before closing, so that an election candidate can tell why the locks were closed.
             self.shutdown.send_replace(true);
             self.close();
 
             self.open_leases.shut_down(&self.renewal);
             self.local_queues.shut_down();
 
-            // A guard begins its release before it leaves the renewal schedule, so this order cannot miss a lease.
+            // Wait for renewals to end first, and then for releases. This cannot miss a lease, because a guard begins
+            // its release before it leaves the renewal schedule.
             let env = &*self.driver.env;
             let drained = async {
                 self.renewal.emptied().await;
@@ -149,7 +151,7 @@ impl Drop for ClientState {
             restart_guard.close();
         }
 
-        // The process may exit next, so pending releases get some time.
+        // Give pending releases some time to finish, because the process may be about to exit.
         self.driver.linger(self.settings.linger);
         log::flush();
     }

@@ -61,7 +61,7 @@ struct State {
     sending: NodeMask,
 }
 
-/// Whether a request was dropped from the outbox of a node that replies.
+/// Whether flow control dropped the request unsent, even though the node is replying.
 pub(crate) fn is_skipped(error: &NodeError) -> bool {
     error.cause == Cause::Skipped
 }
@@ -100,7 +100,7 @@ impl Dispatcher {
     pub(crate) fn try_send(&self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         let mut state = self.state();
         if state.sending.contains(node) {
-            // This request would overtake those that the background task is about to send.
+            // Refuse, so that this request cannot overtake those that the background task is about to send.
             return None;
         }
 
@@ -188,12 +188,12 @@ impl Dispatcher {
         let address = &self.addresses[node];
         let mut state = self.state();
         if state.flow.link(node) == Link::Silent {
-            // A node that has stopped replying is down, not overloaded.
+            // Report a timeout rather than an overload, because the node has stopped replying.
             let detail = "no reply to earlier requests";
             return NodeError::not_applied(address, NodeErrorKind::Timeout, detail);
         }
 
-        // This is true only once for each lasting lag, so that skipped requests do not flood the log.
+        // `on_skip` returns true only once for each period of lag, so that skipped requests do not flood the log.
         let is_lagging = state.flow.on_skip(node, now);
         drop(state);
 
@@ -237,7 +237,7 @@ impl Dispatcher {
                 timer = Some((at, sleep));
             }
 
-            // Busy callers would otherwise keep this thread from reading replies.
+            // Yield, so that busy callers cannot keep this thread from reading replies.
             yield_now().await;
         }
     }

@@ -125,7 +125,7 @@ impl<'a> Call<'a> {
         self.store_plan(&view).await?;
         self.write_stage(&view, plan.open(), 0).await?;
 
-        // Single writes may have failed. Only the markers show whether enough nodes are open.
+        // Read the markers back to see whether enough nodes are open, because some writes may have failed.
         let view = self.inspect().await?;
         match self.progress_of(&view)? {
             Progress::NotBegun | Progress::Opening => {
@@ -145,21 +145,21 @@ impl<'a> Call<'a> {
             quarantines.observe(&view, env.now());
             match self.progress_of(&view)? {
                 Progress::NotBegun | Progress::Opening => return Err(Refusal::NotOpen),
-                // Only nodes that were unreachable still need the new marker.
+                // The change is already done. Just update any nodes that were unreachable at the time.
                 Progress::Done => return self.write_stage(&view, Stage::Settled, view.counter_bound()).await,
-                // Fail before anybody is shut out.
+                // Check that the required nodes are reachable now, before any client is shut out.
                 Progress::Open | Progress::Closing => view.validate_presence()?,
             }
 
-            // Closed nodes refuse clients of the old set. So all their locks have ended after this wait.
+            // Close the nodes to clients of the old set, and then wait until those clients' locks have expired.
             self.write_stage(&view, Stage::Closed, 0).await?;
             let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
 
-            // The floor keeps later fencing tokens above those of the old set. It is `None` if too many closed nodes
-            // have lost their data meanwhile, or one has served the old set. The wait then begins again.
+            // Settle the new set with a floor that keeps its fencing tokens above those of the old set. Repeat the wait
+            // instead if too many closed nodes have lost their data, or if one has served the old set.
             let view = self.inspect().await?;
             if let Some(floor) = view.floor_after(&closure)? {
                 self.write_stage(&view, Stage::Settled, floor).await?;

@@ -83,7 +83,7 @@ pub(crate) async fn start<G: Default + Send + 'static>(
         return Err(failure);
     }
 
-    // An empty rollback does nothing when it is dropped.
+    // Empty the rollback, so that dropping it does not cancel the records.
     let starts = rollback.written.drain(..).map(|pending| pending.0.clone()).collect();
     let guards = std::mem::take(&mut rollback.guards);
     Ok((guards, starts))
@@ -96,7 +96,7 @@ async fn write_starts(
 ) -> Result<(), PeriodFailure> {
     let mut starts = Vec::new();
     for (LockedRegister { register, hold, holder }, length) in periods {
-        // The reading is only reliable if no other client could have held the lock meanwhile.
+        // Read the record, and then check that we still hold the lock. Otherwise another client could have changed it.
         let reading = register.read().await?;
         ensure_held(hold, &register.driver.protections)?;
 

@@ -42,8 +42,10 @@ pub(crate) struct Queries {
 pub(crate) type SlotViews = Arc<[SlotView]>;
 
 impl Queries {
-    /// The number passed for each kind of query says how many callers may run it themselves. Further callers share a
-    /// run.
+    /// Sets up request sharing for each kind of query.
+    ///
+    /// The second argument of each `Shared` constructor is how many callers may send their own requests at a time. Any
+    /// further callers share one background query.
     pub(crate) fn new(driver: &Arc<Driver>, timeout: Duration) -> Self {
         Self {
             driver: Arc::clone(driver),

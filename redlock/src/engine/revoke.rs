@@ -25,7 +25,7 @@ const MAX_STALLS: usize = 8;
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// The longest pause between two inspections.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A wait is refused if it is longer than this, and longer than three TTLs.
+/// A revocation does not wait for tombstones that outlast both this time and three TTLs.
 const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// The cause of a [`RevokeError`](crate::RevokeError).
@@ -42,7 +42,8 @@ pub(crate) enum Failure {
     TooLong(Duration),
 }
 
-/// Returns the holder of the lock, once its validity has ended. `None`: nobody held it, and nothing was written.
+/// Revokes the lock, waits until its validity has ended, and returns its former holder. Returns `None` without writing
+/// anything if nobody held it.
 pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
     let driver = &client.driver;
     let env = &*driver.env;
@@ -52,8 +53,8 @@ pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Optio
 
     let timeout = client.settings.node_timeout(client.settings.ttl);
     let mut view = inspect_with_retries(driver, name, timeout).await;
-    // The inspection returns as soon as one holder is certain, but ruling out further readers may need the remaining
-    // replies.
+    // If the first inspection returned early with too few replies, repeat it and wait for all nodes. Their replies may
+    // be needed to rule out further readers.
     if select_targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
         view = inspect_all_nodes(driver, view.name, timeout).await;
     }
@@ -133,13 +134,13 @@ impl Revoker<'_> {
             }
             let result: Result<Vec<_>, _> = join_all(steps).await.into_iter().collect();
 
-            // Track this separately, because finished targets are removed from `open`.
+            // Remember whether any tombstone may have been written, because finished targets are removed from `open`.
             if open.iter().any(|target| target.effect == Effect::Unknown) {
                 has_written = true;
             }
             let pauses = match result {
                 Ok(pauses) => pauses,
-                // Without a tombstone, the outcome is certain: no holder was affected.
+                // No tombstone was written, so report a definite failure: no holder was affected.
                 Err(Failure::Unconfirmed(nodes)) if !has_written => {
                     return Err(Failure::TooFewNodes { needed: view.witnesses, nodes });
                 }
@@ -227,7 +228,7 @@ impl Revoker<'_> {
         let mut failures = Vec::new();
         for (_, reply) in replies {
             if matches!(reply, Ok(Reply::Granted(_)) | Err(NodeError { effect: Effect::Unknown, .. })) {
-                // `Unknown` also stands for a confirmed write here.
+                // Record that a tombstone may exist. `Unknown` is used for confirmed writes too.
                 target.effect = Effect::Unknown;
             }
             failures.extend(reply.err());
@@ -282,7 +283,7 @@ impl Target {
             return false;
         }
 
-        // A tombstone that was written may be on a node that does not reply now.
+        // Keep waiting even if no reply shows a tombstone, because one may be on a node that is silent now.
         let may_be_unseen = self.effect == Effect::Unknown && now < self.revocation.expires;
         may_be_unseen || seen.nodes.iter().any(|node| self.revocation.tombstone(node).is_some())
     }

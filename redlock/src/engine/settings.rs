@@ -124,7 +124,7 @@ impl Settings {
     fn default_node_timeout(&self, ttl: Ttl) -> Duration {
         let one_step = (ttl.get() / 20).clamp(MIN_STEP_TIMEOUT, MAX_STEP_TIMEOUT);
 
-        // The limit lets an acquisition fail and then succeed within one TTL.
+        // Cap the total, so that there is time for a failed attempt and a successful one within one TTL.
         let limit = (ttl.get() / 4).max(one_step);
         one_step.saturating_mul(self.steps).min(limit)
     }

@@ -3,10 +3,11 @@
 //! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and `docs/guarantees.md` lists their
 //! assumptions. Read the modules in the order of this table. The [parent module](super) defines the terms.
 //!
-//! A *switch* turns one rule off in builds with the feature `testing`. A scenario of its row then fails on real
-//! servers, and `cargo chaos mutants` shows which. The simulation fails too, except for these switches, whose faults it
-//! cannot cause: `fence_coarse_clock`, `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`,
-//! `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and `one_store`.
+//! A *switch* turns one rule off in builds with the feature `testing`. Doing so makes one of the scenarios in the same
+//! table row fail on real servers. `cargo chaos mutants` shows which one. The simulation fails too, except for these
+//! switches, whose faults it cannot cause: `fence_coarse_clock`, `settle_everywhere`, `sentinel_majority`, `preflight`,
+//! `moved_name`, `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and
+//! `one_store`.
 //!
 //! `./run-tests --all TEST` runs a test. Debug builds also assert the
 //! invariants of leases, rounds and verdicts at each step, so every simulated run checks them.
@@ -44,7 +45,7 @@
 //! | The nodes that answer a query intersect every quorum of the previous and the next node set | `validation::witnesses` | `query_sets` | `scenarios::query_during_change` |
 //! | **restart** | | | |
 //! | A new incarnation gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
-//! | Only a marker with wrong settings is overwritten | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
+//! | A marker with different settings is overwritten only if the client's settings prevail | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
 //! | After a quarantine, a node's counters start above every earlier token | `restart::floor`, `restart::must_wait` | `fence_floor` | `scenarios::forgotten_tokens` |
 //! | A floor derived from the clock requires a longer wait, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens`, `scenarios::restart_during_change`, `scenarios::absent_tokens_back` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |

@@ -12,7 +12,7 @@
 //!
 //! Without a wait queue there are no tickets or turns. The first three kinds then watch the lock, or poll.
 //!
-//! After the handoffs of a lease have ended, the next local waiter counts as a new arrival.
+//! Once a lease can no longer be handed off, the next waiter in that process joins the back of the wait queue.
 //!
 //! # The wait queue
 //! Waiters queue if all nodes are Redis or memory nodes, unless `waitQueue = false`.

@@ -69,7 +69,7 @@ impl Acquisition<'_> {
             return Finding::MayPass(guess);
         }
 
-        // A live waiter takes a free lock within the grace time.
+        // Wait for the grace time, and inspect again. A live waiter would have taken the free lock by then.
         let pause = self.env().sleep_until(self.env().now().saturating_add(grace));
         let inspection = self.inspect_slots();
         let later = tokio::select! {

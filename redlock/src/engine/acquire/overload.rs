@@ -37,8 +37,8 @@ impl<'a> Acquisition<'a> {
         let round = self.client.driver.dispatcher.typical_round();
         let now = self.env().now();
 
-        // A successor had enough time when it was chosen, so use a looser test. Otherwise the wake-up delay alone could
-        // disqualify one successor after another.
+        // Use a looser test for a caller that was picked because it had enough time. Otherwise the delay in waking it
+        // could disqualify one such caller after another.
         if place.is_successor() {
             return budget.deadline.saturating_since(now) <= round;
         }
@@ -105,7 +105,7 @@ impl<'a> Acquisition<'a> {
             return (Rank::Refused, self.request.budget());
         }
 
-        // An early refusal would waste the locks that the call holds already.
+        // Never turn away a call that already holds some of its locks, because that would waste them.
         if self.request.position.earlier > 0 {
             return (Rank::Begun, None);
         }

@@ -42,9 +42,10 @@ impl Acquisition<'_> {
             // The waiter is sleeping instead of waiting for notifications, so drop its watches.
             self.watching.clear();
 
-            // Many callers that poll one name would use up the CPU that its holder needs.
+            // Sleep longer if many local callers poll this name, so that they do not use up the CPU that its holder
+            // needs.
             if let Some(retrier) = self.place.retrier() {
-                // The queue counts this caller too.
+                // Subtract one, because the count includes this caller.
                 let delay = self.waiter.slow_down_among(retrier.waiting() - 1);
                 until = until.saturating_add(delay);
             }
@@ -55,7 +56,7 @@ impl Acquisition<'_> {
                 until = self.within_limit(until);
             }
 
-            // Rounds are useless while too few nodes are connected, and their return wakes the caller.
+            // Sleep longer while too few nodes are connected for a quorum. A reconnect ends the sleep early.
             let disconnected = lacks_nodes.then(|| self.client.driver.disconnected());
             if let Some(nodes) = &disconnected
                 && nodes.block_quorum()
@@ -84,7 +85,8 @@ impl Acquisition<'_> {
     pub(super) fn within_limit(&self, poll_at: Instant) -> Instant {
         let Some(deadline) = self.request.deadline else { return poll_at };
 
-        // A reader can inherit a pause before it has made a round of its own.
+        // Also consider the client's typical round, because a reader may have to pause before it has timed a round of
+        // its own.
         let round_trip = self.waiter.last_round().max(self.client.driver.dispatcher.typical_round());
         yielding::last_poll(poll_at, deadline, round_trip, self.env().now())
     }
@@ -149,7 +151,8 @@ impl Acquisition<'_> {
             }
 
             let inspection = self.inspect_slots().await;
-            // The latest round has requested one slot, so its votes name the holder of that slot only.
+            // Check that all slots are still held. The owner can only be compared for the slot that the latest round
+            // requested.
             let is_full = inspection.iter().all(|slot| slot.holder().is_some());
             let is_same_holder = self.latest_votes().iter().any(|vote| match *vote {
                 AcquireVote::Held { owner: Some(owner), .. } => {

@@ -40,7 +40,8 @@ impl<'a> Acquisition<'a> {
         retrier.shared_entries()
     }
 
-    /// Whether the caller watches for its turn. One with retries makes an attempt at `refresh_at` anyway.
+    /// Whether the caller should watch for its turn. That may not pay off with a retry limit, because the next attempt
+    /// is due at `refresh_at` anyway.
     pub(super) fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
         let Some(retrier) = self.place.retrier() else { return true };
 

@@ -51,7 +51,7 @@ impl<'a> Acquisition<'a> {
             && !is_active
             && let Some(failure) = self.wait_for_tries(place).await?
         {
-            // The keys that the shared round has left must not be mistaken for a holder.
+            // Remember the owner token of the shared round, so that its leftover keys are not mistaken for a holder.
             self.owners.last = Some(failure.owner());
             return Ok(StepResult::Next(self.on_failure(failure)));
         }
@@ -94,14 +94,14 @@ impl<'a> Acquisition<'a> {
     ) -> Result<Claim<'a>, NotAcquired> {
         let client = self.client;
 
-        // With a repeated token, the late release of an earlier round could remove the keys of this one.
-        // Only tests turn `fresh_owner` off.
+        // Use a new owner token, so that a late release from an earlier round cannot remove this round's keys. Only
+        // tests turn `fresh_owner` off.
         let owner = match self.owners.last {
             Some(owner) if !client.driver.protections.fresh_owner() => owner,
             _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
         };
 
-        // The keys that earlier rounds have left must not be mistaken for another holder.
+        // Remember the previous token, so that its leftover keys are not mistaken for another holder.
         let earlier = self.owners.last.replace(owner);
         if let Some(earlier) = earlier
             && !self.has_met_others
@@ -156,7 +156,7 @@ impl<'a> Acquisition<'a> {
         }
 
         let key = &self.request.key;
-        // A name has a limit of readers. The local queue counts this one until its lease ends.
+        // Count this reader towards the lock's reader limit until its lease ends.
         if key.kind == LockKind::Shared {
             let slot = self.client.local_queues.reader_granted(&key.name, self.place.take_blocking());
             open.lease.keep_slot(slot);

@@ -23,7 +23,7 @@ pub(crate) enum Rank {
     /// The call has already sent requests, which would be wasted if it failed.
     #[default]
     Begun,
-    /// An acquisition of a call's first lock that has not been refused because of other callers.
+    /// The call is acquiring its first lock, and has not yet lost a round to another caller.
     New,
     /// A waiter tries again after a refusal.
     Refused,
@@ -114,7 +114,7 @@ impl Dispatcher {
         let now = self.env.now();
         let state = self.state();
 
-        // Each woken caller has reserved the capacity for one call.
+        // Require more capacity than the woken callers have reserved, which is one call each.
         state.gate.waiting.is_empty() && state.flow.capacity_for_calls(now) > state.gate.woken.len()
     }
 
@@ -189,7 +189,7 @@ impl Dispatcher {
 
     /// Wakes as many callers as the nodes have capacity for, and sheds those whose turn comes too late.
     pub(super) fn wake_callers(&self, now: Instant) {
-        // Using or dropping a sender runs a waker. So both kinds are kept until the mutex is released.
+        // Collect the senders, and only use or drop them after releasing the mutex, because either runs a waker.
         let mut admitted = Vec::new();
         let mut shed = Vec::new();
 

@@ -43,7 +43,7 @@ impl Dispatcher {
             return Some(self.silence_error(node, stalled));
         }
 
-        // In an outage, the nodes that are known to be down already explain the missing quorum.
+        // Do not blame a node that has replied, or any further node if those known to be down already prevent a quorum.
         if state.flow.has_replied_since(node, since) || state.flow.has_outage() {
             return None;
         }

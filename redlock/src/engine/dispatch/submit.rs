@@ -145,7 +145,7 @@ pub(crate) async fn reply_within<T>(
     timeout: Duration,
     request: impl Future<Output = Result<T, NodeError>> + Unpin,
 ) -> Result<T, NodeError> {
-    // A task that has used up Tokio's budget would otherwise see the timer, but not the reply.
+    // Opt out of Tokio's cooperative budget. A task that has used it up would see the timer fire, but miss the reply.
     let mut request = tokio::task::unconstrained(request);
     for _ in 0..=MAX_RESTARTS {
         let deadline = env.now().saturating_add(timeout);
@@ -155,7 +155,7 @@ pub(crate) async fn reply_within<T>(
             () = env.sleep_until(deadline) => {}
         }
 
-        // A timer that is noticed this late shows that the task was not running.
+        // Restart the timeout only if the timer was noticed late, which shows that this task was not running.
         let was_blocked = env.now().saturating_since(deadline) > timeout / 10;
         if !was_blocked {
             break;

@@ -42,7 +42,7 @@ impl Outages {
     }
 
     pub(super) fn end(&self, node: usize) {
-        // This runs for every vote, and a read is cheaper than a write.
+        // Check before writing, because this runs for every vote and a read is cheaper.
         if self.contains(node) {
             self.0.fetch_and(!(1 << node), Ordering::Relaxed);
         }
@@ -75,8 +75,8 @@ impl Disconnected {
         self.quorum.blocked_by(self.attempts.len())
     }
 
-    /// Waits until at least one node has reconnected and the rest can no longer prevent a quorum, requesting early
-    /// reconnects meanwhile. Never completes if the set is empty.
+    /// Waits until enough nodes have reconnected for a quorum, and at least one. Requests early reconnects meanwhile.
+    /// Never completes if no node was disconnected.
     pub(crate) async fn until_reconnected(mut self) {
         while let Some(outcome) = self.attempts.next().await {
             if outcome.is_ok() && !self.block_quorum() {
@@ -95,7 +95,7 @@ impl Driver {
         }
 
         for node in &self.nodes {
-            // The call itself requests the attempt.
+            // Calling `reconnect` is enough to request the attempt, so its future can be dropped.
             drop(node.reconnect());
         }
     }
@@ -125,7 +125,7 @@ impl Driver {
         absent
     }
 
-    /// Waits until a quorum has replied that includes one of the absent nodes.
+    /// Waits until a quorum of nodes has replied, including at least one of the `absent` nodes.
     pub(crate) async fn await_return(self: Arc<Self>, absent: NodeMask) {
         let mut waits: FuturesUnordered<_> =
             (0..self.nodes.len()).map(|node| self.await_reply(node).boxed()).collect();
@@ -212,9 +212,10 @@ impl Driver {
         }
 
         match error.kind {
-            // A firewall may have dropped the connection without notifying either end.
+            // Wait after a timeout only if the connection was idle, because a firewall may have silently dropped it.
             NodeErrorKind::Timeout => self.was_idle(node),
-            // The first clock that is read after a pause cannot be compared with others yet.
+            // A clock error may clear soon. After a pause, the first clock to be read has no others to be compared
+            // with.
             NodeErrorKind::Clock => true,
             _ => self.max_wait_after(node, error, ttl).is_some(),
         }

@@ -230,7 +230,7 @@ impl Driver {
     }
 
     fn report_votes(&self, votes: Vec<NodeVote>) -> Vec<NodeReport> {
-        // The end of one quarantine depends on the state of all nodes.
+        // If any node is in quarantine, take a snapshot of all nodes. It is needed to predict when the quarantine ends.
         let has_quarantine = votes.iter().enumerate().any(|(node, vote)| self.shows_quarantine(node, vote));
         let snapshot = match &self.restart_guard {
             Some(restart_guard) if has_quarantine => {
@@ -286,7 +286,8 @@ impl Driver {
             return vote.is_quarantined();
         }
 
-        // A new node fails requests until this client has read its first marker.
+        // Treat "not ready" from a new node as a quarantine. Such a node fails requests until we have read its first
+        // marker.
         let is_new =
             self.restart_guard.as_ref().is_some_and(|restart_guard| restart_guard.usage.get() == Usage::New);
         is_new && self.quarantine(node).is_some()

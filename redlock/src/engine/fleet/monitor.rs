@@ -131,7 +131,7 @@ impl<'a> NodeMonitor<'a> {
         }
 
         for node in replied {
-            // `take_due_probes` then does not count this node as overdue.
+            // Record the probe, so that `take_due_probes` does not repeat it right away.
             state.nodes[node].probed_at = Some(sent);
         }
     }
@@ -184,9 +184,9 @@ impl<'a> NodeMonitor<'a> {
 
     /// Whether a decision is pending that needs fresh replies from all nodes.
     ///
-    /// That is the case if another client may have started too short a quarantine, if the nodes are divided between
-    /// fleets, if a clock has jumped and must be compared with the others, or if a node is leaving quarantine and needs
-    /// the others' fencing counters.
+    /// There are four such cases. Another client may have started too short a quarantine. The nodes may be divided
+    /// between fleets. A clock may have jumped, and must be compared with the others. Or a node is leaving quarantine,
+    /// and needs the others' fencing counters.
     fn must_probe_all(&self, quarantine_over: &[bool]) -> bool {
         let has_short_quarantine = self.restart_guard.state().short_quarantines.end.is_some();
         let is_divided = self.restart_guard.state().verdicts.is_divided();
@@ -203,7 +203,8 @@ impl<'a> NodeMonitor<'a> {
         let nodes = self.driver.nodes();
         let known: Vec<usize> =
             (0..nodes.len()).filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
-        // Every reply has the node's time. So only an idle client needs probes to notice that a clock was set.
+        // Probe a clock only if its latest reading is old. Every reply carries the node's time, so this mostly affects
+        // idle clients.
         let fresh_since = now.saturating_sub(self.restart_guard.rules.quarantine / 10);
 
         let mut state = self.restart_guard.state();
@@ -248,7 +249,7 @@ impl<'a> NodeMonitor<'a> {
         );
 
         match risk {
-            // The next inspection probes all nodes, which may rule the risk out.
+            // Inspect again right away. That probes all nodes, which may rule the risk out.
             Risk::New => self.restart_guard.wake.notify_one(),
             Risk::Imminent => self.driver.lose_leases(LostReason::MaxTtlLowered),
             Risk::None | Risk::Pending => {}

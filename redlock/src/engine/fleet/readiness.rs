@@ -90,7 +90,8 @@ impl Readiness {
         Self { quorum, obstacles, pending: Vec::new(), start_error: None, snapshot: None }
     }
 
-    /// Adds the state of the nodes, and clears `alone` for any quarantine that waiting will not end.
+    /// Attaches a snapshot of the nodes. If it shows that waiting will not end a quarantine, clears that quarantine's
+    /// predicted end (`alone`).
     pub(crate) fn with_snapshot(mut self, snapshot: Option<Arc<FleetSnapshot>>) -> Self {
         self.snapshot = snapshot;
 

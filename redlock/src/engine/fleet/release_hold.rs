@@ -1,5 +1,5 @@
-//! Makes a shutdown wait for a release or period record that a node may still have to repeat on a new master after a
-//! failover.
+//! Delays a shutdown while a node may still have to repeat a write on a new master after a failover. This applies to
+//! releases and period records.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock, Weak};

@@ -108,7 +108,7 @@ impl NodeReport {
 
         write!(f, "{}: {}", self.node, refusal.reason)?;
         if refusal.reason == RefusalReason::Queued {
-            // Waiters keep refreshing their entries, so the remaining time would be misleading.
+            // Omit the remaining time. It would be misleading, because waiters keep refreshing their entries.
             return Ok(());
         }
 

@@ -30,10 +30,10 @@ impl Driver {
         self.node_timeout.max(MIN_ADMIN_TIMEOUT)
     }
 
-    /// The timeout of a background check, which is repeated if it fails. A hung node delays the checks of the others by
-    /// this time. So it is four times the slowest round trip, capped at the node timeout but at least `min`.
+    /// The timeout of a background check: four times the slowest round trip, capped at the node timeout but at least
+    /// `min`. It is kept short because a hung node delays the other checks, and a failed check is repeated anyway.
     pub(crate) fn check_timeout(&self, min: Duration) -> Duration {
-        // The error of a clock reading is half of its round trip.
+        // Derive each round trip from the node's clock reading, whose error is half a round trip.
         let round_trips = self.nodes.iter().filter_map(|node| Some(node.clock()?.error().saturating_mul(2)));
         let slowest = round_trips.max().unwrap_or_default();
 
@@ -51,7 +51,8 @@ impl Driver {
         let replies = self.request_each(probes.into_iter(), timeout).await;
 
         for (node, reply) in &replies {
-            // A thread of the parent may have held the dispatcher's mutex at the fork.
+            // Skip this in a forked child, because one of the parent's threads may have held the dispatcher's mutex
+            // during the fork.
             if reply.is_err() && !self.is_forked() {
                 self.dispatcher.note_failed_probe(*node, sent);
             }
@@ -191,7 +192,8 @@ impl Driver {
     /// Runs a query when a quorum of nodes has capacity for it.
     pub(crate) async fn with_capacity<T>(&self, rank: Rank, query: BoxFuture<'_, T>) -> T {
         if self.is_forked() {
-            // The dispatcher belongs to the parent. The query's requests fail without it.
+            // Bypass flow control in a forked child, because the dispatcher belongs to the parent. The requests fail
+            // anyway.
             return query.await;
         }
 

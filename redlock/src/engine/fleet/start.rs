@@ -19,8 +19,8 @@ use crate::protocol::Quorum;
 use crate::protocol::safety::membership;
 pub(crate) use held::{held_locks, warn_of_held_locks};
 
-/// Once a quorum has replied, the other nodes get as much time again, and at least this long. Healthy nodes
-/// reply at about the same time.
+/// The minimum extra wait for the remaining nodes once a quorum has replied. They normally get as long again as the
+/// quorum took, because healthy nodes reply at about the same time.
 const MIN_GRACE: Duration = Duration::from_millis(5);
 /// How long startup waits for nodes if it does not need a quorum, or if the remaining nodes cannot complete one.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
@@ -83,7 +83,8 @@ pub(crate) fn probe_quorum<'a>(
             replies[index] = reply;
         }
 
-        // A suspect address may belong to another fleet, in which case the client must not start.
+        // Wait for addresses that the roster does not list. One of them may belong to another fleet, in which case the
+        // client must not start.
         let deadline = started.saturating_add(QUORUM_WAIT);
         while awaits_suspect(nodes, &replies) {
             let Some((index, reply)) = before(env, Some(deadline), probes.next()).await.flatten() else {
@@ -124,7 +125,8 @@ impl StartWait {
             return None;
         }
 
-        // The pending nodes may complete an admitted quorum, or still have settings that the others have lost.
+        // Wait longer if the pending nodes could complete a quorum of admitted nodes. Otherwise still wait briefly,
+        // because they may have settings that the others have lost.
         let may_complete = admitted_together(&self.replied) + pending >= self.quorum.size();
         let wait = if may_complete { QUORUM_WAIT } else { SHORT_WAIT };
         Some(now.saturating_add(grace.max(wait)))

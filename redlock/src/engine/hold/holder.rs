@@ -73,7 +73,7 @@ impl HolderInfo {
         // The format separates fields by spaces, so the host name must not contain any.
         let host: String = host_name().chars().map(|c| if c.is_whitespace() { '-' } else { c }).collect();
         let host = match shortened(&host, MAX_HOST_BYTES) {
-            // An empty host would leave a leading space, which marks a description that has only a text.
+            // Substitute a name for an empty host. A leading space would mark the description as text only.
             "" => "localhost",
             host => host,
         };

@@ -53,15 +53,15 @@ pub(crate) struct Lease {
     ttl: Duration,
     /// The deadline of the acquisition.
     give_up_at: Option<Instant>,
-    /// [`Driver::total_losses`] before the first request.
+    /// How often the client had given up all its leases ([`Driver::total_losses`]) before this lease's first request.
     total_losses: u64,
     /// The wait queue entries of the ticket that was sent with the acquire.
     queue: Option<Arc<QueueEntries>>,
     /// Whether a shutdown must wait for the release, once that has begun.
     delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
-    /// Notified when the state changes, a failed acquire gets a late reply, a guard ends before its work tokens, or the
-    /// last work token is dropped.
+    /// Wakes the tasks that watch this lease. It fires when the state changes or a failed acquire gets a late reply. It
+    /// also fires when a guard ends before its work tokens, and when the last of those is dropped.
     changed: Notify,
 }
 
@@ -165,7 +165,8 @@ impl Lease {
         let Actions { change, requests, begins_release, release, .. } = actions;
         let meters = &self.driver.meters;
 
-        // The holder must learn of a loss before its keys go, and before a log subscriber can block.
+        // Announce the change first. The holder must learn of a loss before its keys are removed, and before logging
+        // can block.
         if let Some(change) = change {
             self.announce(change, now);
         }
@@ -235,7 +236,8 @@ impl Lease {
         self.driver.restart_guard.as_ref()?.loss_since(self.total_losses)
     }
 
-    /// The state of a hold, or of the current one. Exact, because it reads the clock.
+    /// The state of the given hold, or of the current one if `hold` is `None`. It reads the clock, so an expiry is
+    /// never missed.
     fn state_of(&self, hold: Option<usize>) -> LockState {
         // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
         if self.is_forked() {
@@ -278,7 +280,7 @@ impl Lease {
     /// Calls `check` until it is done: now, after every change, and at the time that it returns.
     async fn until<T>(&self, check: impl Fn() -> Check<T>) -> T {
         loop {
-            // This receives every later `notify_waiters`, even before its first poll.
+            // Subscribe before checking. The future receives every later `notify_waiters`, even before its first poll.
             let changed = std::pin::pin!(self.changed.notified());
             let repeat_at = match check() {
                 Check::Done(result) => return result,

@@ -260,7 +260,8 @@ impl Place<'_> {
         .await;
     }
 
-    /// Waits while `slot` returns a place for the waker. Wakers are cloned and dropped outside of the mutex.
+    /// Waits until `slot` returns `None`. Until then, it returns where to store the task's waker. Wakers are cloned and
+    /// dropped outside of the mutex.
     async fn wait(&self, slot: impl Fn(&mut LocalQueue) -> Option<&mut Option<Waker>>) {
         poll_fn(|context| {
             let mut waker = Some(context.waker().clone());

@@ -40,7 +40,8 @@ impl OpenLeases {
         for (_, (lease, renewal)) in leases {
             lease.step(Event::Shutdown);
 
-            // The shutdown waits for an empty schedule, and the guard of this lease may never be dropped.
+            // Remove a released lease from the schedule here. The shutdown waits for an empty schedule, and the lease's
+            // guard may never be dropped.
             if let Some(ticket) = renewal
                 && lease.state() == LockState::Released
             {

@@ -418,11 +418,11 @@ impl Schedule {
 
     /// The time at which a failed renewal is repeated.
     fn after_failure(&self, timeout_at: Instant, left: TimeLeft) -> Instant {
-        // The time that the round took beyond the node timeout counts as a part of the pause.
+        // Start the pause no later than the node timeout, so that a slow round does not delay the retry further.
         let pause_start = timeout_at.min(left.now);
         let due = pause_start.saturating_add(jittered(retry_pause(left.ttl), left.random));
 
-        // The scheduler must run by the end of the lease, to report the loss.
+        // Retry no later than the end of the lease, so that a loss is reported on time.
         due.min(left.end).max(left.now)
     }
 }
@@ -458,8 +458,8 @@ impl TimeLeft {
 
 /// The longest pause before the next renewal, given the validity `left` after a successful round.
 pub(crate) fn renewal_pause(left: Duration, ttl: Duration, awaits_replicas: bool) -> Duration {
-    // A leader may stop when only half of the TTL is left, so renew early enough to wait for a replica or a planned
-    // failover before then.
+    // Behind Sentinel, renew earlier to leave time for a slow replica or a planned failover. The renewal must finish
+    // while half of the TTL is left, because a leader may stop at that point.
     let reserve = if awaits_replicas { (ttl / 3).min(MAX_REPLICA_RESERVE) } else { Duration::ZERO };
     let until_half_is_left = left.saturating_sub(reserve).saturating_sub(ttl / 2);
     let usual_pause = ttl / 3;
@@ -498,7 +498,7 @@ async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
             RenewalResult::Failed { timeout_at, absent: lease.driver.absent_from(&nodes) }
         }
         Err(_) => {
-            // The validity may have ended during the round.
+            // Check for expiry again, because the validity may have ended during the round.
             lease.step(Event::Tick);
             if lease.has_work() { RenewalResult::Overrun } else { RenewalResult::Ended }
         }

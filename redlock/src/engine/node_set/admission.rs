@@ -82,7 +82,7 @@ impl Call<'_> {
                 return Ok(());
             }
 
-            // Without a running quarantine, no further node can be admitted.
+            // Fail if no node is in quarantine, because there is then nobody left to admit.
             let too_few = Refusal::TooFew { needed: new.quorum.size(), found: view.settled() };
             let now = env.now();
             let waiting = quarantines.observe(&view, now);

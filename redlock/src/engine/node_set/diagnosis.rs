@@ -32,7 +32,7 @@ pub(super) fn progress(view: &View<'_>) -> Result<Progress, Refusal> {
     let progress = view.progress();
     let Err(Refusal::TooFew { needed, found }) = progress else { return progress };
 
-    // Nodes that do not reply may be settled as well. If they would be enough, they are the likely cause.
+    // Keep the "too few nodes" error if the silent nodes could make up the shortfall.
     let silent = view.old_nodes().filter(|node| node.status == MemoryStatus::Unknown).count();
     if found + silent >= needed {
         return progress;

@@ -17,7 +17,7 @@ impl Call<'_> {
         let proposal = Proposal::new(&view)?;
         let planned = proposal.to_abandon()?;
 
-        // A plan that is left on any node would still block other changes.
+        // Every deletion must succeed, because a plan left on any node would still block other changes.
         for (deleted, node) in planned.iter().enumerate() {
             let failure = self.update(node, |stored| proposal.without_plan(stored)).await?;
             if let Some(error) = failure {

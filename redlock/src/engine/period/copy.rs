@@ -72,14 +72,14 @@ impl Copier<'_> {
         let has_records = !listing.names.is_empty();
         let copied = self.copy_each(scope, listing.names, &listing.responsive).await;
 
-        // The lists show every record only if they include a node of each old quorum.
+        // Require lists from enough old nodes to overlap every old quorum. With fewer, a record could be missed.
         let is_complete = self.before.blocked_by(listing.old_lists);
         if !is_complete {
             return Err(PeriodError::Unavailable { nodes: listing.errors });
         }
 
         let running = copied?;
-        // An unreachable node has missed nothing if there are no records.
+        // Fail if a required node was unreachable, unless there were no records to copy.
         if has_records && !listing.skipped.is_empty() {
             return Err(PeriodError::Unavailable { nodes: listing.skipped });
         }
@@ -97,7 +97,7 @@ impl Copier<'_> {
                 Ok(names) => {
                     listing.responsive.push(node);
                     listing.names.extend(names);
-                    // An added node has no records yet, so its list proves nothing.
+                    // Count only lists from old nodes, because an added node has no records yet.
                     if is_old(node) {
                         listing.old_lists += 1;
                     }

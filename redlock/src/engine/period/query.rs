@@ -120,7 +120,7 @@ pub(crate) async fn inspect_each(
 
 /// All running periods, sorted by name.
 pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
-    // Replies about records do not show that a node's marker has changed.
+    // Confirm the markers first, because replies about records would not reveal that a node has lost its data.
     driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
 
     let validator = driver.query_validator(Purpose::Record);
@@ -156,7 +156,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
         return Err(PeriodError::Unavailable { nodes });
     }
 
-    // A silent node must not cost a timeout for each name.
+    // Beyond a quorum, wait only for the nodes that replied, so that a silent node does not cost a timeout for each
+    // name.
     let responsive: Vec<_> =
         replies.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect();
     inspect_each(driver, names, &responsive, timeout).await

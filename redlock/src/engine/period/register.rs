@@ -53,7 +53,7 @@ pub(crate) struct NoQuorum {
 
 impl Register {
     pub(crate) fn new(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
-        // A write takes two round trips on Redis, where a vote takes one.
+        // Double the timeout, because a write takes two round trips on Redis while a vote takes one.
         let timeout = node_timeout.saturating_mul(2);
         Self {
             driver: Arc::clone(driver),
@@ -156,7 +156,7 @@ impl Register {
 
         for pause in RETRY_PAUSES {
             let replies = self.run_round(&all, record, awaited).await;
-            // A forked child has neither connections nor a timer.
+            // Do not retry in a forked child, which has neither connections nor a timer.
             if self.has_quorum(&replies) || self.driver.is_forked() {
                 return replies;
             }
@@ -243,7 +243,7 @@ impl Register {
     ) {
         let operation = if written.is_some() { "write period" } else { "read period" };
 
-        // A repair may go to less than a quorum.
+        // Also log success if every recipient replied, because a repair may go to fewer nodes than a quorum.
         let has_enough = self.has_quorum(replies) || replies.iter().all(|(_, reply)| reply.is_ok());
         let verdict = if has_enough { "replied" } else { "unavailable" };
 

@@ -171,14 +171,14 @@ impl LockView {
     /// without a reply have stored. A node that has lost its data counts as one without a reply, because
     /// the holder may restore the lock there. So does a node whose vote would not count for this client.
     ///
-    /// With an even number of nodes that keep markers, half of them cannot rule out an owner. The other half
-    /// may be part of a quorum of the previous or the next [node set](crate::LocksBuilder::change_nodes).
+    /// With an even number of nodes that keep markers, it is not enough that half of them lack an owner's key. The
+    /// other half may be part of a quorum in the previous or the next [node set](crate::LocksBuilder::change_nodes).
     pub fn is_held_by_nobody(&self) -> bool {
         self.snapshot().is_held_by_nobody()
     }
 
-    /// Whether an owner that does not appear in any reply may have a quorum, for example in the fleet that previously
-    /// had these addresses.
+    /// Whether the lock could be held by an owner that none of the replies mention. This happens when too few replies
+    /// are usable, for example just after the addresses have moved to other servers.
     pub(crate) fn may_hide_holder(&self) -> bool {
         self.snapshot().could_hold(None)
     }
@@ -411,7 +411,7 @@ pub(crate) fn inspect_with_retries(
     Box::pin(async move {
         for pause in RETRY_PAUSES {
             let view = inspect(driver, name.clone(), timeout).await;
-            // A forked child has neither connections nor a timer.
+            // Do not retry in a forked child, which has neither connections nor a timer.
             if view.occupancy() != Occupancy::Unknown || driver.is_forked() {
                 return view;
             }

@@ -21,7 +21,7 @@ pub(super) struct Shared<K, V> {
     driver: Arc<Driver>,
     /// How many callers may run the query for one key on their own tasks.
     max_direct: usize,
-    /// The pause after a shared run, from its result and its duration.
+    /// Computes the pause after a shared run from its result and duration.
     pause: fn(&K, &V, Duration) -> Duration,
     /// The runs in progress, by key.
     keys: Mutex<HashMap<K, Runs<V>>>,
@@ -96,7 +96,8 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
     {
         let query: Query<V> = Arc::new(move |driver| query(driver).boxed());
         if self.driver.is_forked() {
-            // The mutex and the background tasks belong to the parent.
+            // Run the query directly in a forked child, because the mutex and the background tasks belong to the
+            // parent.
             return query(Arc::clone(&self.driver)).await;
         }
 
@@ -108,7 +109,7 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
             return Arc::unwrap_or_clone(result);
         }
 
-        // The background task has ended without a result.
+        // The background task ended without a result, so run the query directly.
         query(Arc::clone(&self.driver)).await
     }
 

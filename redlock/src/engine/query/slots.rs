@@ -20,7 +20,7 @@ pub(crate) struct SlotView {
 }
 
 impl SlotView {
-    /// Like [`LockView::holder`], computed once. With many readers that costs far more than a round.
+    /// Like [`LockView::holder`], but cached. With many readers, computing the holder costs far more than a round.
     pub(crate) fn holder(&self) -> Option<Holding> {
         self.holder.get_or_init(|| self.view.holder()).clone()
     }
@@ -45,6 +45,7 @@ pub(super) fn pause_after(view: &LockView, took: Duration, timeout: Duration) ->
         return Duration::ZERO;
     }
 
-    // Shared runs then take a ninth of the time. The pause has a limit, because the next callers wait for its end.
+    // Pause for eight times as long as the inspection took. Cap the pause, because the next callers have to wait for
+    // it.
     took.saturating_mul(8).min(timeout / 2)
 }

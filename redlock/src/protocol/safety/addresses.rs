@@ -36,7 +36,7 @@ pub(crate) enum Evidence<T> {
     Store(T),
 }
 
-/// The result of a comparison. Addresses are indexes into the evidence.
+/// The result of comparing the stores that the addresses lead to. Each address is given as its index in the evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Agreement {
     /// The result depends on a reply that is still outstanding.

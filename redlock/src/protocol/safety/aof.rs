@@ -52,7 +52,7 @@ pub(crate) struct AofSignature<'a> {
 /// The evidence about a server whose marker names an earlier process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AofEvidence<'a> {
-    /// The process that the marker names.
+    /// The id of the process recorded in the marker, which ran before the restart.
     pub(crate) earlier_process: &'a str,
     /// Whether that process synced each write, according to the marker.
     pub(crate) was_synced: bool,
@@ -119,7 +119,8 @@ pub(crate) fn judge_aof(evidence: &AofEvidence<'_>, protections: &Protections) -
         return AofVerdict::Unsigned;
     }
 
-    // After `max_ttl`, another process may have passed its quarantine at this address and granted locks.
+    // Reject a signature that is `max_ttl` old or more. In that time, another process could have finished its
+    // quarantine at this address and granted locks.
     let Some(age) = evidence.now.checked_sub(signature.signed_at) else { return AofVerdict::Outdated };
     if Duration::from_micros(age) >= evidence.max_ttl {
         return AofVerdict::Outdated;

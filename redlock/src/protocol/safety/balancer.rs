@@ -7,8 +7,8 @@ use crate::protections::Protections;
 
 /// The most restarts that are plausible during one connection attempt, which opens its connections back to back.
 const MAX_RESTARTS: usize = 2;
-/// After a conflict, this many connections in a row must reach one process. A balancer that chooses between two
-/// servers at random passes one of 32,768 attempts.
+/// After a conflict, this many connections in a row must reach one process. A load balancer that picks one of two
+/// servers at random passes this test only once in 32,768 attempts.
 const CONFIRMATIONS: usize = 16;
 
 /// The result of one connection.
@@ -37,7 +37,8 @@ impl<P: Copy + PartialEq> Sightings<P> {
         Self { earlier: None, attempt: Vec::new(), has_conflict: false }
     }
 
-    /// Forgets all processes but the last, because an operator may move the address back to an earlier server.
+    /// Starts a connection attempt. Only the most recent process is remembered, because an operator may legitimately
+    /// move the address back to an earlier server.
     pub(crate) fn begin_attempt(&mut self) {
         self.earlier = self.attempt.pop().or(self.earlier);
         self.attempt.clear();

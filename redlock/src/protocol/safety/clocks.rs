@@ -31,7 +31,7 @@ pub(crate) struct Clocks {
     window: Duration,
     budget: Budget,
     watches: Vec<Watch>,
-    /// Cached until a reading changes, because every vote needs it.
+    /// The median of the clocks. Every vote needs it, so it is cached until a reading changes.
     median: Cell<Option<Median>>,
 }
 
@@ -63,8 +63,8 @@ impl Budget {
     fn safe_change(&self, time: Duration, uncertainty: i64) -> i64 {
         let budget = self.honest_change(time.min(self.window));
 
-        // The uncertainty can hide a part of the change, so it is deducted. The lower limit keeps a slow reading from
-        // using up the whole budget.
+        // Subtract the uncertainty, because it can hide part of the change. Keep at least half of the budget, so that
+        // one slow reading cannot use it all up.
         budget.saturating_sub(uncertainty).max(budget / 2)
     }
 }
@@ -96,9 +96,9 @@ struct Slot {
     from: Instant,
     /// When the last reply was received.
     to: Instant,
-    /// At some moment in this time, the offset was at least this.
+    /// A lower bound that held at some moment between `from` and `to`.
     min_offset: i64,
-    /// At some moment in this time, not necessarily the same one, the offset was at most this.
+    /// An upper bound that held at some moment between `from` and `to`, possibly a different one.
     max_offset: i64,
 }
 
@@ -146,8 +146,10 @@ pub(crate) enum ClockFault {
 }
 
 impl Clocks {
-    /// `window` is the longest TTL plus its drift allowance, `ttl` the default TTL. A lock with a shorter TTL
-    /// reserves less time than a clock may move without being noticed.
+    /// Creates a watch for each node's clock. `window` is the longest TTL plus its drift allowance.
+    ///
+    /// `ttl` is the default TTL. Jumps within its drift allowance go unnoticed, even though they can exceed the
+    /// allowance of a lock with a shorter TTL.
     pub(crate) fn new(quorum: Quorum, window: Duration, ttl: Ttl, drift: DriftFactor) -> Self {
         let budget = Budget { min_change: offset_micros(drift.allowance(ttl)), drift, window };
         let watches = vec![Watch::default(); quorum.nodes()];
@@ -158,14 +160,14 @@ impl Clocks {
     pub(crate) fn observe(&mut self, node: usize, min_offset: i64, max_offset: i64, taken: Instant) {
         let Some(watch) = self.watches.get_mut(node) else { return };
 
-        // All votes of a batch come with the same reading.
+        // Skip a reading that is already recorded. This is common, because all votes of a batch carry the same one.
         let is_known = watch.latest.is_some_and(|slot| slot.is_reading(min_offset, max_offset, taken))
             && watch.previous.is_some_and(|slot| slot.is_reading(min_offset, max_offset, taken));
         if is_known {
             return;
         }
 
-        // The distance between the bounds is the round trip.
+        // Work out when the request was sent. The two bounds are one round trip apart.
         let round_trip = u64::try_from(max_offset.saturating_sub(min_offset)).unwrap_or(0);
         let sent = taken.saturating_sub(Duration::from_micros(round_trip));
 
@@ -204,8 +206,8 @@ impl Clocks {
     /// through the round trip, so slow replies from other nodes can pull it away from a correct clock.
     ///
     /// Older readings are allowed to differ more, because our own clock drifts. Their age is capped at the time for
-    /// which we have watched this clock: an undetected jump must have happened before that, so any lock that it
-    /// shortened is at least that old, and has a matching drift allowance.
+    /// which we have watched this clock. An undetected jump must have happened before we started watching. Any lock
+    /// that it shortened is therefore at least that old, and has a matching drift allowance.
     fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
         if watch.is_suspect {
             return false;
@@ -310,7 +312,8 @@ impl Clocks {
             return ClockFault::Nodes(moves);
         }
 
-        // The cause of a move no longer matters once all locks of that time have ended.
+        // Keep only the moves that are at least a window old. Their cause no longer matters, because all locks held at
+        // the time have ended.
         moves.retain(|(_, moved)| now.saturating_since(moved.at) >= self.window);
         if moves.is_empty() {
             return ClockFault::Undecided;
@@ -363,7 +366,7 @@ impl Watch {
                 self.moved = Some(Moved { by, at: new.to, good_until, before });
             }
 
-            // The earlier readings would show the same jump again and again.
+            // Discard the earlier readings, or every new reading would report the same jump again.
             self.slots.clear();
             self.previous = None;
         }
@@ -400,8 +403,8 @@ impl Watch {
         self.slots.iter().chain(&self.previous)
     }
 
-    /// By how much the clock has certainly moved since an earlier reading, if that is more than honest clocks
-    /// can, with the offset at that time.
+    /// Checks the new reading for a jump that normal drift cannot explain. Returns the minimum size of the jump, and
+    /// the offset before it.
     fn jump(&self, new: &Slot, budget: &Budget) -> Option<(i64, i64)> {
         self.earlier().find_map(|old| new.jump_since(old, budget))
     }
@@ -416,8 +419,8 @@ impl Watch {
         self.earlier().any(|old| new.is_unsafely_ahead_of(old, budget))
     }
 
-    /// Whether the clock was first read at least a window ago, before any current lock was granted, and again within
-    /// the window. The comparison of those readings would have shown a jump that shortens such a lock.
+    /// Whether the clock has been watched for long enough to reveal any jump that could shorten a current lock. The
+    /// first reading must be at least a window old, and the latest must lie within the window.
     fn is_mature(&self, now: Instant, window: Duration) -> bool {
         let covers_window =
             self.slots.front().is_some_and(|first| now.saturating_since(first.from) >= window);

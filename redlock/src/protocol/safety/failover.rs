@@ -81,7 +81,7 @@ pub(crate) struct Position {
 /// A grant that awaits a decision. The master made it before the latest listing.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingGrant {
-    /// Zero for a release or a period record.
+    /// The lock's TTL, or zero for a release or a period record.
     pub(crate) ttl: Duration,
     /// The time that a server may take to reply.
     pub(crate) node_timeout: Duration,
@@ -92,7 +92,7 @@ pub(crate) struct PendingGrant {
 /// The decision on a grant.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Decision<A> {
-    /// The grant counts. It is fully protected if there is no gap.
+    /// The grant counts. Contains the gaps in its failover protection, if there are any.
     Count(Vec<Gap<A>>),
     /// The evidence is incomplete. A later listing decides.
     Wait,
@@ -192,7 +192,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
     /// connected.
     pub(crate) fn announce(&mut self, address: A, silence: Duration) {
         if let Some((_, known)) = self.announced.iter_mut().find(|(known, _)| *known == address) {
-            // Any sentinel that still reaches the replica can promote it.
+            // Keep the shortest reported silence, because any sentinel that still reaches the replica can promote it.
             *known = silence.min(*known);
             return;
         }

@@ -75,7 +75,7 @@ pub(super) struct Candidate {
     pub(super) list: Members,
 }
 
-/// The effect of a judgement on the client's leases.
+/// What happens to the client's leases after it has checked which fleet its nodes belong to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leases {
     /// The leases stay valid.
@@ -130,7 +130,7 @@ impl Home {
             }
         }
 
-        // This needs the old markers, so it comes before they are replaced.
+        // Decide whether the leases are lost now, while the old markers are still available.
         let are_leases_lost =
             is_other_fleet && self.may_have_granted(&new) && guard.protections.lease_fleet();
 
@@ -171,12 +171,12 @@ impl Home {
         false
     }
 
-    /// Whether a quorum went straight from the old fleet to the new one. Its quarantine then covers the old locks, or
-    /// the caller of `init` has stated that there are none.
+    /// Whether a quorum of nodes went straight from the old fleet to the new one. If so, no extra wait is needed.
+    /// Either their quarantine outlasts the old locks, or the caller of `init` has stated that there are none.
     fn is_founded_in_place(&self, new: &Candidate, guard: &RestartGuard) -> bool {
-        // Recent markers alone are not enough, because a script may run `init` on other servers just before the
-        // addresses move to them. Finding our addresses in the roster is not enough either, because the first client
-        // after the move adds its list. So the roster must not contain any other address.
+        // Check that the new fleet's roster contains only addresses that we know. Recent markers alone prove nothing,
+        // because `init` may have run on other servers just before our addresses moved there. Nor is it enough that the
+        // roster includes our addresses, because the first client after a move adds them.
         let known_lists = [&new.list, self.roster.as_ref().unwrap_or(&new.list)];
         let has_our_addresses = new.roster.as_ref().is_none_or(|roster| roster.is_within(&known_lists));
 

@@ -127,7 +127,7 @@ pub(crate) struct LeaseMachine {
     removal: Removal,
     /// The token of the current hold.
     token: Option<FencingToken>,
-    /// The last token of the span. A quorum stores it.
+    /// The highest fencing token reserved for this lease. A quorum stores it.
     top: Option<FencingToken>,
     /// The number of holds that may follow; `None` for no handoff.
     handoffs: Option<u32>,
@@ -137,7 +137,8 @@ pub(crate) struct LeaseMachine {
 }
 
 impl LeaseMachine {
-    /// Applies an event. Read `now` under the lock of the machine: an earlier time could revive a lost lease.
+    /// Applies an event. Read `now` while holding the machine's mutex, because an outdated time could revive a lost
+    /// lease.
     pub(crate) fn step(&mut self, event: Event, now: Instant) -> Actions {
         let old_state = self.state;
         let old_token = self.token;
@@ -262,7 +263,7 @@ impl LeaseMachine {
 
         self.state = State::Lost { reason, is_delivered: self.is_delivered() };
 
-        // In these cases the keys keep others out until the holder has stopped.
+        // In these cases, leave the keys on the nodes so that nobody else can take the lock yet.
         let is_revoked = reason == LostReason::Revoked && self.session.protections.revoke_keeps_out();
         let has_takeover_delay = !self.takeover_delay().is_zero();
         if is_revoked || has_takeover_delay || self.removal == Removal::AfterStop || self.is_kept(now) {

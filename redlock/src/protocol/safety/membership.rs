@@ -66,8 +66,11 @@ impl RosterCopy {
         self.roster().is_some_and(|roster| roster.fleet == fleet && roster.outside == Some(number))
     }
 
-    /// Whether the server's roster contains exactly this list. The roster's fleet id is ignored: when several clients
-    /// create a fleet concurrently, a node keeps the first client's marker but the last client's roster.
+    /// Whether the latest set in the server's roster has this number and exactly this list. There must be no planned
+    /// change, and the roster must not exclude the server.
+    ///
+    /// The roster's fleet id is ignored. When several clients create a fleet concurrently, a node keeps the first
+    /// client's marker but the last client's roster.
     pub(crate) fn is_only(&self, number: u64, list: &Members) -> bool {
         self.roster().is_some_and(|roster| roster.is_only(number, list))
     }
@@ -260,8 +263,8 @@ impl RosterCheck {
 fn comparable_members<'r>(roster: &'r Roster, number: u64, list: &[Entry<'_>]) -> Option<&'r Members> {
     let members = roster.set(number)?;
 
-    // A client behind proxies has no address in common with the roster. Comparing them would keep it from ever
-    // readmitting a restarted node.
+    // Skip the comparison if the roster has none of our addresses, as for a client behind proxies. Such a client could
+    // otherwise never readmit a restarted node.
     if !list.iter().any(|entry| members.has(entry.address)) {
         return None;
     }
@@ -327,7 +330,8 @@ impl Findings<'_> {
 
         match self.member_steps[node] {
             Step::Foreign(mismatch) => exclude(mismatch),
-            // The server votes. But making its floor final is an admission, which needs an address in the roster.
+            // Let the server keep voting, but leave its floor provisional. Only an address in the roster may get a
+            // final floor.
             Step::Confirm if self.roster.lacks_address(entry) => (Step::Rest, None),
             step => (step, None),
         }
@@ -346,7 +350,7 @@ impl Findings<'_> {
 
     /// Quarantines a server that has returned to its address. It lacks the locks that were granted there meanwhile.
     fn step_after_return(&self, marker: Marker) -> Step {
-        // A quarantine started by this client would have the wrong length for clients with a different `max_ttl`.
+        // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would have the wrong length.
         if marker.charter.max_ttl != self.agreed.ours.max_ttl {
             return Step::Wait;
         }
@@ -358,7 +362,7 @@ impl Findings<'_> {
 /// Whether a node of a divided fleet may lose its vote. The latest replies must show that its own fleet has no quorum.
 /// A silent node counts for that fleet, because other clients may reach it.
 ///
-/// A quorum must reply, and the rosters that show the division must be those of the current servers.
+/// In addition, a quorum must be reachable, and our copy of each admitted node's roster must be up to date.
 fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     let quorum = config.quorum as usize;
     let seen: Vec<_> = list.iter().map(|entry| entry.seen).collect();
@@ -401,9 +405,9 @@ fn members_of(list: &[Entry<'_>]) -> Members {
 
 /// The roster that this client must copy to its members. `None` if it must write nothing.
 ///
-/// The client adds its own list when it creates the fleet, or when another client that was creating a fleet from the
-/// same list overwrote the roster. It also adds the list when all its addresses are distinct, admitted members.
-/// Otherwise a node with a new address could never be readmitted after a restart.
+/// The client adds its own list to the roster in three cases. First, it is creating the fleet. Second, another client
+/// overwrote the roster while creating a fleet from the same list. Third, all its addresses are distinct, admitted
+/// members. The last case lets a node with a new address be readmitted after a restart.
 pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Option<Roster> {
     let Judgement { seen, agreed, exclusions, .. } = judgement;
 

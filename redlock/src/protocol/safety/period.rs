@@ -28,8 +28,8 @@ pub(crate) fn awaited_nodes(quorum: Quorum, protections: &Protections) -> Vec<us
     (0..quorum.nodes()).collect()
 }
 
-/// Validates the lock after a read, and after the last write. If it was lost, the next holder may have read
-/// before this one wrote.
+/// Fails if the lock was lost. This is checked after a read and after the last write, because the next holder could
+/// otherwise have missed our record.
 pub(crate) fn validate_lock(lost: Option<LostReason>, protections: &Protections) -> Result<(), LostReason> {
     if let Some(reason) = lost
         && protections.period_recheck()
@@ -131,8 +131,8 @@ impl Reading {
             _ => 0,
         };
 
-        // The stored version decides only if the nodes have lost their counters.
-        // Halving it gives the same number for a start and its cancellation, so the result outranks both.
+        // Also stay above the latest stored version, in case the nodes have lost their counters. Halving maps a start
+        // and its cancellation to the same number, so the result outranks both.
         let by_latest_record = self.latest().map_or(0, |latest| latest.version / 2 + 1);
 
         by_token.max(by_latest_record).saturating_mul(2)
@@ -150,7 +150,8 @@ impl Reading {
 /// It is derived from the holder's own record rather than from a read, so it does not need the lock and is safe however
 /// late it arrives.
 pub(crate) fn cancellation(start: &PeriodRecord) -> PeriodRecord {
-    // A start has an even version, so this is the next one. With `due` 0, the period is over at any time.
+    // Setting the lowest bit gives the next version, because starts have even versions. A `due` of 0 marks the period
+    // as over.
     PeriodRecord { version: start.version | 1, due: 0, ..start.clone() }
 }
 

@@ -1,9 +1,9 @@
 //! Decides what to do about a node that may have lost its data.
 //!
-//! A node that has lost its data could grant a lock that somebody still holds. So it stays in quarantine
-//! until everything that it may have forgotten has ended. Then its fencing counters get a floor (a minimum)
-//! from nodes that have forgotten nothing. If too few of those reply, the floor is derived from the time,
-//! one longest TTL later. Such a floor is provisional.
+//! A node that has lost its data could grant a lock that somebody still holds. So it stays in quarantine until
+//! everything that it may have forgotten has ended. Then its fencing counters get a floor (a minimum) from nodes that
+//! have forgotten nothing. If too few of those reply, the node waits for another `maxExpiration`. It then gets a
+//! provisional floor, which is derived from the time.
 //!
 //! A node's marker vanishes with its data. The marker's `charter` names the fleet, which is the nodes that vote
 //! together. Its `epoch` is the number of the node set. A node is *admitted* once its marker has a floor.
@@ -57,7 +57,7 @@ pub(crate) enum Step {
     /// The node has no valid marker, or one with wrong settings. Create one with this configuration, which
     /// begins a quarantine.
     Quarantine(NodeSetConfig),
-    /// The node is in quarantine in another fleet than the other nodes. Move it to this one.
+    /// The node is in quarantine, and its fleet differs from that of the other nodes. Move it to their fleet.
     Join(NodeSetConfig),
     /// Wait. Its quarantine ends by its own clock, or nothing can be done now.
     Wait,
@@ -145,7 +145,7 @@ pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets
 
     let ours = NodeSetConfig { fleet, ..wanted };
 
-    // Other settings prevail in the markers, so this client's own may be wrong.
+    // Do not write markers if other settings prevail on the nodes, because this client may be misconfigured.
     if Support::of(&ours, seen, sets) == Support::Opposed {
         return Agreed { ours, marks: None };
     }
@@ -156,7 +156,7 @@ pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets
 
 /// Lets a client create a new fleet if it finds no markers and a majority of nodes has replied.
 fn agree_on_new_fleet(wanted: NodeSetConfig, seen: &[ObservedNode]) -> Agreed {
-    // A minority of empty nodes may belong to an existing fleet whose other nodes have not replied yet.
+    // Wait for a majority to reply. A few empty nodes may belong to an existing fleet whose other nodes are silent.
     let replied = seen.iter().filter(|node| node.status != MemoryStatus::Unknown).count();
     if replied <= seen.len() / 2 {
         return Agreed { ours: wanted, marks: None };
@@ -176,7 +176,8 @@ fn config_for_new_markers<'a>(
     for theirs in stored {
         match mismatch(theirs, &ours, sets) {
             None => serving_us.push(*theirs),
-            // An outdated client could otherwise rebuild its old set from nodes that have lost their data.
+            // Do not write markers if our node set was replaced. We could otherwise rebuild the old set from nodes that
+            // have lost their data.
             Some(ConfigMismatch::LaterNodeSet { .. }) => return None,
             Some(ConfigMismatch::EarlierNodeSet { .. }) => has_earlier_set = true,
             Some(_) => {}
@@ -298,7 +299,8 @@ pub(crate) fn mismatch_except_fleet(
         return Some(ConfigMismatch::MaxTtl { theirs: theirs.max_ttl, ours: ours.max_ttl });
     }
 
-    // An open marker also states the size of the set before it, which is the client's.
+    // If the marker is open for the next set, compare with the size that it records for the previous set, which is
+    // ours.
     let is_next_set = theirs.epoch == ours.epoch.saturating_add(1);
     if is_next_set && let Stage::Open { nodes, quorum } = theirs.stage {
         return size_mismatch(nodes, quorum, ours);

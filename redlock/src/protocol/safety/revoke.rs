@@ -198,12 +198,13 @@ impl Revocation {
             let Some(key) = self.key(node) else { continue };
             self.had_key[index] = node.status.incarnation();
 
-            // The first snapshot may have shown only the tombstones of an earlier revocation.
+            // Pick up the real owner token. Earlier snapshots may have shown only tombstones from a previous
+            // revocation.
             if let Some(token) = key.owner.token() {
                 self.token = token;
             }
 
-            // A foreign client may have removed the expiry of the key.
+            // Cap the remaining time at `max_ttl`, because a foreign client may have removed the key's expiry.
             let remaining = key.remaining.unwrap_or(max_ttl).min(max_ttl);
             self.expires = self.expires.max(now.saturating_add(remaining));
         }
@@ -226,7 +227,7 @@ impl Revocation {
             return false;
         }
 
-        // Prefer to wait until a quorum of clear nodes is out of quarantine, so that the next holder can acquire. If no
+        // Wait until a quorum of nodes is both clear and admitted, so that the next holder can acquire the lock. If no
         // key or tombstone is left, however, waiting is pointless.
         let can_grant = snapshot.count(|node| self.is_clear(node) && node.status.may_grant()) >= quorum;
         let is_nothing_left = snapshot.nodes.iter().all(|node| self.key_or_tombstone(node).is_none());
@@ -271,7 +272,7 @@ impl Revocation {
             return false;
         }
 
-        // Without a tombstone, a renewal could restore the key here.
+        // Write a tombstone even though the node lacks the key, because a renewal could otherwise restore it.
         node.rejection.is_none_or(Rejection::keeps_keys) && ttl >= MIN_TOMBSTONE
     }
 }

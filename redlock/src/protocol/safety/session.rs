@@ -131,7 +131,7 @@ impl LockSession {
         times: &RoundRequest,
         incarnations: &[Option<Incarnation>],
     ) -> (RoundId, NodeMask) {
-        // A release that is on its way must not be followed by a new key.
+        // Never restore keys once the release has begun, because a restored key could outlive it.
         let session_may_restore = self.protections.restore() && !self.is_closing();
 
         let mut restored = NodeMask::default();
@@ -156,7 +156,7 @@ impl LockSession {
         self.requested_until = self.requested_until.max(valid_until);
         let id = RoundId(self.begun);
 
-        // A session seldom has two rounds, and a plain push would allocate for four.
+        // Reserve room for just one round. A session seldom has two, and a plain push would allocate for four.
         self.rounds.reserve_exact(1);
         self.rounds.push(Round {
             id,
@@ -286,7 +286,7 @@ impl LockSession {
         self.forget(id);
         let Conclusion::Held { valid_until, token } = conclusion else { return Some(conclusion) };
 
-        // Once the release has begun, the granted keys may be gone already.
+        // Fail if the caller may no longer hold the lock, or if the release has begun and may have removed the keys.
         if !may_hold || self.is_closing() {
             return Some(Conclusion::Failed);
         }
@@ -318,8 +318,8 @@ impl LockSession {
         }
     }
 
-    /// Whether the lock has only one node, and that node may have been without its key for a while.
-    /// This stays true, because the reply to the restoring request can get lost.
+    /// Whether the lock has a single node, and an extension may have recreated the key there. Once true, this stays
+    /// true, because the reply to that extension can get lost.
     pub(super) fn may_be_restored_on_only_node(&self) -> bool {
         self.may_be_restored && self.quorum.nodes() == 1
     }

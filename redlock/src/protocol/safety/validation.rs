@@ -51,10 +51,11 @@ pub(crate) struct Evidence {
     pub(crate) facts: Facts,
 }
 
-/// The facts that each kind of reply needs.
+/// The facts needed to validate a reply, which depend on the kind of reply.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Facts {
-    /// A reply that cannot extend the validity: a refusal, a release, or a raise that follows an accepted grant.
+    /// A reply that does not give the lock more time, and so needs no further facts. Refusals and releases are of this
+    /// kind, as are replies to requests that raise a fencing counter.
     NoValidity,
     /// A granted acquire or extension.
     Grant(GrantFacts),
@@ -158,7 +159,7 @@ impl Servers {
             return None;
         };
 
-        // One node may reply twice in a round: with its vote, and to a raise.
+        // The same node is not a duplicate. It may reply twice in a round: once to vote, and once to raise its counter.
         if first_node == node {
             return None;
         }
@@ -218,7 +219,8 @@ pub(crate) fn validate_reply(
         }
     }
 
-    // This check must follow the duplicate check, because the keys in a reply still count if it fails here.
+    // Run this after the duplicate check. The keys in a reply that is rejected here are still counted, so they must not
+    // come from a duplicate server.
     if let Facts::Query(query) = &reply.facts {
         validate_absence(query, protections)?;
     }
@@ -342,7 +344,8 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
         return Err(Rejection::Forgetful);
     }
 
-    // In these cases the holder may have its keys on other servers.
+    // Reject the reply if the node is not yet known to be a member, or if the client has just switched fleets. The
+    // holder may then have its keys on other servers.
     match query.membership {
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Member { wait, .. } if !wait.is_zero() => Err(Rejection::NewFleet(wait)),

@@ -121,7 +121,8 @@ impl Verdicts {
             return Membership::Excluded(mismatch);
         }
 
-        // The marker can exclude the reply by itself, for example if the client's set was closed since the verdict.
+        // Check the marker's settings for every reply, because the client's node set may have been closed since the
+        // verdict.
         if let Some((_, theirs)) = &marker_id
             && let Some(mismatch) =
                 mismatch_except_fleet(theirs, &self.guard.wanted, NodeSets::of(protections))
@@ -190,7 +191,8 @@ impl Verdicts {
         let candidate = self.candidate(seen, &judgement);
         let leases = self.home.follow(candidate, &self.guard, now);
 
-        // With a mixed list, others may hold our locks in the other fleet.
+        // End all leases if the list turns out to mix two fleets, because others may hold the same locks in the other
+        // fleet.
         let has_become_mixed = self.mixed.is_none() && judgement.mixed.is_some();
         self.mixed = judgement.mixed;
         let ends_leases = leases == Leases::Lost || has_become_mixed;
@@ -258,7 +260,7 @@ impl Verdicts {
             return Verdict::Member(subject);
         }
 
-        // A node in quarantine can still join our fleet.
+        // Do not exclude a node that is in quarantine, because it can still join our fleet.
         if !status.may_grant() {
             return Verdict::Unjudged;
         }
@@ -348,7 +350,8 @@ impl Verdicts {
             ConfigMismatch::LaterNodeSet { theirs, .. } => {
                 self.find_set(theirs, [fleet_of_node, self.judged_by])
             }
-            // If none of the listed nodes is a member, only the node's own roster may describe the set.
+            // Prefer our fleet's roster. Fall back on the node's own, in case none of our nodes is a member of that
+            // set.
             ConfigMismatch::EarlierNodeSet { ours, .. } | ConfigMismatch::NotInRoster { ours } => {
                 self.find_set(ours, [self.judged_by, fleet_of_node])
             }
@@ -373,7 +376,8 @@ impl Verdicts {
         now < self.home.waits_until
     }
 
-    /// The floor that a member needs because of the tokens of an earlier fleet.
+    /// The minimum for this node's fencing counters that keeps new tokens above those of the client's previous fleet.
+    /// Zero for a non-member.
     pub(crate) fn token_floor(&self, node: usize) -> u64 {
         if matches!(self.nodes[node].verdict, Verdict::Member(_)) { self.home.token_floor } else { 0 }
     }

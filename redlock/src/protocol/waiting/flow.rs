@@ -38,8 +38,8 @@ const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
 /// Callers that lack the time for a round are shed only if at least this many are waiting.
 pub(crate) const MIN_WAITERS_TO_SHED: usize = 8;
-/// How many task wake-up delays a call must have time for on a busy runtime. Shedding the head of a queue costs one
-/// such delay, so the reserve covers several in a row.
+/// The time that a call must have to spare, as a multiple of the runtime's delay in waking a task. Each caller that is
+/// turned away costs one such delay, so this allows for several in a row.
 const WAKEUPS_IN_RESERVE: u32 = 16;
 
 /// How a sent request ended.
@@ -80,7 +80,7 @@ impl Budget {
 
     /// Whether the call has too little time left, if a round takes `round`, and its task runs `lag` after each wake-up.
     pub(crate) fn is_too_late(self, round: Duration, lag: Duration, now: Instant) -> bool {
-        // The estimate is generous: twice the typical round for each lock, and for one more.
+        // Estimate generously: allow twice the typical round for each lock, and add one extra lock as a margin.
         let per_lock = round.saturating_mul(2).saturating_add(Duration::from_millis(1));
         let for_rounds = per_lock.saturating_mul(self.locks.saturating_add(1));
         let needed = for_rounds.saturating_add(lag.saturating_mul(WAKEUPS_IN_RESERVE));
@@ -111,7 +111,8 @@ struct NodeFlow<T> {
     unanswered_at: Option<Instant>,
     /// The end of the latest gap: a period in which the node owed a reply, and sent none for unusually long.
     gap_ended_at: Instant,
-    /// The latest gap, if it was an isolated one. Empty if it closely followed another gap.
+    /// The latest unusually long silence of the node. Empty if it closely followed another one, which suggests load
+    /// instead.
     stall: Range<Instant>,
     abstains_until: Instant,
     lag: Option<Lag>,
@@ -239,7 +240,7 @@ impl<T> Flow<T> {
         let since_last_skip = now.saturating_since(lag.latest);
         lag.latest = now;
 
-        // Separate short bursts do not add up.
+        // Restart the timing after a quiet spell, so that separate short bursts do not add up.
         if since_last_skip > MIN_LAG_TIME {
             lag.first = now;
         }
@@ -301,7 +302,8 @@ impl<T> Flow<T> {
 
     /// The number of acquires and queries that may start now.
     pub(crate) fn capacity_for_calls(&self, now: Instant) -> usize {
-        // A node that fails at once or abstains may have a free window, but cannot complete a quorum.
+        // Leave out nodes that are failing or whose votes do not count. They may have capacity, but cannot complete a
+        // quorum.
         let of_voters = self.of_quorum(
             |node| node.link != Link::Failing && !node.abstains(now),
             |outbox| self.limited_capacity(outbox),
@@ -412,7 +414,7 @@ impl<T> NodeFlow<T> {
         self.unanswered_at.get_or_insert(sent.at);
         self.outbox.window.on_timeout(sent, in_flight, now);
 
-        // A short wait limit may have ended the request before the node had a fair chance to reply.
+        // Do not treat the node as silent if the request timed out early, for example because of a short wait limit.
         let had_time = now.nanos_since(sent.at) >= sent.node_timeout / 2;
         let has_replied_meanwhile = self.replied_at > sent.at;
         if !had_time || has_replied_meanwhile {

@@ -97,7 +97,8 @@ impl NodeMonitor<'_> {
         timeout: Duration,
         now: Instant,
     ) {
-        // A clock that was set forward no longer needs a quarantine, because the locks that it shortened have ended.
+        // Only handle clocks that were set back. A forward jump no longer matters, because the locks that it shortened
+        // have ended.
         let set_back = moved.iter().copied().filter(|(_, moved)| moved.by < 0);
         let requests = self.marks_for(set_back, seen, now);
         for error in self.driver.mark(requests, timeout).await {

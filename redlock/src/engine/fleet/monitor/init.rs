@@ -13,8 +13,8 @@ use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::most_frequent;
 
-/// An undisturbed `init` takes three passes. Each marker that another client changes may cost some more.
-/// The three passes create the fleet on one node, copy it to the others, and confirm the result.
+/// The maximum number of passes of `init`. It normally takes three: create the fleet on one node, copy it to the
+/// others, and confirm the result. Conflicts with other clients add more.
 const MAX_PASSES: u32 = 50;
 /// The pause after a conflict grows by this much with each pass.
 const PAUSE: Duration = Duration::from_millis(4);
@@ -61,7 +61,7 @@ impl NodeMonitor<'_> {
                     Ok(marked) => {
                         unfinished = marked.into_iter().map(|node| conflict(self.driver, node)).collect();
                     }
-                    // Another client may be changing the same markers.
+                    // Pause and retry, because another client may be changing the same markers.
                     Err(errors) if errors.iter().all(|error| error.kind == NodeErrorKind::NotReady) => {
                         env.sleep_until(env.now().saturating_add(PAUSE * pass)).await;
                         unfinished = errors;
@@ -132,7 +132,7 @@ impl NodeMonitor<'_> {
             return Err(errors);
         }
 
-        // All clients must agree on the first server. They may list the servers in any order, and by different names.
+        // Sort the servers, so that all clients pick the same first one however they list or name them.
         servers.sort_unstable();
         let requests = self.init_requests(servers.iter().map(|&(.., node)| node), floor);
         let marked = requests.iter().map(|&(node, _)| node).collect();

@@ -28,9 +28,9 @@ impl NodeMonitor<'_> {
         let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
         self.detect_replaced_set(&judgement.steps);
 
-        // While locks of an earlier fleet may be valid, the roster is written only for a new marker. Otherwise other
-        // clients would find our addresses in it, assume that the new fleet was created at those addresses, and skip
-        // the wait.
+        // While locks of an earlier fleet may be valid, write the roster only together with a new marker. Other clients
+        // that find their addresses in the roster could assume that the fleet was created there. They would then skip
+        // the wait for the old locks.
         let awaits_old_fleet = self.restart_guard.state().verdicts.is_waiting(now);
         let has_new_marker = requests.iter().any(|(_, request)| !matches!(request.mark, Mark::Raise { .. }));
         let may_spread = !awaits_old_fleet || has_new_marker;
@@ -122,7 +122,7 @@ impl NodeMonitor<'_> {
         let reading = self.driver.nodes()[node].clock();
         let is_watched = self.restart_guard.is_watched(node);
 
-        // The quarantine may only seem to be over, because the clock was set forward.
+        // Record the latest reading first, because a clock that jumped forward can make the quarantine look finished.
         let mut state = self.restart_guard.state();
         if is_watched
             && was_due

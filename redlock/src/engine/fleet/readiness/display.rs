@@ -87,7 +87,7 @@ impl Readiness {
         let nodes = self.quorum.nodes();
         let size = self.quorum.size();
         if !self.pending.is_empty() {
-            // The number of nodes that can grant is unknown.
+            // Some replies are missing, so report how many nodes cannot grant rather than how many can.
             return write!(f, "{size} of {nodes} nodes are needed, {} cannot grant: ", self.obstacles.len());
         }
         if nodes <= 1 {
@@ -119,13 +119,14 @@ impl Readiness {
     fn write_needed_action(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(snapshot) = &self.snapshot else { return Ok(()) };
 
-        // The error of a node with other settings has its own advice.
+        // Add no advice if failed nodes alone prevent a quorum. The same goes if a node's configuration differs from
+        // ours, because its error already says what to do.
         let failures: Vec<_> = self.obstacles.iter().filter_map(|obstacle| obstacle.kind.failure()).collect();
         if self.quorum.blocked_by(failures.len()) || failures.contains(&NodeErrorKind::Foreign) {
             return Ok(());
         }
 
-        // The next client begins the quarantine of a node without a marker.
+        // Add no advice if a node lacks a marker, because the next client will start its quarantine automatically.
         if snapshot.nodes.iter().any(|node| matches!(node.status, MemoryStatus::Unmarked(_))) {
             return Ok(());
         }
@@ -220,11 +221,12 @@ impl fmt::Display for ObstacleText<'_> {
         let s = if are_many { "" } else { "s" };
 
         match kind {
-            // The short text would hide which member of the node has failed, such as a master of a Cluster.
+            // Use the short text only if the whole node refuses. For one member, such as a Cluster master, the full
+            // error names it.
             ObstacleKind::Failed(error) if error.cause == Cause::Refused && !error.is_of_member => {
                 write!(f, " refuse{s} connections")
             }
-            // Messages of servers may end with a full stop.
+            // Strip the full stop that a server's message may end with.
             ObstacleKind::Failed(error) => write!(f, ": {}", error.message().trim_end_matches('.')),
             ObstacleKind::Quarantined { .. } if is_due => {
                 let it = if are_many { "them" } else { "it" };

@@ -99,7 +99,8 @@ impl FleetSnapshot {
             }
         }
 
-        // An admission does not help a node whose vote is missing for another reason.
+        // Predict no end for a node that has failed or has an untrusted clock, because it could not vote even after its
+        // admission.
         for (node, wait) in self.nodes.iter().zip(&mut waits) {
             if node.failure(obstacles).is_some() || !node.is_clock_trusted {
                 *wait = None;

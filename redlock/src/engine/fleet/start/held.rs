@@ -78,7 +78,7 @@ async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Resu
 async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
     let mut names = loop {
         match Arc::clone(node).list().await {
-            // Another client has changed the marker, which the node now reads again.
+            // Retry after a pause. Another client has changed the marker, and the backend is rereading it.
             Err(error) if error.kind == NodeErrorKind::NotReady => {
                 env.sleep_until(env.now().saturating_add(RETRY_PAUSE)).await;
             }

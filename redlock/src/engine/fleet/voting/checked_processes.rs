@@ -114,7 +114,8 @@ impl Checks {
         // The search and the update share one lock, so that two addresses of a server cannot both pass.
         let mut records = lock(&self.records);
         for (other, record) in records.iter().enumerate() {
-            // In any other state, `passed` may name a server that has left that address.
+            // Only compare with nodes that currently pass. For the others, `passed` may name a server that has left the
+            // address.
             if other == node || record.state != CheckState::Passed {
                 continue;
             }

@@ -155,8 +155,8 @@ pub(crate) async fn run_for_client(
 
     for (node, cost) in examined.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
-            // These warn of certificates that expire soon. Only operators get them, so that they cannot keep a strict
-            // client from starting.
+            // Add the warnings about expiring certificates. They only appear in reports for operators, so that they
+            // cannot keep a strict client from starting.
             examination.findings.append(&mut examination.expiring.findings);
         }
         if cost.effect == RestartEffect::Unusable {
@@ -165,7 +165,8 @@ pub(crate) async fn run_for_client(
         }
     }
 
-    // Remove the doubtful checks only afterwards, because the fleet-wide findings depend on them.
+    // Compute all findings first, because the fleet-wide ones depend on the passed checks. Then remove the passed
+    // checks that the diagnosis put in doubt.
     let mut findings = findings::judge(&examined, criteria);
     findings.retain(|finding| !unproven.iter().any(|passed| is_same_check(passed, finding)));
     Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
@@ -183,7 +184,8 @@ async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
     let problems = diagnosis.run(locks).await;
 
-    // Only a node behind Sentinel has a diagnosis. Its master is not independent, because a replica can replace it.
+    // Withdraw the finding "independent master". Only nodes behind Sentinel get here, and a replica can replace their
+    // master.
     let mut unproven = vec![FindingKind::IndependentMaster];
     if !problems.is_empty() {
         // The permission check does not cover the commands used for failover protection. A denied command may have

@@ -42,7 +42,7 @@ impl Duplicates {
 
     /// Records the server of a vote. Returns whether the node's previous vote came from another one.
     fn record_server(&self, node: usize, server: Incarnation) -> bool {
-        // This runs for every vote, and a read is cheaper than a write.
+        // Write only if the server has changed, because this runs for every vote and a read is cheaper.
         let is_new = self.latest[node].load(Ordering::Relaxed) != server.get();
         if is_new {
             self.latest[node].store(server.get(), Ordering::Relaxed);
@@ -78,7 +78,7 @@ impl Driver {
             self.detect_duplicate(node, server);
         }
 
-        // Flow control must not count on the capacity of a node without a vote.
+        // Tell flow control if this node cannot vote, so that new calls do not rely on its capacity.
         let is_quarantined =
             matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })));
         if rejection.is_some() || is_quarantined {
@@ -207,9 +207,11 @@ impl Driver {
         lock(&self.duplicates.reported).insert(server)
     }
 
-    /// Checks that the known markers are current, for queries whose replies would not reveal a change. Returns as soon
-    /// as a quorum is confirmed, and fails if changing markers keep preventing that. `Ok` does not guarantee a quorum,
-    /// because other failures are left for the query to report.
+    /// Checks that the cached markers are still current. This is for queries whose own replies would not reveal a
+    /// change.
+    ///
+    /// Returns as soon as a quorum is confirmed, and fails if the markers keep changing. Other failures are left for
+    /// the query to report, so `Ok` does not guarantee a quorum.
     pub(crate) fn confirm_markers(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let mut pauses = REREAD_PAUSES.into_iter();
@@ -356,10 +358,12 @@ impl QueryValidator<'_> {
         let mut evidence = Vec::with_capacity(seen.len());
         for (index, (membership, clock)) in verdicts.into_iter().enumerate() {
             let node = &driver.nodes[index];
-            // A comparison with the current server reveals a restart or a replacement during the query.
+            // Pass on the server that was known before the query, so that validation can detect a restart or a
+            // replacement.
             let earlier_server = self.servers[index];
 
-            // The node may have run the query as soon as it was sent. So its quarantine is judged by that time.
+            // Judge the quarantine as of when the query was sent, which is the earliest that the node could have run
+            // it.
             let time = node.clock().map(|clock| clock.at(self.sent_at));
             let may_have_forgotten = validation::may_have_forgotten(seen[index].status, time);
 
@@ -381,7 +385,8 @@ impl QueryValidator<'_> {
         self.statuses(replies).iter().filter(|status| status.is_accepted()).count()
     }
 
-    /// Whether a node of a second fleet has yet to reply. Only it can show the holders of that fleet.
+    /// Whether we still need a reply from a node that belongs to another fleet. Our other nodes do not know about the
+    /// locks held there.
     pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
         let Some(restart_guard) = self.restart_guard else { return false };
 

@@ -34,7 +34,7 @@ pub(crate) struct RestartGuardState {
     pub(crate) watched: Vec<bool>,
     has_fencing: bool,
     pub(crate) state: Mutex<State>,
-    /// A vote has shown a problem, or the monitor must end.
+    /// Wakes the monitor when a vote shows a problem, or when it must stop.
     pub(crate) wake: Notify,
     /// Whether the monitor must end.
     pub(crate) closed: AtomicBool,

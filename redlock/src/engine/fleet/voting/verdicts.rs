@@ -15,7 +15,7 @@ use crate::protocol::safety::membership::Judgement;
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ObservedNode;
 
-/// Prevents a busy loop on a node whose grants never match its probes.
+/// The pause before waiting for new servers. It prevents a busy loop if a node's grants never match its probes.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 
 impl Driver {
@@ -45,7 +45,7 @@ impl Driver {
         let round_trip = store.clock().map(|reading| reading.error().saturating_mul(2));
         self.dispatcher.note_probe(node, round_trip);
 
-        // A new process gets its preflight checks.
+        // Schedule the preflight checks if the server process is new.
         self.checks.observe(node, Processes { ids: &identity.processes, incarnation: store.incarnation() });
 
         if let Some(restart_guard) = &self.restart_guard {
@@ -55,7 +55,7 @@ impl Driver {
             }
         }
 
-        // A marker that has changed during this probe needs another one.
+        // Probe again if the marker changed during this probe.
         self.request_probe(node);
     }
 

@@ -55,7 +55,7 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
             pause = Duration::ZERO;
             checks.requested(node).await;
 
-            // A request can also mean that an already probed marker just needs to be judged.
+            // Judge the markers now, in case we were woken for one that has already been probed.
             driver.judge_promptly();
             checks.attempted.notify_waiters();
             continue;
@@ -91,7 +91,7 @@ fn log_unfit(driver: &Driver, node: usize, error: &NodeError) {
     if let Some(server) = driver.nodes()[node].incarnation()
         && error.kind == NodeErrorKind::Foreign
     {
-        // A round may have reported a server with two addresses already.
+        // Do not log a server with two addresses again if a round has already reported it.
         let is_unreported = driver.is_new_duplicate(server);
         if !is_unreported {
             return;
@@ -130,7 +130,7 @@ async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: b
             report.log_warnings();
         }
     } else if is_new {
-        // The new process may lack the keys that its predecessor had.
+        // Renew all leases now, because the new process may lack their keys.
         driver.restore_leases();
     }
     CheckState::Passed
@@ -155,11 +155,12 @@ async fn vet_after_failed_probe(
         return conclude(driver, node, server, Some(&report), strict);
     }
 
-    // `only_costs_a_vote` means a replica, or a refused login or TLS handshake. Callers do not wait for an unfit node.
+    // Mark the node as unfit if the error is permanent, it is a replica, or it refuses the login or TLS handshake.
+    // Callers do not wait for an unfit node.
     let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
 
-    // Later grants from this node are rejected with this error's kind. Such a grant shows that the node works again, so
-    // use a transient kind that keeps the caller waiting.
+    // Store the error as `NotReady`, because it is also used to reject this node's later grants. A grant shows that the
+    // node works again, so its caller should keep waiting rather than give up.
     let error = NodeError { kind: NodeErrorKind::NotReady, ..error };
     if is_unfit { CheckState::Unfit(error) } else { CheckState::Away(error) }
 }
@@ -201,7 +202,8 @@ pub(crate) fn conclude(
     pass_if_distinct(driver, node, server)
 }
 
-/// Lets a server pass, unless it has passed at another address that is still connected. It would vote twice then.
+/// Lets a server pass, unless it has already passed under another address that is still connected. That would give it
+/// two votes.
 fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState {
     let statuses = driver.statuses();
     // Only tests switch this protection off. A server without an id is never treated as a duplicate.

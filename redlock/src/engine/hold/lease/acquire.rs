@@ -196,12 +196,12 @@ impl Lease {
             changed: Notify::new(),
         });
 
-        // A shutdown must find the lease before any node can have its key.
+        // Register the lease before sending anything, so that a shutdown cannot miss its keys.
         let Some(open) = client.open_leases.register(&lease) else { return RoundOutcome::ShutDown };
         let subscription = Subscription::new(&lease, Topic::Acquire(round));
         lease.send_acquires(request, round, budget, started);
 
-        // Flow control counts the requests themselves from now on.
+        // Drop the reservation, because flow control now counts the actual requests.
         drop(reservation);
 
         let (conclusion, replies) = subscription.concluded(round).await;
@@ -261,7 +261,8 @@ impl Lease {
         let acquire_votes: Vec<_> = votes.iter().map(acquire_vote).collect();
         let cause = classify_failure(&acquire_votes, self.driver.quorum);
 
-        // The deadline may also have ended a raise, which has a timeout of its own.
+        // Check whether the caller's deadline shortened the round. It may have cut off either the votes, or a later
+        // request to raise a fencing counter.
         let timeout_at = started.saturating_add(self.node_timeout);
         let cut_short = self.give_up_at.is_some_and(|at| at < timeout_at || at <= self.now());
 

@@ -40,8 +40,8 @@ impl Lease {
         })
     }
 
-    /// Runs a round. Repeats it once for servers that were being vetted, and whenever the caller was polled too late.
-    /// Vetting is the check of a new server before its votes count.
+    /// Runs a round of extensions, and repeats it in two cases. It is repeated once if new servers had to be checked
+    /// before their votes could count. It is also repeated whenever the caller was polled too late.
     async fn run_rounds(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {
         let mut may_await_vetting = true;
         loop {
@@ -67,7 +67,8 @@ impl Lease {
             // If the lease has ended, report that rather than the failed round.
             self.state().held()?;
 
-            // A lease that is held beyond the old validity was renewed meanwhile, so a new round can succeed.
+            // Retry only if the old validity has passed. The lease is still held, so it must have been renewed
+            // meanwhile, and a new round can succeed.
             if self.now() < deadline {
                 return result;
             }
@@ -113,7 +114,7 @@ impl Lease {
                 Err(ExtendError::Lost(LostReason::Superseded))
             }
             Conclusion::Failed => {
-                // The next round may need the nodes that are disconnected now.
+                // Ask disconnected nodes to reconnect early, because the next round may need them.
                 driver.hasten_connections();
                 let nodes = driver.report(replies.votes(driver.nodes().len()));
                 Err(ExtendError::Failed { name: self.name.clone(), nodes })
@@ -130,7 +131,8 @@ impl Lease {
         started: Instant,
     ) {
         let Extension { round, ttl, deadline, restore, raise_to, shortfall } = extension;
-        // Nodes keep the fencing counter for the TTL plus the retention. A shorter extension must not cut that time.
+        // Nodes keep the fencing counter for the TTL plus the retention. If this extension is shorter than a full TTL,
+        // add the difference to the retention.
         let retention = self.retention.saturating_add(shortfall);
 
         let mut request = ExtendRequest::new(self.name.clone(), self.owner, ttl, deadline);
@@ -158,8 +160,8 @@ impl Lease {
         }
     }
 
-    /// The node timeout of a renewal. After a failure, it grows by one retry pause for each step of a request, because
-    /// the nodes may just be slow, for example with a backlog from clients that have longer timeouts.
+    /// The node timeout of a renewal. It is longer after a failure, because the nodes may just be slow, for example
+    /// under load from other clients. The increase is one retry pause for each step of a request.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();
         if inner.failed_renewal.is_none() {

@@ -37,7 +37,8 @@ impl Lease {
             (outcome, inner.machine.state())
         });
 
-        // The machine refuses if the keys must stay, as for a minimum hold time. No reply will come then.
+        // Do not wait for replies if the keys must stay, for example for a minimum hold time. No release is sent in
+        // that case.
         let subscription =
             if outcome == Outcome::Refused { None } else { Some(Subscription::new(self, Topic::Release)) };
 
@@ -72,7 +73,7 @@ impl Lease {
 
         match confirmation {
             ReleaseOutcome::Released => Ok(()),
-            // The requests of an earlier call have removed the keys.
+            // A repeated release finds no keys because the first call removed them, so this is a success.
             ReleaseOutcome::NotHeld if outcome == Outcome::Repeated => Ok(()),
             ReleaseOutcome::NotHeld => {
                 if self.may_log(LockEvent::NotHeld) {
@@ -90,7 +91,9 @@ impl Lease {
         ReleaseError::NotHeld { name: self.name.clone(), reason }
     }
 
-    /// Logs an unconfirmed release, and builds its error. `votes` has the failures, and the session has the other replies.
+    /// Logs a release that no quorum has confirmed, and returns the error for it.
+    ///
+    /// On entry, `votes` only records which requests failed. The other nodes' replies are filled in from the session.
     fn unconfirmed(&self, mut votes: Vec<NodeVote>) -> ReleaseError {
         let inner = self.inner();
         for (node, vote) in votes.iter_mut().enumerate() {
@@ -105,7 +108,7 @@ impl Lease {
         drop(inner);
 
         let mut nodes = self.driver.report(votes);
-        // The flag changes only the wording of a report. A grant reads "released", for example.
+        // Mark the reports as being about a release, so that a grant is printed as "released".
         for node in &mut nodes {
             node.is_release = true;
         }
@@ -155,8 +158,10 @@ impl Lease {
         self.now().next_tick(tick)
     }
 
-    /// When all nodes that may still have the key will count as dead. They are a minority, so their keys cannot block
-    /// other clients. Returns `None` if one of them is replying, or if fewer than a quorum of all nodes are.
+    /// The time from which every node that may still have the key counts as dead. Such nodes are a minority, so their
+    /// keys cannot block other clients.
+    ///
+    /// Returns `None` if one of them is replying, or if too few nodes are replying for a quorum.
     fn dead_at(&self) -> Option<Instant> {
         let nodes = self.inspect(|machine, now| machine.session().unsettled_nodes(now));
         self.driver.dispatcher.dead_at(&nodes)

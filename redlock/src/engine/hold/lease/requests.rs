@@ -45,7 +45,8 @@ impl Lease {
         let dispatcher = &self.driver.dispatcher;
         let timeout =
             if envelope.kind == RequestKind::Renewal { self.renewal_timeout() } else { self.node_timeout };
-        // Behind Sentinel, an extension waits until the replicas have it. An explicit extension is a `FollowUp`.
+        // Check whether this request may have to wait for replicas, as extensions do behind Sentinel. Explicit
+        // extensions have the kind `FollowUp`.
         let may_extend = matches!(envelope.kind, RequestKind::Renewal | RequestKind::FollowUp);
         let awaits_replicas = may_extend && self.driver.nodes()[node].abilities().awaits_replicas;
 
@@ -153,7 +154,8 @@ impl Lease {
             inner.machine.session().is_closing()
         });
 
-        // The caller of a failed round may wait for this vote, to learn what to watch.
+        // Announce a late vote. The caller of a failed round may be waiting for it, to learn whom to watch on this
+        // node.
         if is_late {
             self.changed.notify_waiters();
         }

@@ -212,7 +212,7 @@ impl<'a> Subscription<'a> {
             let mut waker = Some(context.waker().clone());
             let Some((result, subscriber)) = poll(topic, &mut waker) else { return Poll::Pending };
 
-            // The drop must not cancel a round that has a result.
+            // Clear the topic, so that dropping the subscription does not cancel the finished round.
             self.topic = None;
             Poll::Ready((result, subscriber.replies))
         })
@@ -224,7 +224,7 @@ impl Drop for Subscription<'_> {
     fn drop(&mut self) {
         let Some(topic) = self.topic else { return };
 
-        // In a forked child, a thread of the parent may have held the mutex.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
         if self.lease.is_forked() {
             return;
         }

@@ -51,8 +51,8 @@ impl Lease {
         self.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));
     }
 
-    /// Formats one vote. This avoids `Driver::report`, which also updates the trust in the nodes' clocks, and that must
-    /// not depend on the log level.
+    /// Formats one vote. It does not use `Driver::report`, which also records clock readings. Whether a clock is
+    /// trusted must not depend on the log level.
     fn describe_vote(&self, node: usize, mut vote: NodeVote) -> String {
         if let Some(restart_guard) = &self.driver.restart_guard {
             vote = restart_guard.explain(node, &self.driver.nodes()[node].address().into(), vote);
@@ -72,7 +72,8 @@ impl Lease {
         }
 
         match (refusal.reason, refusal.remaining) {
-            // Waiters keep refreshing their entries, so the remaining time would be misleading.
+            // Omit the remaining time of a queue entry. It would be misleading, because waiters keep refreshing their
+            // entries.
             (RefusalReason::Queued, _) | (_, None) => refusal.reason.to_string(),
             (reason, Some(remaining)) => format!("{reason} ({:?} left)", rounded(remaining)),
         }

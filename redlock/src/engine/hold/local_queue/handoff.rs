@@ -178,7 +178,7 @@ impl LocalQueues {
 
         entries.iter().for_each(QueueEntries::leave_all);
 
-        // Each release takes the mutex again.
+        // Drop the offered leases only now, because releasing them takes the mutex again.
         drop(offers);
     }
 
@@ -199,7 +199,7 @@ impl LocalQueues {
                 handoff.on_release(gap, env.now());
             }
 
-            // Semaphores with different numbers of permits share slots.
+            // Ignore the number of permits when comparing kinds, because semaphores of different sizes share slots.
             let competes = std::mem::discriminant(&kind) == std::mem::discriminant(&key.kind);
             if competes {
                 queue.mark_changed();
@@ -236,7 +236,7 @@ impl Place<'_> {
             return HeadView::Offered(guard);
         }
 
-        // One slot without a local holder is enough to make a round worthwhile.
+        // Wait locally only if this process holds every slot. Otherwise a round is worthwhile.
         let holders_of_all: Option<Vec<_>> = names.iter().map(|name| holders.get(name).cloned()).collect();
         if let Some(leases) = holders_of_all {
             return HeadView::Held(leases);

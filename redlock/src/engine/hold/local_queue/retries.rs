@@ -78,8 +78,9 @@ impl Place<'_> {
         })
     }
 
-    /// The time of the latest [`take_ticket`](Self::take_ticket) in this queue. A writer's next ticket is never dated
-    /// earlier, so that a process goes to the end of the wait queue after its turn.
+    /// When a shared ticket of this queue last won the lock.
+    ///
+    /// Writers date their next ticket no earlier than this, which sends the process to the back of the wait queue.
     pub(crate) fn ticket_used_at(&self) -> Instant {
         self.with_queue(|queue| match &queue.rule {
             Rule::Retries(shared) => shared.used_at,

@@ -1,7 +1,8 @@
 //! Keeps a long queue moving when its first callers are too close to their wait limits.
 //!
-//! A late head is *shed*: it leaves without a round. On a busy runtime, callers can become late faster than they are
-//! woken one by one, and nobody would be served. So a shed head chooses its *successor*: the first caller with enough time.
+//! A caller at the front that has too little time left is *shed*: it leaves without sending a round. It passes its turn
+//! straight to its *successor*, the first caller with enough time. If a busy runtime woke the callers one by one
+//! instead, each could run out of time before its turn.
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use crate::env::Env;
 use crate::id::Instant;
 use crate::protocol::Budget;
 
-/// The state that passes from a shed head to the next ones.
+/// What a caller that is shed leaves behind for the next callers in the queue.
 #[derive(Debug, Default)]
 pub(super) struct Shedding {
     successor: Option<u64>,
@@ -39,18 +40,19 @@ impl Place<'_> {
         }))
     }
 
-    /// Chooses the caller that follows this one, which is about to be shed. A round takes `round`.
+    /// Picks the next caller to serve before this one is shed. `round` is how long a round typically takes.
     pub(crate) fn choose_successor(&self, round: Duration, now: Instant) {
         self.with_queue(|queue| {
             let lag = queue.shedding.lag;
             queue.shedding.successor = queue.order.pass_late(|budget| budget.is_too_late(round, lag, now));
 
-            // Without a successor, the next wake-up may come much later, and would not measure the runtime's delay.
+            // Start measuring how long the runtime takes to wake the successor. Skip this if there is none, because the
+            // next caller may arrive much later.
             queue.shedding.shed_at = queue.shedding.successor.is_some().then_some(now);
         });
     }
 
-    /// Whether the latest shed head has chosen this caller.
+    /// Whether this caller was picked by the last one that was shed.
     pub(crate) fn is_successor(&self) -> bool {
         self.with_queue(|queue| queue.shedding.successor == Some(self.id))
     }

@@ -44,7 +44,7 @@ impl<'a> Place<'a> {
     pub(crate) fn shared_refusal(&self) -> Option<RoundError> {
         let (refusal, sent_before) = self.with_queue(|queue| queue.tries()?.refusal.clone())?;
 
-        // That round was sent before this caller arrived, and the lock may have been released in between.
+        // Ignore a round that was sent before this caller arrived, because the lock may have been released since.
         if self.id >= sent_before {
             return None;
         }

@@ -281,7 +281,7 @@ impl Grid {
     /// The last point of the grid at or before `at`. The spacing depends on the TTL, and the points of a coarser grid
     /// are a subset of those of a finer one.
     pub(super) fn before(self, at: Instant, ttl: Duration) -> Instant {
-        // Powers of two make the grids share their points.
+        // Round the spacing down to a power of two, so that the grids for different TTLs share their points.
         let max_spacing = (nanos(ttl) / Self::MIN_POINTS_PER_TTL).clamp(1, Self::MAX_SPACING_NANOS);
         let spacing = 1 << max_spacing.ilog2();
 

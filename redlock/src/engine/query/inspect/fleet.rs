@@ -87,7 +87,7 @@ impl NodeState {
             _ => None,
         };
 
-        // Only a clock that can be set shows the time of day.
+        // Only compare settable clocks with our wall clock, because the others do not show the time of day.
         let is_comparable = node.abilities().settable_clock && identity.is_ok();
         let clock_ahead = match time {
             Some(time) if is_comparable => Some(lead_over_wall_clock(time, env)),

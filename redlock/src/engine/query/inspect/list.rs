@@ -84,10 +84,11 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     Err(ListError { listed, needed, nodes: undecided.doubts(), found })
 }
 
-/// Merges the nodes' lists until `needed` valid ones have arrived, and every node that belongs to a second fleet has
-/// replied. Returns the names, and the outcome of each request that finished.
+/// Collects lock names from the nodes until `needed` of them have returned a valid list. Returns the names, and the
+/// outcome of each request that finished.
 ///
-/// A fleet is the nodes that vote together. Only a node of a second fleet can show the holders of that fleet.
+/// Also waits for any node that has ended up in another fleet (a separate group of voting nodes). Our other nodes do
+/// not know about the locks that are held there.
 async fn collect_names(
     driver: &Driver,
     validator: &QueryValidator<'_>,

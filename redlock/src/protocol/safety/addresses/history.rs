@@ -7,7 +7,7 @@ use super::{Evidence, StoreIdentity, group_by_store};
 
 /// A store identity that includes a persistent id, which can be compared across surveys.
 pub(crate) trait StoredId: StoreIdentity {
-    /// The id that the store keeps, if it has one yet. A copy of the store has the same.
+    /// The id that the store keeps, if it has one yet. A copy of the store has the same id.
     fn stored_id(&self) -> Option<&String>;
 }
 

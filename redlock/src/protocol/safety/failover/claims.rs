@@ -73,7 +73,8 @@ impl<A: PartialEq> Claim<A> {
 
     /// Whether a failover has replaced the other master by this one.
     fn replaces(&self, other: &Self) -> bool {
-        // Independent groups of sentinels count their epochs separately.
+        // Only compare different servers that are related by replication. Epochs from independent groups of sentinels
+        // are not comparable.
         if self.is_same_server(other) || !self.is_related(other) {
             return false;
         }
@@ -91,7 +92,7 @@ impl<A: PartialEq> StoreIdentity for Claim<A> {
     }
 }
 
-/// The result of a comparison. Sentinels are indexes into the claims.
+/// The result of comparing the masters that the sentinels name. Each sentinel is given as its index in the claims.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) agreement: Agreement,

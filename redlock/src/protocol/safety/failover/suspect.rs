@@ -18,10 +18,10 @@ const MAX_FAILOVER: Duration = Duration::from_secs(60);
 /// A replica that is silent for this long is not being promoted: sentinels never choose one that has been silent for
 /// 5 s.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// How long after a replica has left grants keep waiting for evidence. After that they fail immediately.
+/// How long grants wait for evidence, counted from when the replica left. After that they fail immediately.
 const MAX_EVIDENCE_WAIT: Duration = Duration::from_secs(2);
-/// A grant waits for the suspect's own reply for at most its TTL divided by this, which matches the default node
-/// timeout.
+/// The TTL is divided by this to limit how long a grant waits for the suspect's reply. The default node timeout uses
+/// the same fraction.
 const REPLY_PART_OF_TTL: u32 = 20;
 
 /// The result of a query to a suspect.
@@ -95,7 +95,8 @@ impl SentinelEvidence {
             return Self::Inconclusive;
         }
 
-        // If most sentinels seem stopped, a gateway in front of them may be down instead.
+        // Require actual replies from a majority. If most sentinels seem stopped, the real cause may be a failed
+        // gateway in front of them.
         let replies = reports.iter().filter(|&&report| report == SentinelReport::NoFailover).count();
         if replies * 2 <= reports.len() {
             return Self::Inconclusive;
@@ -107,7 +108,7 @@ impl SentinelEvidence {
 
 /// The time for which a grant waits for a suspect's own reply.
 fn reply_time(grant: &PendingGrant) -> Duration {
-    // A release has no validity that the wait could use up. It must not fail merely because the timeout is long.
+    // A release has no TTL to limit the wait. Cap it anyway, so that a long node timeout cannot make the release fail.
     if grant.ttl.is_zero() {
         return grant.node_timeout.min(MAX_EVIDENCE_WAIT);
     }
@@ -180,7 +181,8 @@ impl<A: Clone> Suspect<A> {
             return Decision::Count(Vec::new());
         }
 
-        // A machine with a replica and a sentinel has probably failed. No further evidence will come.
+        // Accept the grant and report the risk, because no further evidence will come. A machine that hosts both a
+        // replica and a sentinel has probably failed.
         if is_unreachable || silence >= MAX_SILENCE {
             return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
         }

@@ -41,7 +41,7 @@ pub(crate) enum Event {
     RaiseToken(FencingToken),
     /// A holder ends its hold and offers the lease to a waiter in this process.
     Offer { hold: usize },
-    /// An undelivered lease is set aside until a waiter takes it.
+    /// A lease that no caller has received yet is offered to the waiters in this process.
     SetAside,
     /// A waiter takes the offered lease.
     Begin(Terms),
@@ -62,7 +62,7 @@ pub(crate) enum Event {
 pub(crate) enum Outcome {
     /// The event was applied.
     Done,
-    /// The event is not allowed. After `Release`, the hold has ended and its keys stay.
+    /// The event is not allowed. For `Release`, this means that the hold has ended but its keys stay on the nodes.
     Refused,
     /// `Release`: the hold was already released.
     Repeated,

@@ -16,7 +16,8 @@ const MAX_HANDOFF_AGE: Duration = Duration::from_millis(100);
 impl Terms {
     /// The number of handoffs that these terms allow. `None` if the lease stays with one holder.
     pub(super) fn handoffs(&self) -> Option<u32> {
-        // A writer must not get a reader's entry, and nobody may get in during a minimum hold time.
+        // Never hand off a shared lease, because it could reach a writer. A minimum hold time also rules out handoffs,
+        // because nobody else may get the lock during it.
         if self.is_shared || self.at_least.is_some() {
             return None;
         }
@@ -65,7 +66,7 @@ impl LeaseMachine {
         }
         let Some(handoffs) = self.handoffs else { return Outcome::Refused };
 
-        // Other processes get their turn when the span or the time is used up.
+        // Give other processes a turn once the lease has run out of handoffs, or is too old for another one.
         let protections = &self.session.protections;
         let is_too_old =
             now.saturating_since(self.granted_at) >= MAX_HANDOFF_AGE && protections.handoff_bound();
@@ -107,7 +108,7 @@ impl LeaseMachine {
             return true;
         }
 
-        // A lease that was set aside has not passed the checks of `offer`, so it may be a reader's.
+        // Never pass on a reader's lease. `offer` checks this too, but `set_aside` does not.
         if self.terms.is_shared {
             return false;
         }

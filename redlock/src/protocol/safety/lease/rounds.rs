@@ -109,7 +109,7 @@ impl LeaseMachine {
         let deadline = self.session.valid_until();
         let (ttl, times) = self.round_times(wanted_ttl, deadline, drift, now);
 
-        // This comes first, because a node whose grant has run out may get the key again in this round.
+        // Mark expired grants first, so that this round may restore the key on those nodes.
         self.session.lapse_grants(now);
         let (round, restore) = self.session.extend(&times, incarnations);
 
@@ -123,7 +123,8 @@ impl LeaseMachine {
             return None;
         }
 
-        // All tokens of the span belong to this lease, whoever holds it now.
+        // Store the highest reserved token rather than the current one, because later holders of this lease may use all
+        // of them.
         if protections.fence_top() { self.top } else { self.token }
     }
 
@@ -137,7 +138,8 @@ impl LeaseMachine {
     ) -> (Ttl, RoundRequest) {
         let on_nodes = self.on_nodes(ttl, now);
 
-        // A node with a slow clock keeps the key longer. Failed releases are repeated for that time too.
+        // Add the drift allowance, because a node with a slow clock keeps the key longer. Failed releases are retried
+        // until this time is over.
         let keeps_for = on_nodes.get().saturating_add(drift.allowance(on_nodes));
         let valid_until = drift.valid_until(now, ttl, self.session.protections.drift_allowance());
         (on_nodes, RoundRequest { deadline, keeps_for, valid_until })
@@ -213,8 +215,8 @@ impl LeaseMachine {
         Outcome::Concluded(conclusion)
     }
 
-    /// Records the grant. The first hold begins with it, unless the round was late.
-    /// `top` is the last token of the span that a quorum has granted.
+    /// Records that a quorum has granted the lease, and begins the first hold unless the round took too long. `top` is
+    /// the highest fencing token reserved for the lease.
     fn on_granted(&mut self, top: Option<u64>, now: Instant) {
         self.take_span(top.and_then(FencingToken::new));
         self.state = State::Undelivered;
@@ -222,8 +224,8 @@ impl LeaseMachine {
         self.held_since = now;
         self.restart_renew_limit(now);
 
-        // A new holder should get at least half of its TTL. A caller that was polled late has less left.
-        // So its lease must be extended before a hold begins. A round within its node timeout never counts as late.
+        // If the round used up more than half of the TTL, require an extension before the first hold begins. This
+        // happens when the caller was polled late. A round that finished within its node timeout is exempt.
         let max_round_time = (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
         if self.took() > max_round_time && self.session.protections.validity_check() {
             self.await_holder(now);

@@ -152,8 +152,8 @@ pub(crate) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Fails if a node cannot refuse clients of another set, or if the nodes have a different `maxExpiration`, so that
-    /// locks could outlast this change's wait.
+    /// Builds the view. Fails if a node does not keep markers, because it could not refuse old clients. Also fails if
+    /// the nodes have a different `maxExpiration`, because their locks could outlast our wait.
     pub(crate) fn new(plan: &'a Plan, nodes: Vec<SeenNode<'a>>) -> Result<Self, Refusal> {
         if let Some(node) = nodes.iter().find(|node| node.status == MemoryStatus::Unguarded) {
             return Err(Refusal::Unguarded(node.index));
@@ -332,7 +332,8 @@ impl<'a> View<'a> {
             return None;
         }
 
-        // This request stores the new stage too. The node keeps its incarnation, so it does not need a quarantine.
+        // Use `Raise` to store the new stage along with the floor. The node keeps its incarnation, so it does not need
+        // a quarantine.
         Some(MarkRequest::new(ours, Mark::Raise { floor }))
     }
 }
@@ -350,7 +351,8 @@ fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
         MemoryStatus::Unguarded | MemoryStatus::Unknown => return false,
     };
     if theirs.fleet != ours.fleet {
-        // A node in quarantine may be left over from clients that tried to create the fleet concurrently.
+        // Take over a node of another fleet only if it is being added, or is still in quarantine. The latter can happen
+        // when several clients tried to create the fleet at once.
         return node.role == Role::Joins || !node.status.may_grant();
     }
 

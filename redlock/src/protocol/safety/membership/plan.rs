@@ -84,7 +84,7 @@ impl<'a> Proposal<'a> {
     fn validate_old_list(&self) -> Result<(), Refusal> {
         let stored = self.known.set(self.old_number);
 
-        // A server that was added or removed records the set to which it does not belong.
+        // Check whether the list includes a server whose own roster says that it is not in the old set.
         let has_outsider =
             self.view.old_nodes().any(|node| node.copy.is_outside(self.fleet, self.old_number));
         let has_other_members = stored.is_some_and(|members| !self.matches_old_list(members));
@@ -236,7 +236,8 @@ impl<'a> Proposal<'a> {
             return Err(Refusal::AlreadyOpen);
         }
 
-        // A silent node may be the only one that is open.
+        // Require a reply from every node that is not permanently gone. A silent node may be the only one where the new
+        // set is open.
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| !node.is_gone()).collect();
         let replying = nodes.iter().filter(|node| node.status != MemoryStatus::Unknown).count();
         require(nodes.len(), replying)?;

@@ -9,8 +9,8 @@
 //! | is in our fleet's roster | a stray member |
 //! | is not in our roster, or there is no roster | mixed |
 //!
-//! A marker of a later node set is an exception. Its node is never a stray member.
-//! The list is then mixed, unless the address led to a member while this client ran.
+//! The table does not apply to a marker from a later node set. Such a node is never a stray member. It makes the list
+//! count as mixed, unless this client has seen a member at its address.
 
 #[cfg(test)]
 mod tests;
@@ -56,7 +56,8 @@ pub(super) fn find(
         strays[node] = our_fleet.classify(entry, &known[node], steps[node]);
     }
 
-    // We advise the operator to empty a stray member, which is only safe advice if the other nodes form a quorum.
+    // Report stray members only if the other nodes form a quorum. Otherwise our advice to empty the stray server would
+    // be unsafe.
     let remaining = strays.iter().filter(|stray| stray.is_none()).count();
     if remaining < wanted.quorum as usize {
         for stray in &mut strays {

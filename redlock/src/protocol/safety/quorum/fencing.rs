@@ -40,7 +40,7 @@ impl Fencing {
     pub(crate) fn token(&self, must_be_stored: bool) -> Option<u64> {
         let top = self.top?;
 
-        // The next holder's quorum could miss a token that only a minority stores.
+        // Withhold the token until a quorum stores it. Otherwise the next holder's quorum could miss it.
         let storing = self.stored.iter().flatten().filter(|&&stored| stored >= top).count();
         if must_be_stored && storing < self.quorum.size() {
             return None;

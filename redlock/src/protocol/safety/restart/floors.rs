@@ -12,8 +12,7 @@ use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 
-/// How far an acquisition can push a counter beyond its hint: one token for each holder of the lease. A hint is the
-/// nodes' median time, which a client proposes as the next token.
+/// The most fencing tokens that one acquisition reserves: one for the first holder, and one for each handoff.
 pub(crate) const MAX_TOKEN_SPAN: u64 = MAX_HANDOFFS as u64 + 1;
 
 /// A node's knowledge of earlier tokens.
@@ -121,7 +120,8 @@ pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agre
         return None;
     }
 
-    // The counter bound is at least the node's time plus the maximum lead of a hint.
+    // A *hint* is the nodes' median time, which a client proposes as the next token. The counter bound already covers
+    // the highest hint that the node would accept, so add the tokens that one acquisition can reserve.
     let by_own_time = seen.get(node)?.counter_bound?.saturating_add(MAX_TOKEN_SPAN);
     let by_counters = seen.iter().filter_map(|node| node.counter_bound).max()?;
     Some(by_own_time.max(by_counters))

@@ -36,8 +36,8 @@ pub(crate) struct RestartGuard {
 pub(crate) struct NodeTiming {
     /// The node's time in microseconds.
     pub(crate) time: Option<u64>,
-    /// Whether the node [needed a floor](RestartGuard::needs_floor) before the others were probed. Only then do their
-    /// replies cover every token that it may have lost.
+    /// Whether the node already [needed a floor](RestartGuard::needs_floor) when the other nodes were probed. Earlier
+    /// probes could miss tokens that this node has lost.
     pub(crate) was_due: bool,
     /// Whether the clock guard trusts this clock.
     pub(crate) is_trusted: bool,
@@ -75,7 +75,8 @@ impl RestartGuard {
     ) -> ObservedNode {
         let status = self.effective(after);
         if status != self.effective(before) {
-            // The counter bound may concern an earlier incarnation, or the time before its admission.
+            // The status changed during the probe, so discard the counter bound. It may date from before a restart or
+            // an admission.
             return ObservedNode { status, counter_bound: None };
         }
 
@@ -208,14 +209,14 @@ impl RestartGuard {
             return None;
         }
 
-        // New markers differ from the client's configuration only during a change. The node is admitted then too.
-        // Otherwise it could wait forever for the counters of a dead node that is being removed.
+        // Admit the node even while the node set is changing, or it could wait forever for a dead node that is being
+        // removed. Only tests switch this off.
         let is_set_changing = judgement.agreed.marks != Some(judgement.agreed.ours);
         if is_set_changing && !self.protections.late_admission_in_change() {
             return None;
         }
 
-        // A floor that is derived from the time is only as good as the clock.
+        // Refuse if the node's clock is far from the others, because the floor would be derived from that clock.
         if timing.is_too_far {
             return None;
         }
@@ -224,7 +225,8 @@ impl RestartGuard {
         Some(Mark::AdmitProvisionally { floor: floor.max(timing.min_floor), after })
     }
 
-    /// The change of a node's marker after its clock has moved. Raises the node's [`NodeTiming::min_floor`].
+    /// Returns the marker update for a node whose clock has jumped. If it jumped back, also raises
+    /// [`NodeTiming::min_floor`].
     pub(crate) fn after_clock_move(
         &self,
         status: MemoryStatus,
@@ -233,7 +235,7 @@ impl RestartGuard {
         min_floor: &mut u64,
         fresh: impl FnOnce() -> Incarnation,
     ) -> Option<MarkRequest> {
-        // A quarantine started by this client would have the wrong length for clients with a different `max_ttl`.
+        // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would have the wrong length.
         let marker = status.marker()?;
         if marker.charter.max_ttl != self.wanted.max_ttl {
             return None;
@@ -262,7 +264,7 @@ impl RestartGuard {
     /// Distrusts all clocks, because our own was wrong. Returns whether every lock of this client is lost.
     pub(crate) fn after_own_clock_move(&self, clocks: &mut Clocks, now: Instant) -> bool {
         if !self.protections.own_clock() {
-            // Without the safeguard, the move counts as long past.
+            // With the safeguard switched off, treat the jump as if it had happened long ago.
             clocks.forget_all(Instant::from_nanos(0));
             return false;
         }

@@ -75,7 +75,8 @@ pub(crate) struct ShortQuarantines {
 impl ShortQuarantines {
     /// Assesses one round of probes. `times` has the time of each node, in microseconds.
     ///
-    /// One short marker is enough, even if it was replaced since: nodes that do not reply may have one too.
+    /// Seeing a single marker with a smaller `maxExpiration` counts as a risk, even if that marker is replaced later.
+    /// Nodes that do not reply may have the same value.
     pub(crate) fn observe(
         &mut self,
         guard: &RestartGuard,

@@ -14,7 +14,7 @@ use crate::id::{Incarnation, Instant};
 /// The effect of a request that may create a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyEffect {
-    /// The request created a key. Contains the node's incarnation, if it reported one.
+    /// The request was granted, so the node has the key. Contains the node's incarnation, if it reported one.
     Key(Option<Incarnation>),
     /// The request did not create a key, and never will.
     Nothing,
@@ -51,8 +51,8 @@ enum Release {
     /// A release has not been sent to this node yet.
     #[default]
     NotSent,
-    /// A release is in flight for these traces. It does not cover awaited requests, because it may overtake them on a
-    /// new connection.
+    /// A release is in flight for these traces. Requests that still await a reply are not covered, because the release
+    /// may overtake them on a new connection.
     InFlight(Traces),
     /// A further release is due if there are open traces.
     Ready,
@@ -139,7 +139,7 @@ impl NodeAccount {
     /// Whether an extension may create the key on a node with this incarnation. It must not if only that key
     /// disappeared early, for example through `DEL`, because another client may have held the lock there since.
     pub(super) fn may_restore(&self, incarnation: Option<Incarnation>) -> bool {
-        // An awaited request may have been granted, and its key lost since.
+        // Check for outstanding requests, because one of them may have created a key that has since been lost.
         let has_all_replies = self.awaited == 0;
 
         match self.granted {
@@ -184,18 +184,19 @@ impl NodeAccount {
         (covered.unknown > 0).then_some(covered.until)
     }
 
-    /// Records the reply to a release. `settled` means that the covered requests can no longer run.
+    /// Records the reply to a release. `settled` means that the requests it was sent to clean up can no longer run.
     pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
 
-        // If only one request could have created the removed key, that request has run. It cannot run again.
+        // The release is complete if it removed a key that only one request could have created, because requests never
+        // run twice.
         let requests = self.awaited.saturating_add(self.open.count()).saturating_add(covered.count());
         if was_held && requests == 1 {
             self.release = Release::Complete;
             return;
         }
 
-        // The covered keys are gone, but a request without a reply may still create another.
+        // Keep tracking the requests that got no reply, because they may still create a key after this release.
         if !settled {
             self.open.add(Traces { keys: 0, ..covered });
         }

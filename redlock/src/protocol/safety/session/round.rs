@@ -48,8 +48,8 @@ impl Round {
         }
     }
 
-    /// Adds one raise to `due` for each node that has granted, but stores less than the token.
-    /// A raise lifts the node's fencing counter. A quorum must store the token, so that the next one is greater.
+    /// Adds a request to `due` for each granting node whose fencing counter must be raised to the token. A quorum must
+    /// store the token, so that the next token is greater.
     pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
         // Raise counters only if the round has a quorum in time, and just needs its token stored.
         if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {

@@ -10,7 +10,7 @@ use super::Budget;
 use super::window::{Nanos, Window};
 use crate::id::{Instant, LockName, OwnerToken, nanos};
 
-/// The reserve of a class is the window divided by this.
+/// Each class of requests is guaranteed a share of the window: its size divided by this.
 const RESERVE_DIVISOR: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

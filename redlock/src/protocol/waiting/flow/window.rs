@@ -163,7 +163,8 @@ impl Window {
         self.longest.record(node_timeout, node_timeout >= self.longest.length, now);
         self.shortest.record(timeout, timeout <= self.shortest.length, now);
 
-        // Other processes may have begun to load the node since the size was measured.
+        // If the measurement is old, shrink the window to at most its initial size. Other processes may have started
+        // loading the node since.
         if let Some(distance) = self.distance
             && now.nanos_since(self.measured_at) / 2 > self.timeout()
         {
@@ -232,7 +233,8 @@ impl Window {
         let known = self.distance.unwrap_or(took);
         let is_alone = load == 1 && !matches!(self.drain, Drain::Running { .. });
 
-        // The cap keeps busy processes from mistaking each other's queues for distance.
+        // Limit how far the distance can rise, so that queueing caused by other processes is not mistaken for network
+        // delay.
         let cap = if is_alone { known.max(self.timeout() / 4) } else { known };
         self.distance = Some(took.min(cap));
     }
@@ -242,7 +244,7 @@ impl Window {
         let previous = self.latest;
         self.latest = took;
 
-        // If the window was recently full, our own backlog explains the delay.
+        // Ignore this reply if the window was recently full, because our own backlog then explains the delay.
         if !sent.had_capacity {
             return;
         }
@@ -297,8 +299,8 @@ impl Window {
     fn begin_drain(&mut self, took: Nanos, load: usize, now: Instant) {
         self.peak = 0;
 
-        // Aim high enough to keep the node busy. Aiming just below the distance also detects a route that has become
-        // faster.
+        // Choose the round trip to aim for. Half of the target keeps the node busy. A goal just below the distance also
+        // reveals whether the route has become faster.
         let distance = self.distance.unwrap_or_default();
         let goal = (self.target() / 2).max(distance - distance / 8);
 
@@ -316,7 +318,7 @@ impl Window {
         let took = now.nanos_since(sent.at);
         let target = self.target();
 
-        // Requests are answered in batches, so this one may also have waited for later ones.
+        // Include later requests in the load. The node answers in batches, so they may have delayed this one too.
         let load = sent.position.max(in_flight);
 
         // A handful of requests cannot have caused the delay, so a smaller window would not help.
@@ -324,12 +326,14 @@ impl Window {
             return;
         }
 
-        // Requests sent after this one must not widen the window, or the growth would compound with every reply.
+        // Cap the new size using only the requests that were in flight when this one was sent. If later requests
+        // counted too, each reply could widen the window further.
         let max_size = self.size.max(fits(sent.position, took, target));
         self.resize(fits(load, took, target).min(max_size), now);
     }
 
-    /// A request has timed out, and no other one got a reply meanwhile. The queue may be of any length.
+    /// Shrinks the window after a timeout during which the node sent no replies at all. Its backlog could be of any
+    /// length.
     pub(super) fn on_silence(&mut self, sent: &Sent, in_flight: usize) {
         self.on_outage();
         let load = sent.position.max(in_flight);
@@ -349,7 +353,7 @@ impl Window {
         let timeout = self.timeout();
         let wanted_queueing = (timeout / 8).max(MAX_NOISE).max(delay.saturating_add(delay / 2));
 
-        // Replies must arrive well within the timeout.
+        // Cap the allowance for queueing, so that replies arrive well within the timeout.
         let max_queueing = timeout.saturating_sub(delay) / 3;
         delay.saturating_add(wanted_queueing.min(max_queueing))
     }

@@ -103,8 +103,8 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::SleepOrRejoin { until }
     }
 
-    /// Whether a notification is likely to arrive before one of the `callers` that share the ticket sends its next
-    /// round anyway.
+    /// Whether watching for a turn is likely to be faster than polling. With many `callers` sharing the ticket, one of
+    /// them will soon send a round anyway.
     pub(crate) fn is_worth_watching(&self, pause: Duration, callers: usize) -> bool {
         callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)
     }

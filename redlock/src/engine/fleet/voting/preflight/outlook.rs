@@ -14,8 +14,8 @@ impl Outlook {
     pub(super) fn of(node: &ExaminedNode, examined: &[ExaminedNode], criteria: Criteria) -> Self {
         let Ok((_, examination)) = &node.reply else { return Self::default() };
 
-        // A member that did not reply may be the one that is nearly full, so the other members must not clear a
-        // warning.
+        // If a member did not reply, keep only the forecasts that raise a warning. The missing member may be the one
+        // that is nearly full, so the others must not clear it.
         let mut forecasts = examination.forecasts.clone();
         if !examination.absent_members.is_empty() {
             forecasts.retain(|forecast| forecast.level.is_above());

@@ -105,8 +105,8 @@ impl Report {
 
     /// Adds the obstacles that the nodes' markers and clocks show.
     pub(crate) fn hindered_by(mut self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
-        // Votes use different clock readings from this check. If they distrust a clock, the report must not list it as
-        // passed.
+        // Do not list a clock as passed if voting distrusts it. The two can disagree, because they use different
+        // readings.
         for obstacle in obstacles.iter().filter(|obstacle| obstacle.is_clock()) {
             self.findings.retain(|finding| !is_passed_clock(finding, &obstacle.node));
         }
@@ -319,7 +319,7 @@ fn paragraphs<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Paragraph<
         match of_nodes.find(|known| known.text == text && known.advice == advice) {
             Some(known) => {
                 known.nodes.extend(&finding.node);
-                // The servers of one node can have equal findings.
+                // Name each node only once, even if several of its servers have the same finding.
                 known.nodes.dedup();
             }
             None => {

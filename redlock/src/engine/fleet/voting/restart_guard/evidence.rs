@@ -34,7 +34,8 @@ impl RestartGuardState {
             state.clocks.observe(index, reading.least, reading.most, reading.taken);
         }
 
-        // Fencing counters follow the time. So a clock that is far from the others endangers the order of tokens.
+        // If the grant has a fencing token, check that the clock is close to the others. Counters follow the time, so a
+        // distant clock could break the order of tokens.
         let has_token = grant.counter.is_some();
         let too_far = if has_token { self.rules.clock_too_far(&state.clocks, index, now) } else { None };
         (membership, state.clocks.trust(index, now), too_far)
@@ -68,8 +69,8 @@ impl RestartGuardState {
         let watched = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
         let readings: Vec<_> = watched.filter_map(|(index, node)| Some((index, node.clock()?))).collect();
 
-        // One slow reply makes the median imprecise. That must not make the other clocks suspect, so each reading is
-        // widened by the greatest error.
+        // Widen each reading by the largest error among them. Otherwise one slow reply could skew the median, and make
+        // correct clocks look wrong.
         let error = readings.iter().map(|(_, reading)| reading.error()).max().unwrap_or_default();
         let error = i64::try_from(error.as_micros()).unwrap_or(i64::MAX);
         for (index, ClockReading { least, most, taken, .. }) in readings {

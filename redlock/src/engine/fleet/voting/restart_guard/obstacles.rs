@@ -23,8 +23,8 @@ impl RestartGuardState {
         nodes: &'a [Arc<dyn Node>],
     ) -> BoxFuture<'a, (Vec<Obstacle>, Arc<FleetSnapshot>)> {
         Box::pin(async move {
-            // Nodes without markers may still store locks from earlier use. A running client does not search for those,
-            // because its monitor has seen the nodes before.
+            // On the first inspection, search nodes that look new for locks from earlier use. A running client skips
+            // this, because its monitor has seen the nodes before.
             let is_first_inspection = self.usage.get() == Usage::Unknown;
             self.usage.observe_markers(nodes);
             if is_first_inspection && self.usage.get() == Usage::New {
@@ -106,7 +106,7 @@ impl RestartGuardState {
         let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };
         let (membership, clock, clock_too_far) = self.examine_grant(index, node, &grant, now);
 
-        // The caller reports the preflight checks itself.
+        // Assume that the preflight checks passed, because the caller reports them separately.
         let facts = GrantFacts {
             membership,
             is_checked: true,

@@ -59,7 +59,7 @@ impl UsageRecord {
     /// The incarnation of the founding marker. `own_fleet` is the id that this client generated. Only the first call
     /// after `allow_founding_marker` can return it, and only if the nodes are new.
     pub(crate) fn take_founding_incarnation(&self, own_fleet: u64) -> Option<Incarnation> {
-        // An incarnation must never be used twice.
+        // Clear the flag, so that this incarnation is never handed out twice.
         let may_found = self.may_found.swap(false, Ordering::Relaxed);
         if !may_found || self.get() != Usage::New {
             return None;

@@ -108,8 +108,9 @@ impl View<'_> {
             return Ok(None);
         }
 
-        // A quorum of witnesses intersects every quorum of either set, so their counter bounds cover all tokens. If all
-        // nodes replied, we go ahead with fewer witnesses, because there is nobody else to ask.
+        // If any node is silent, require counter bounds from a quorum of witnesses. That quorum overlaps every quorum
+        // of either set, so it covers all tokens. If all nodes replied, fewer are enough, because there is nobody else
+        // to ask.
         if self.new_nodes().any(|node| node.status == MemoryStatus::Unknown) {
             let witnesses = self.new_nodes().filter(|node| is_witness(node)).count();
             require(self.plan.new.quorum.size(), witnesses)?;
