@@ -34,7 +34,7 @@ fn all_locks_that_are_held_are_shown_with_their_holders() {
     assert_eq!((&shown["semaphore"], &shown["slot"]), (&"import".into(), &permit.slot().into()));
 
     fleet.iter().take(2).for_each(|server| server.kill());
-    list(&[]).exits(69).reports("2 nodes must be listed, but only 1 could be");
+    list(&[]).exits(69).reports("2 nodes must return a usable list of locks, but only 1 did");
 }
 
 #[test]

@@ -132,7 +132,7 @@ fn long_ttl_warns_before_the_quarantine() {
     let ran =
         finish(configured(&fleet.urls(), "expiration = '10m'", &job)).exits(69).reports("a long TTL raises");
     let [warning, quarantine] =
-        ["grants no lock for 600s", "in quarantine"].map(|text| ran.stderr.find(text).unwrap());
+        ["cannot grant locks for 600s", "in quarantine"].map(|text| ran.stderr.find(text).unwrap());
     assert!(warning < quarantine, "{ran}");
 
     finish(listed(&fleet, &["init", "--yes", "--max-ttl=30s"])).exits(0);

@@ -293,7 +293,7 @@ pub enum AcquireError {
     },
     /// A semaphore must have at least one permit, and at most
     /// [`Semaphore::MAX_PERMITS`](crate::Semaphore::MAX_PERMITS).
-    #[error("a semaphore cannot have {permits} permits; it must be 1 to {}", slot::MAX_PERMITS)]
+    #[error("a semaphore cannot have {permits} permits; the number must be from 1 to {}", slot::MAX_PERMITS)]
     InvalidPermits {
         /// The requested value.
         permits: u32,

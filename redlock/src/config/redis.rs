@@ -61,7 +61,8 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     if let Some(cluster) = table.get("cluster")
         && !cluster.boolean()?
     {
-        let problem = "several addrs are a Redis Cluster; independent masters belong in [lock.redlock]";
+        let problem =
+            "several addrs are treated as a Redis Cluster; independent masters belong in [lock.redlock]";
         return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
     }
     refuse_guard(table)?;
@@ -97,8 +98,8 @@ fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
     match table.get("restartGuard") {
         Some(entry) if entry.boolean()? => Err(entry.error(
             ConfigErrorKind::InvalidValue,
-            "several addrs are a Redis Cluster, which cannot have a restart guard; expected false, one \
-             address, or independent masters in [lock.redlock]",
+            "several addrs are treated as a Redis Cluster, which cannot have a restart guard; expected \
+             false, one address, or independent masters in [lock.redlock]",
         )),
         _ => Ok(()),
     }

@@ -102,8 +102,9 @@ fn read_waiting_and_holding(table: &Table<'_>, settings: &mut Settings) -> Resul
 
     if let Some(entry) = table.get("handoff") {
         let handoff = u32::try_from(entry.integer()?).ok().filter(|handoff| *handoff <= MAX_HANDOFFS);
-        settings.handoff =
-            handoff.ok_or_else(|| entry.invalid(format!("expected 0 to {MAX_HANDOFFS}, 0 for none")))?;
+        settings.handoff = handoff.ok_or_else(|| {
+            entry.invalid(format!("expected 0 to {MAX_HANDOFFS}, where 0 turns handoffs off"))
+        })?;
     }
     settings.wait_queue = table.boolean("waitQueue")?.unwrap_or(settings.wait_queue);
 

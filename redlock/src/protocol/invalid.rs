@@ -12,7 +12,8 @@ pub enum InvalidQuorum {
     NoNodes,
     /// More nodes than [`Quorum::MAX_NODES`].
     #[error(
-        "{nodes} nodes are given; at most {} are allowed (several groups scale further than one large one)",
+        "{nodes} nodes are given; at most {} are allowed (to scale further, split them into several \
+         groups)",
         Quorum::MAX_NODES
     )]
     TooManyNodes {

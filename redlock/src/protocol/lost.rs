@@ -17,7 +17,7 @@ pub enum LostReason {
     /// The clocks of a quorum of nodes have moved relative to ours by more than the allowed drift. Either our
     /// clock stood still, as in a paused virtual machine, or theirs were set. The lock may therefore have
     /// expired on the nodes although it was still valid by our clock.
-    #[error("the clocks of a quorum of nodes have jumped relative to this machine's")]
+    #[error("the clocks of a quorum of nodes have jumped or drifted relative to this machine's")]
     ClockMoved,
     /// Renewal ended at the limit of [`Lock::renew_at_most`](crate::Lock::renew_at_most) (`renewLimit`), and
     /// then the validity ended.

@@ -76,9 +76,11 @@ impl Outcome {
             Feature::Renewal => {
                 (Severity::Error, "a renewal failed, so holders can lose their locks", "replace the node")
             }
-            Feature::Wakeups => {
-                (Severity::Warning, "wake-ups failed, so waiters poll", "accept slower, unordered handovers")
-            }
+            Feature::Wakeups => (
+                Severity::Warning,
+                "wake-ups failed, so waiters poll",
+                "expect waiters to get the lock later, and in any order",
+            ),
             Feature::Queue => (
                 Severity::Warning,
                 "the wait queue failed, so waiters can fail or lose their turn",

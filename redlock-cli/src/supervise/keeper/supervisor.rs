@@ -246,7 +246,8 @@ impl Supervisor<'_> {
         }
 
         self.front.info(format!(
-            "waits: the command has ended, but the lock is kept for {}; end these processes, or limit the wait with --stop-timeout",
+            "waits: the command has ended, but the lock stays held until these processes exit: {}; \
+             end them, or limit the wait with --stop-timeout",
             names(&awaited)
         ));
     }

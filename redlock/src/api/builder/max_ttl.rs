@@ -47,7 +47,8 @@ pub(super) fn warn_of_long_quarantine(settings: &Settings, nodes: &[Arc<dyn Node
 
     let ttl = settings.ttl.get();
     let max = settings.max_ttl.get();
-    let finding =
-        format!("with a TTL of {ttl:?}, a new or restarted node grants no lock for {max:?} (maxExpiration)");
+    let finding = format!(
+        "with a TTL of {ttl:?}, a new or restarted node cannot grant locks for {max:?} (maxExpiration)"
+    );
     events::preflight_warning("", &finding, TTL_ADVICE);
 }

@@ -43,7 +43,7 @@ impl Cutoff {
         // A shutdown stops the renewals when its timeout has passed.
         if *term.shutdown.borrow() && term.renewal_error().is_none() {
             let advice = "give shutdown a timeout that is longer than the clean-up takes";
-            return ("the validity ran out during a shutdown".to_owned(), advice);
+            return ("the leadership expired during a shutdown".to_owned(), advice);
         }
 
         let advice = "set stop_margin to 1.5 times the clean-up time, and ttl to 4 times the clean-up time";

@@ -11,7 +11,8 @@ pub enum GroupsError {
     NoGroups,
     /// A group has an empty name.
     #[error(
-        "a group's name is empty; choose a permanent name, because it decides which locks the group gets"
+        "a group's name is empty; choose a permanent name, because the name decides which locks the group \
+         gets"
     )]
     EmptyName,
     /// Two groups have the same name.

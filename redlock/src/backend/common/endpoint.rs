@@ -89,12 +89,12 @@ impl Endpoint {
 /// Splits the text after an opening bracket into the host and the port, which may be empty.
 fn split_ipv6_host(text: &str) -> Result<(String, &str), &'static str> {
     let (host, rest) = text.split_once(']').ok_or("a bracket is not closed")?;
-    let host: Ipv6Addr = host.parse().map_err(|_| "no IPv6 address in the brackets")?;
+    let host: Ipv6Addr = host.parse().map_err(|_| "the brackets do not contain an IPv6 address")?;
     if rest.is_empty() {
         return Ok((host.to_string(), ""));
     }
 
-    let port = rest.strip_prefix(':').ok_or("unexpected text after the bracket")?;
+    let port = rest.strip_prefix(':').ok_or("there is unexpected text after the bracket")?;
     Ok((host.to_string(), port))
 }
 

@@ -17,7 +17,8 @@ const MEANINGS: &[(&[&str], &str)] = &[
     ),
     (
         &["NotValidForName", "not valid for name"],
-        "the server's certificate is for another host; issue one with the host name or IP address that clients use, or use its name",
+        "the server's certificate is for another host; issue one with the host name or IP address that \
+         clients use, or connect with a name that it lists",
     ),
     (
         // `BadSignature` comes from an authority with the name of a trusted one.

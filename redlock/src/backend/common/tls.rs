@@ -285,7 +285,7 @@ impl PemFile {
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
         let certificates = found.map_err(|_| self.problem("not valid PEM"))?;
         if certificates.is_empty() {
-            return Err(self.problem("no certificate in it"));
+            return Err(self.problem("there is no certificate in it"));
         }
 
         Ok(certificates)
@@ -299,7 +299,7 @@ impl PemFile {
         if self.text.contains("ENCRYPTED") {
             return Err(self.problem("the key is encrypted, so save it without a passphrase"));
         }
-        Err(self.problem("no valid private key in it"))
+        Err(self.problem("there is no valid private key in it"))
     }
 
     /// The reason never repeats a byte of the file, which may be a key.

@@ -215,7 +215,7 @@ pub enum EtcdConfigError {
         missing: &'static str,
     },
     /// A file that cannot be used.
-    #[error("cannot use {} as PEM file of {expected}: {reason}", path.display())]
+    #[error("cannot use {} as a PEM file containing {expected}: {reason}", path.display())]
     TlsFile {
         /// The file.
         path: PathBuf,

@@ -250,7 +250,7 @@ impl EtcdState {
             return other(Severity::Error, what, Some(advice));
         }
 
-        other(Severity::Good, "this user may read all that is needed".to_owned(), None)
+        other(Severity::Good, "this user can read all required keys".to_owned(), None)
     }
 
     async fn check_alarms(&self, until: Instant) -> Vec<FindingKind> {

@@ -163,7 +163,7 @@ fn of_server(message: &str) -> Failure {
         return refusal(
             Denied,
             message,
-            "a user is configured: run `etcdctl auth enable`, or leave the user out",
+            "the client is configured with a user: run `etcdctl auth enable`, or leave the user out",
         );
     }
     if message.contains("authentication failed") {

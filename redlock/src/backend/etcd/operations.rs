@@ -500,7 +500,7 @@ impl LockRequest {
                 // The missing lease may be that of the lock, or that of the counters.
                 self.shared.forget_counter_lease();
 
-                let detail = "the lease has ended before it was used; the lock was not taken";
+                let detail = "the lease ended before it was used; the lock was not taken";
                 Err(Failure { effect: failure.effect, ..Failure::new(NodeErrorKind::NotReady, detail) })
             }
             result => result,

@@ -295,7 +295,7 @@ pub(super) fn name_state(reply: &TxnResponse) -> Result<NameState> {
     let [TxnOpResponse::Get(lock), TxnOpResponse::Get(counter), TxnOpResponse::Get(description)] =
         &results[..]
     else {
-        return Err(Failure::unexpected("unexpected result of a read"));
+        return Err(Failure::unexpected("a read returned an unexpected result"));
     };
 
     let lock = lock_of(lock);
@@ -324,14 +324,14 @@ pub(super) fn created(reply: &TxnResponse) -> Result<Created> {
         // A request without a fence compares no counter.
         [TxnOpResponse::Put(_), ..] => return Ok(Created::Done),
         [TxnOpResponse::Txn(inner)] => inner,
-        _ => return Err(Failure::unexpected("unexpected result of an acquire")),
+        _ => return Err(Failure::unexpected("an acquire returned an unexpected result")),
     };
     if !is_too_high.succeeded() {
         return Ok(Created::Done);
     }
 
     let [TxnOpResponse::Get(counter)] = &is_too_high.op_responses()[..] else {
-        return Err(Failure::unexpected("unexpected result of an acquire"));
+        return Err(Failure::unexpected("an acquire returned an unexpected result"));
     };
     Ok(Created::TooHigh(counter_of(counter)?.map_or(0, |counter| counter.value)))
 }
@@ -341,7 +341,7 @@ pub(super) fn changed(reply: &TxnResponse, minimum: Option<CounterMinimum>) -> R
     let results = reply.op_responses();
     if !reply.succeeded() {
         let [TxnOpResponse::Get(lock)] = &results[..] else {
-            return Err(Failure::unexpected("unexpected result of an update"));
+            return Err(Failure::unexpected("an update returned an unexpected result"));
         };
         return Ok(Changed::Not(lock_of(lock)));
     }
@@ -356,7 +356,7 @@ pub(super) fn changed(reply: &TxnResponse, minimum: Option<CounterMinimum>) -> R
 
 /// Parses the result of [`raise`]. `None`: the counter stands at its target.
 fn higher_counter(result: Option<&TxnOpResponse>) -> Result<Option<Counter>> {
-    let malformed = || Failure::unexpected("unexpected result of a counter update");
+    let malformed = || Failure::unexpected("a counter update returned an unexpected result");
     let Some(TxnOpResponse::Txn(outer)) = result else { return Err(malformed()) };
     let [TxnOpResponse::Txn(inner)] = &outer.op_responses()[..] else { return Err(malformed()) };
 

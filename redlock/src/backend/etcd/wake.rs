@@ -170,7 +170,7 @@ async fn serve_until_failure(
             command = commands.recv() => Next::Command(command),
             message = next_message(&mut stream) => Next::Message(message),
             _ = moves.changed() => return ended("switched to another member"),
-            () = &mut name_moved => return ended("the member has another address"),
+            () = &mut name_moved => return ended("the member's address has changed"),
             () = idle => return ended("nobody needed it"),
         };
 

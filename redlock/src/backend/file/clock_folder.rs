@@ -140,8 +140,8 @@ fn is_in_use(root: &Folder, name: &Path) -> Result<bool> {
 
 fn foreign(root: &Path, folder: &Path) -> Failure {
     let problem = format!(
-        "{} is in use by processes with another clock ({} is locked): a time namespace, or another \
-         machine; they cannot share locks, so use another directory",
+        "{} is in use by processes with another clock ({} is locked). They run in another time namespace \
+         or on another machine, and cannot share locks with this one; use another directory",
         root.display(),
         root.join(folder).join("alive").display()
     );

@@ -266,7 +266,7 @@ fn this_machine(path: &Path) -> Result<Machine> {
         }
 
         let advice = if cfg!(target_os = "linux") { "; mount /proc" } else { "" };
-        let problem = format!("cannot tell one boot of this machine from another: {error}{advice}");
+        let problem = format!("cannot read this machine's boot id: {error}{advice}");
         Failure::new(NodeErrorKind::Unsupported, problem)
     })
 }

@@ -105,8 +105,7 @@ impl FileSystem {
         }
 
         if self.is_in_memory() {
-            let what =
-                "in the memory of this machine: after a reboot, fencing counters restart from the clock";
+            let what = "is kept in memory, so fencing counters restart from the clock after a reboot";
             let advice = "choose a directory on a disk if the clock may be wrong while the machine boots";
             return FindingKind::Other {
                 severity: Severity::Note,

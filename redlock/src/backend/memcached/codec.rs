@@ -285,7 +285,7 @@ impl Decoder {
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         let is_within_stats = !self.stats.is_empty();
         if is_within_stats && !matches!(word, "STAT" | "END") {
-            return Err(ProtocolError("an unexpected line in its statistics"));
+            return Err(ProtocolError("its statistics contain an unexpected line"));
         }
 
         let is_meta_reply = matches!(word, "VA" | "EN" | "HD" | "NF" | "EX");
@@ -298,7 +298,8 @@ impl Decoder {
             "NOT_FOUND" | "NF" | "EN" => Response::Missing,
             "HD" => Response::Deleted,
             "VA" => {
-                let (item, size) = item(rest).ok_or(ProtocolError("an item without its CAS value or TTL"))?;
+                let (item, size) =
+                    item(rest).ok_or(ProtocolError("an item is missing its CAS value or TTL"))?;
                 let rest = size.checked_add(2).ok_or(ProtocolError("a value has an invalid length"))?;
                 self.body = Some((item, rest));
                 return Ok(None);

@@ -267,8 +267,10 @@ fn update_clock(
         if attempt.earlier < MAX_FIRST_READINGS {
             return Err(End::NewProcess(process));
         }
-        let detail =
-            format!("it took {round_trip:.1?} to report its time, which must be accurate to half a second");
+        let detail = format!(
+            "it took {round_trip:.1?} to report its time, which is too slow to read its clock to \
+             within half a second"
+        );
         return Err(Failure::new(NodeErrorKind::Unreachable, detail).into());
     }
 
@@ -441,7 +443,7 @@ pub(super) async fn ping(shard: &Shard, connection: &Connection) -> Result<(), F
     let Some(shown) = number(stats, "time") else { return Ok(()) };
 
     if shard.clock().is_ahead_of(shown, exchange.sent) {
-        let detail = "the server's clock has fallen behind; reading it on a new connection";
+        let detail = "the server's clock has fallen behind, so the client is reconnecting to read it again";
         return Err(Failure::new(NodeErrorKind::NotReady, detail));
     }
 

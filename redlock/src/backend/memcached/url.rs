@@ -18,7 +18,7 @@ pub(super) fn parse(text: &str) -> Result<MemcachedConfig, MemcachedConfigError>
 
     let server = Endpoint::parse(url.endpoints, MemcachedConfig::DEFAULT_PORT).map_err(bad)?;
     if !matches!(url.path, "" | "/") || url.trailing.is_some() {
-        return Err(bad("unexpected text after the host and port"));
+        return Err(bad("there is unexpected text after the host and port"));
     }
 
     let (user, password) = url.login.unwrap_or_default();

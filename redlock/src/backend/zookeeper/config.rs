@@ -69,7 +69,7 @@ pub enum ZooKeeperConfigError {
     #[error("digest authentication needs a user without a colon, and a password")]
     Login,
     /// A path or prefix with empty parts.
-    #[error("the {part} has an empty part; expected names separated by single slashes")]
+    #[error("the {part} has an empty segment; expected names separated by single slashes")]
     Path {
         /// Which one.
         part: &'static str,
@@ -94,7 +94,7 @@ pub enum ZooKeeperConfigError {
     #[error("TLS needs a file with the certificates of the authorities to trust (caFile)")]
     TlsWithoutCa,
     /// A client certificate without its key, or a key without its certificate.
-    #[error("a client certificate needs both: a certificate file and a key file")]
+    #[error("a client certificate needs both a certificate file and a key file")]
     TlsIncomplete,
     /// A file cannot be read or used.
     #[error("cannot use {}: {reason}; expected {expected}, as PEM", path.display())]

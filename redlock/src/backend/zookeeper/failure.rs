@@ -35,7 +35,8 @@ impl From<Error> for Failure {
             }
             Error::Throttled => (Kind::Overloaded, Effect::None, "the server is overloaded"),
             Error::Unimplemented | Error::MarshallingError => {
-                let detail = format!("the server does not know a request ({error}); 3.5 or later is needed");
+                let detail =
+                    format!("the server does not support a request ({error}); 3.5 or later is needed");
                 return Self::new(Kind::Unsupported, detail);
             }
             Error::NoHosts => (Kind::Unreachable, Effect::None, "no member of the ensemble can be reached"),

@@ -125,7 +125,7 @@ impl Waiter {
         };
 
         if matches!(turn, Turn::Ended) {
-            let detail = "the session has ended, and the place in the queue with it";
+            let detail = "the session has ended, so its place in the queue is lost";
             return Err(shared.error(NodeErrorKind::Disconnected, detail));
         }
         Ok(())

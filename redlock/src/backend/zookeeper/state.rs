@@ -146,7 +146,8 @@ impl ZooKeeperState {
             "raise sessionTimeout, or lower the TTL"
         };
         let detail = format!(
-            "the session lasts {:?}, but a lock of {ttl:?} needs one of {needed:?} (the TTL and 1.5 x touchDelay): {advice}",
+            "the session lasts {:?}, but a lock of {ttl:?} needs a session of {needed:?} (the TTL plus 1.5 \
+             x touchDelay): {advice}",
             session.timeout,
         );
         Err(self.error(NodeErrorKind::Unsupported, detail))

@@ -56,9 +56,9 @@ fn a_setting_out_of_range_is_refused() {
         ("driftFactor = nan", "a drift factor of NaN is out of range; it must be between 0 and 0.5"),
         ("acquireMaxRetries = 4294967296", "expected at most 4294967295, or 0 for no limit"),
         ("acquireMaxRetries = 99999999999999999999", "expected a 64-bit integer"),
-        ("handoff = -1", "expected 0 to 256, 0 for none"),
-        ("handoff = 257", "expected 0 to 256, 0 for none"),
-        ("handoff = 4294967297", "expected 0 to 256, 0 for none"),
+        ("handoff = -1", "expected 0 to 256, where 0 turns handoffs off"),
+        ("handoff = 257", "expected 0 to 256, where 0 turns handoffs off"),
+        ("handoff = 4294967297", "expected 0 to 256, where 0 turns handoffs off"),
         ("db = 4294967296", "expected the number of a database, 0 to 4294967295"),
         ("db = -1", "expected the number of a database, 0 to 4294967295"),
     ] {
@@ -219,7 +219,7 @@ fn the_keys_of_sentinels_need_each_other() {
         "[lock.redis]\naddrs = ['a:1']\nmasterName = 'my master'",
         InvalidValue,
         "etc.toml:3: [lock.redis] masterName = \"my master\": the name of the master is not one that Sentinel \
-         allows; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`), of letters, \
+         allows; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`), which may contain letters, \
          digits and . - _",
     );
 }
@@ -230,7 +230,7 @@ fn cluster_refuses_the_restart_guard() {
     check(
         &format!("{text} true"),
         ConfigErrorKind::InvalidValue,
-        "etc.toml:3: [lock.redis] restartGuard: several addrs are a Redis Cluster, which cannot have a \
+        "etc.toml:3: [lock.redis] restartGuard: several addrs are treated as a Redis Cluster, which cannot have a \
          restart guard; expected false, one address, or independent masters in [lock.redlock]",
     );
     assert!(load(&format!("{text} false")).is_ok());

@@ -82,6 +82,6 @@ fn errors_name_key_and_line_but_no_secret() {
     );
     check(
         "prefix = 'a//b'",
-        "2: [lock.zookeeper] prefix: the prefix has an empty part; expected names separated by single slashes",
+        "2: [lock.zookeeper] prefix: the prefix has an empty segment; expected names separated by single slashes",
     );
 }

@@ -320,9 +320,9 @@ fn may_hold_in_another_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
 }
 
 fn of_another_set(node: &NodeView) -> NodeError {
-    let detail = "it has a key whose owner may hold the lock under a list with one node more or less, as \
-                  happens during a change of the node set; try again with the other list of nodes, or when \
-                  the change is finished";
+    let detail = "it has a key whose owner may hold the lock under a list with one node more or less. That can \
+         happen during a change of the node set; try again with the other list of nodes, or when the \
+         change is finished";
     NodeError::not_applied(&node.address, NodeErrorKind::NotReady, detail)
 }
 
@@ -440,7 +440,7 @@ fn view(
         let answer = match position {
             Some(position) => replies.swap_remove(position).1,
             None => {
-                let detail = "not awaited: the other replies decide the result";
+                let detail = "its reply was not awaited, because the other replies decide the result";
                 Err(NodeError::not_applied(&address, NodeErrorKind::Timeout, detail))
             }
         };

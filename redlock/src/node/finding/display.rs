@@ -108,9 +108,9 @@ impl fmt::Display for FindingKind {
                 f.write_str("is reached in plain text: passwords and tokens can be read in transit")
             }
             Self::NoPassword => f.write_str("requires no login (its default user has no password)"),
-            Self::UnusedPassword => {
-                f.write_str("has no password and accepts any, so the configured one protects nothing")
-            }
+            Self::UnusedPassword => f.write_str(
+                "has no password and accepts any login, so the configured password protects nothing",
+            ),
             Self::ClockOff { off, ahead, allowance } => {
                 let side = if *ahead { "ahead of" } else { "behind" };
                 write!(

@@ -329,7 +329,7 @@ async fn locks_outlive_a_restart(fixture: Fixture) -> TestResult {
     until_reply(&fixture, async || fixture.one().release(&claim).await).await?;
     let after = until_reply(&fixture, &acquire).await?.granted("a released name")?.value;
     let rises = before.counter.is_none() || after.counter > before.counter;
-    ensure!(rises, "a counter that continues after a restart"; "{after:?} behind {before:?}");
+    ensure!(rises, "a counter that continues after a restart"; "{after:?} after {before:?}");
 
     until_reply(&fixture, async || fixture.other().release(&rival).await).await.map(drop)
 }

@@ -77,7 +77,7 @@ async fn counters_rise_with_every_owner(fixture: Fixture) -> TestResult {
         let client = if number % 2 == 0 { fixture.one() } else { fixture.other() };
         let claim = fixture.rival(&first)?;
         let counter = acquired(&fixture, client, &claim, fence(hint, 1)).await?;
-        ensure!(counter > earlier, "a later owner has a greater counter"; "{counter} behind {earlier}");
+        ensure!(counter > earlier, "a later owner has a greater counter"; "{counter} after {earlier}");
 
         earlier = counter;
         client.release(&claim).await?;
@@ -107,7 +107,7 @@ async fn asking_again_does_not_count(fixture: Fixture) -> TestResult {
     for client in [fixture.one(), fixture.other()] {
         let again = acquired(&fixture, client, &claim, fence(now + 500_000, 10)).await?;
         ensure!(again == counter, "a repeated acquire leaves the counter where it is";
-            "{again} behind {counter}");
+            "{again} after {counter}");
     }
 
     expect_counter(fixture.one(), &claim, counter, "after a repeated acquire").await?;
@@ -162,7 +162,7 @@ async fn a_raise_goes_up_only(fixture: Fixture) -> TestResult {
 
     fixture.one().release(&claim).await?;
     let next = acquired(&fixture, fixture.other(), &fixture.rival(&claim)?, fence(0, 1)).await?;
-    ensure!(next > above, "the next owner gets a token above the raised counter"; "{next} behind {above}");
+    ensure!(next > above, "the next owner gets a token above the raised counter"; "{next} after {above}");
     Ok(())
 }
 
@@ -223,7 +223,7 @@ async fn counters_outlive_their_locks(fixture: Fixture) -> TestResult {
 
     fixture.becomes_free(&claim, "a lock that ends some time after its TTL").await?;
     let next = acquired(&fixture, fixture.other(), &fixture.rival(&claim)?, fence(0, 1)).await?;
-    ensure!(next > above, "the counter is kept when the lock has ended"; "{next} behind {above}");
+    ensure!(next > above, "the counter is kept when the lock has ended"; "{next} after {above}");
     Ok(())
 }
 

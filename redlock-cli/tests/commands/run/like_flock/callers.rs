@@ -61,7 +61,7 @@ fn suspended_caller_is_told_of_the_option() {
 #[cfg(linux_side)] // The portable side limits this wait by itself.
 fn worker_that_survives_ctrl_c_is_named() {
     let line = "locked xargs -a /dev/null survives";
-    let steps = [RUNS, CTRL_C, See("the lock is kept for survives (pid "), CTRL_BACKSLASH, INTERRUPTED];
+    let steps = [RUNS, CTRL_C, See("these processes exit: survives (pid "), CTRL_BACKSLASH, INTERRUPTED];
     screen("bash", Wrapper::Run, line, &steps);
 
     let line = "${WRAPPER% a} --stop-timeout 0.2 a xargs -a /dev/null survives";

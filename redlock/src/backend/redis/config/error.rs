@@ -75,11 +75,15 @@ pub enum RedisConfigError {
     },
     /// The name is not a valid Sentinel master name.
     #[error(
-        "the name of the master is not one that Sentinel allows; expected the name in the sentinels' own configuration (`sentinel monitor NAME ...`), of letters, digits and . - _"
+        "the name of the master is not one that Sentinel allows; expected the name in the sentinels' own \
+         configuration (`sentinel monitor NAME ...`), which may contain letters, digits and . - _"
     )]
     MasterName,
     /// A Sentinel user or password was set, but there are no sentinels.
-    #[error("a user or password for sentinels is given, but no sentinels; see RedisConfig::sentinel")]
+    #[error(
+        "a user or password for sentinels is given, but no sentinels are configured; see \
+         RedisConfig::sentinel"
+    )]
     NoSentinels,
     /// A Cluster has no databases.
     #[error("database {db} is configured, but a Redis Cluster has only database 0")]

@@ -77,7 +77,8 @@ impl RedisNode {
 
         // Only the guard's keys still lie in other slots once the connection knows of the shards.
         if has_reason(text, "CROSSSLOT") && !self.state.config.restart_guard {
-            let detail = "the server is sharded (CROSSSLOT); further requests use one slot each";
+            let detail =
+                "the server is sharded (CROSSSLOT); from now on, each request uses a single hash slot";
             return Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address);
         }
 

@@ -111,7 +111,8 @@ fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Rep
 
     let is_stray = |naming: &mut Naming| strays.contains(naming.sentinel, &naming.master);
     for stray in replies.namings.extract_if(.., is_stray) {
-        let detail = format!("left out, because most sentinels disagree that the master is {}", stray.master);
+        let detail =
+            format!("left out, because most sentinels do not agree that the master is {}", stray.master);
         let failure = Failure::new(NodeErrorKind::Unreachable, detail);
         replies.rest.failed.push((sentinels[stray.sentinel].clone(), failure));
     }

@@ -365,8 +365,8 @@ fn is_stuck_on_silence(state: &NodeState, checked: &CheckedGrant, decision: &Dec
 }
 
 fn silent_replica() -> Failure {
-    let detail = "a failover may be under way: a replica has left its master, and both it and at least one \
-        sentinel are not replying";
+    let detail = "a failover may be under way: a replica has left its master, and is not replying; at least one \
+         sentinel is not replying either";
     Failure::new(NodeErrorKind::NotReady, detail).with_cause(Cause::SilentReplica)
 }
 

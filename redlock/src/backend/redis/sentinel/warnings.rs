@@ -136,8 +136,8 @@ impl Risk {
             }
             Self::Replica(Gap::Unexplained(replica)) => {
                 format!(
-                    "the replica {replica} has left its master, and both it and at least one sentinel are \
-                     not replying"
+                    "the replica {replica} has left its master, and is not replying; at least one sentinel \
+                     is not replying either"
                 )
             }
             Self::WaitDenied => "the user may not run WAIT".to_owned(),

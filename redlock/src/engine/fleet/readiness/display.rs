@@ -245,7 +245,11 @@ impl fmt::Display for ObstacleText<'_> {
             ObstacleKind::Unmarked { forgot } => {
                 let was = if are_many { "were" } else { "was" };
                 let what = if *forgot { format!("{was} restarted") } else { format!("{is} new") };
-                write!(f, " {what} or flushed, so the first client must wait for maxExpiration")
+                write!(
+                    f,
+                    " {what} or flushed, so the next client will start a quarantine that lasts for \
+                     maxExpiration"
+                )
             }
         }
     }

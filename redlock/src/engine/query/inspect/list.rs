@@ -41,7 +41,7 @@ impl fmt::Display for ListError {
         let unknown: Vec<_> = unknown(found).collect();
         if listed < needed {
             let s = if *needed == 1 { "" } else { "s" };
-            write!(f, "{needed} node{s} must be listed, but only {listed} could be")?;
+            write!(f, "{needed} node{s} must return a usable list of locks, but only {listed} did")?;
         } else if let [one] = unknown.as_slice() {
             write!(f, "{} may be held", one.name)?;
         } else {

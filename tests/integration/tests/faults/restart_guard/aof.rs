@@ -158,7 +158,7 @@ fn redis_6_0_is_not_trusted() {
         judged(&block_on(client().build()).unwrap()) == earlier
     };
     let found = findings(proxy.url());
-    assert!(found.contains("Redis 6.0 confirms a write although its fsync has failed"), "{found}");
+    assert!(found.contains("Redis 6.0 confirms a write even if its fsync has failed"), "{found}");
     assert!(!survives_restart(&|| ()));
     assert!(is_noted(&server), "earlier clients would keep overwriting another flag");
     assert!(!survives_restart(&|| proxy.be_honest()), "the upgrade reads the log of 6.0");

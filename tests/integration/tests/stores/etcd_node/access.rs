@@ -22,7 +22,7 @@ fn documented_permissions_suffice_and_missing_ones_are_named() {
     assert!(release(&node, "a", 1).unwrap().was_held);
     let findings = block_on(Arc::clone(&node).examine()).unwrap().findings;
     let said: Vec<_> = findings.iter().map(ToString::to_string).collect();
-    assert!(said.contains(&"this user may read all that is needed".to_owned()), "{said:?}");
+    assert!(said.contains(&"this user can read all required keys".to_owned()), "{said:?}");
 
     let wrong = denied(config.clone().password("hunter2"));
     assert_eq!(wrong.kind, NodeErrorKind::Denied, "{wrong}");

@@ -119,7 +119,7 @@ impl Dialer {
             return failure;
         }
 
-        let detail = format!("DNS has not answered, so this may come from another server: {failure}");
+        let detail = format!("DNS has not answered, so this error may come from another server: {failure}");
         no_contact(Failure { kind: NodeErrorKind::Unreachable, detail, ..failure })
     }
 

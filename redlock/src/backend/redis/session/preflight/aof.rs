@@ -59,7 +59,7 @@ fn missing_settings(readings: &Readings) -> Vec<&'static str> {
 pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
     if version(&readings.info).is_some_and(ignores_failed_sync) {
         return Some(AofDefect {
-            cause: "Redis 6.0 confirms a write although its fsync has failed",
+            cause: "Redis 6.0 confirms a write even if its fsync has failed",
             remedy: "upgrade the server to Redis 6.2 or later",
         });
     }
@@ -74,12 +74,12 @@ pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
     let cause = match verdict {
         AofVerdict::Trusted => return None,
         AofVerdict::NotDurable => {
-            "no client with trustAof confirmed before the restart that it syncs every write"
+            "before the restart, no client with trustAof had confirmed that it syncs every write"
         }
         AofVerdict::Copy => "it has the data of another server",
         AofVerdict::Evicts => "it can evict locks, or has evicted keys",
         AofVerdict::IncompleteReplay => "it has not replayed its whole append only file",
-        AofVerdict::Unsigned => "its append only file has no signature, as after a rewrite",
+        AofVerdict::Unsigned => "its append only file has no signature, which can happen after a rewrite",
         AofVerdict::Outdated => "no client has signed its append only file within the last maxExpiration",
     };
     let what = format!("has restarted, and is quarantined despite trustAof: {cause}");

@@ -94,7 +94,8 @@ pub(super) fn without_id(field: &'static str, info: &str) -> Vec<FindingKind> {
     if eviction_policy(info).is_none() {
         findings.push(FindingKind::Other {
             severity: Severity::Warning,
-            what: "does not report its eviction policy; most providers' default evicts held locks".to_owned(),
+            what: "does not report its eviction policy; by default, most providers can evict held locks"
+                .to_owned(),
             advice: Some("turn eviction off in the provider's settings".to_owned()),
         });
     }
@@ -237,7 +238,8 @@ impl Judgement<'_> {
                      restarts lose locks and cost a quarantine"
                 ),
                 advice: Some(
-                    "add `~* +@all` to the default user in the server's ACL file; that user can stay off".to_owned(),
+                    "add `~* +@all` to the default user in the server's ACL file; that user can stay \
+                     disabled".to_owned(),
                 ),
             });
         }

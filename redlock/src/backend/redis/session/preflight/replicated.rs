@@ -25,7 +25,7 @@ fn advice(finding: &FindingKind) -> Option<&'static str> {
         FindingKind::RefusesWrites { reason, .. } if has_reason(reason, "NOREPLICAS") => RESTORE_REPLICAS,
         FindingKind::LacksReplicas { .. } => RESTORE_REPLICAS,
         FindingKind::HasReplicas { .. } => {
-            "a failover needs replicas; if work must never overlap, move the locks to independent masters"
+            "keep replicas for failover; if work must never overlap, use independent masters instead"
         }
         FindingKind::SingleNode => {
             "locks resume after a failover; to avoid that pause, move them to three independent masters"

@@ -156,8 +156,8 @@ fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
     }
 
     let reason = format!(
-        "it reloads its locks from disk (trustAof). After about {max_ttl:?} without any client, a restart \
-         still costs a wait{}",
+        "it reloads its locks from disk (trustAof). A restart still costs a wait if no client has run for \
+         about {max_ttl:?}{}",
         replay_condition(aof)
     );
     Prediction::new(RestartEffect::Nothing, &reason)
@@ -179,7 +179,7 @@ fn reason_to_distrust(examination: &Examination, aof: &AofSetup, trust_aof: bool
         return Some("trustAof is off".to_owned());
     }
     if aof.drops_locks {
-        return Some("its default user may not replay its append only file".to_owned());
+        return Some("its default user is not allowed to replay its append only file".to_owned());
     }
     None
 }
@@ -190,7 +190,7 @@ fn replay_condition(aof: &AofSetup) -> &'static str {
         return "";
     }
 
-    ". Its default user must have `~* +@all`, which only a user with `+acl|getuser` can check"
+    ". Its default user must have `~* +@all`; checking that requires `+acl|getuser`"
 }
 
 /// Lists everything that `trustAof` still needs, the server's part first.
@@ -206,7 +206,7 @@ fn trust_aof_advice(aof: &AofSetup, is_on: bool) -> String {
         steps.push(format!("{verb} with {}", lines.join(", ")));
     }
     if aof.drops_locks {
-        steps.push("add `~* +@all` to its default user, which can stay off".to_owned());
+        steps.push("add `~* +@all` to its default user, which can stay disabled".to_owned());
     }
     if let SettingsAccess::Denied { user } = &aof.access {
         steps.push(format!("allow `+config|get` to user {}", Readable(user)));

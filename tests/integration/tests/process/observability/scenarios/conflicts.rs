@@ -71,5 +71,5 @@ pub(super) fn renew_limit_of_a_leader_is_named_once(stage: &Stage) {
     assert_eq!(stage.recorder.value("redlock_election_ends_total", &[("end", "renew_limit")]), 1.0);
 
     drop(block_on(election.campaign()).unwrap());
-    assert_eq!(advice_for(stage, "no leader is renewed after 7ms").len(), 1);
+    assert_eq!(advice_for(stage, "a leader stops renewing after 7ms").len(), 1);
 }
