@@ -140,7 +140,7 @@ pub(crate) struct Acquisition<'a> {
     /// If this call continues a series of back-to-back holds, the time when that series began.
     streak_began: Option<Instant>,
     outage: Outage,
-    /// Whether the log shows already that a holder in this process blocks the caller.
+    /// Whether we have already logged that a holder in this process is blocking the caller.
     is_own_hold_reported: bool,
 }
 
@@ -243,7 +243,7 @@ impl<'a> Acquisition<'a> {
         })
     }
 
-    /// Gives up all places, here and on the nodes, and ends all watches.
+    /// Leaves the local queue and the nodes' wait queue, and ends all watches.
     fn leave_queues(&mut self) {
         self.enqueued = None;
         self.place = LocalPlace::None;

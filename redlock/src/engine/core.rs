@@ -53,7 +53,7 @@ impl ClientState {
         let renewal = Renewal::start(&driver);
         driver.renewal.get_or_init(|| Arc::downgrade(&renewal));
 
-        // The monitor writes markers, which a read-only client must not do.
+        // Do not start the monitor in a read-only client, because it writes markers.
         if !settings.is_read_only {
             NodeMonitor::start(&driver);
         }
@@ -140,7 +140,7 @@ impl ClientState {
 
 impl Drop for ClientState {
     fn drop(&mut self) {
-        // After a fork the background work runs only in the parent.
+        // There is nothing to stop in a forked child, because the background work runs only in the parent.
         if self.driver.is_forked() {
             return;
         }

@@ -270,7 +270,7 @@ impl Dispatcher {
             return;
         }
 
-        // Jobs run without the mutex. `sending` keeps new requests behind them meanwhile.
+        // Release the mutex while the jobs run. Setting `sending` keeps new requests from overtaking them.
         state.sending.insert(node);
         drop(state);
         self.run_jobs(node, departures, now);

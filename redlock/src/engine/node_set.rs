@@ -90,7 +90,7 @@ impl Change {
 /// The state of one operation on a change, such as `open` or `finish`.
 pub(crate) struct Call<'a> {
     change: &'a Change,
-    /// The failures since the latest inspection began. They explain a refusal.
+    /// The node errors since the latest inspection began, which are used to explain a refusal.
     pub(crate) failed: Vec<NodeError>,
 }
 

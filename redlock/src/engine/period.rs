@@ -159,7 +159,7 @@ pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodErro
 pub(crate) struct Start {
     register: Register,
     record: PeriodRecord,
-    /// The nodes that replied to the read before it.
+    /// The nodes that replied to the read that preceded this write.
     responsive: Vec<usize>,
 }
 

@@ -105,7 +105,8 @@ impl Queries {
         })
     }
 
-    /// Reads the running period of a name. A record does not show a changed marker, so the markers are confirmed first.
+    /// Reads the running period of a name. The markers are confirmed first, because a record does not reveal that its
+    /// node lost data.
     pub(crate) fn period(&self, name: LockName) -> BoxFuture<'_, Result<Option<Period>, PeriodError>> {
         Box::pin(async move {
             let timeout = self.timeout;

@@ -258,7 +258,7 @@ fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[Inde
 }
 
 impl Target {
-    /// Fails for an owner without a token, because the tombstone is derived from that.
+    /// Starts tracking an owner. Fails if it has no owner token, which is needed to derive its tombstone.
     fn new(driver: &Driver, owner: OwnerId) -> Result<Self, Failure> {
         let token = owner.token().ok_or(Failure::Foreign)?;
         let revocation = Revocation::new(token, driver.nodes().len(), driver.env.now());

@@ -98,7 +98,7 @@ impl<'a> Acquisition<'a> {
         })
     }
 
-    /// The caller's rank among those that wait for capacity, and the time budget by which it may be refused early.
+    /// The caller's priority while it waits for capacity. Also returns its time budget if it may be turned away early.
     fn rank_at_gate(&self) -> (Rank, Option<Budget>) {
         // Refused waiters take turns with new calls, so that neither kind starves the other.
         if self.has_met_others && self.failure.is_some() {

@@ -112,8 +112,8 @@ impl Acquisition<'_> {
             match end {
                 WatchEnd::Free(slot) => self.waiter.on_notified(slot, env.now(), env.jitter()),
                 WatchEnd::MayRejoin => self.waiter.rejoin(env.now(), env.jitter()),
-                // The watches work, so only a new round can show whether the waiter may rejoin the queue. An inspection
-                // would not.
+                // Poll with a round rather than an inspection. The watches work again, and only a round can show
+                // whether the waiter may rejoin the queue.
                 WatchEnd::PollDue
                     if has_left_queue && self.watching.iter().all(Watching::can_quorum_notify) =>
                 {

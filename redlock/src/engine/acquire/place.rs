@@ -46,7 +46,8 @@ impl<'a> LocalPlace<'a> {
         }
     }
 
-    /// Completes when the lock was released or handed off in this process. Only a head is notified.
+    /// Completes when this process releases or hands off the lock. Never completes unless the caller is first in the
+    /// writers' queue.
     pub(super) async fn released_here(&self) {
         match self.head() {
             Some(head) => head.changed().await,

@@ -1,6 +1,6 @@
 //! Lets the callers with a limited number of attempts share a ticket, and the refusals of their rounds.
 //!
-//! A try is one round of such a caller.
+//! A *try* is a single round sent by one of these callers.
 
 use std::sync::Arc;
 

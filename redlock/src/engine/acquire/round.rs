@@ -20,7 +20,7 @@ use crate::protocol::{RoundFailure, Step};
 
 /// How many of its own earlier owner tokens an acquisition remembers, to recognise their leftover keys.
 const MAX_EARLIER_OWNERS: usize = 64;
-/// The time for which a lock counts as changing hands quickly, after a waiter has seen that.
+/// Once a waiter has seen a lock change hands quickly, how long later callers assume that it still does.
 const HOT_TIME: Duration = Duration::from_secs(1);
 /// How long a lock counts as having many pollers. This is longer than [`HOT_TIME`], because slow polls rarely collide
 /// and refresh the evidence.
@@ -135,7 +135,7 @@ impl<'a> Acquisition<'a> {
             return StepResult::Done(Acquired { guard, hold });
         }
 
-        // The caller was not polled for much of the validity, so the lease needs an extension first.
+        // The caller was polled so late that much of the validity is gone, so extend the lease first.
         match self.begin_hold(guard).await {
             Some(acquired) => StepResult::Done(acquired),
             None => StepResult::Next(Step::Round),
@@ -219,7 +219,8 @@ impl<'a> Acquisition<'a> {
         });
     }
 
-    /// Returns the step after a failed round that this caller has sent. Shares a refusal with the tries behind it.
+    /// Returns the next step after this caller's own round has failed. Also shares a refusal with the local callers
+    /// that are waiting for its result.
     pub(super) fn on_own_failure(
         &mut self,
         failure: RoundError,

@@ -16,8 +16,8 @@ use crate::protocol::{Budget, MIN_WAITERS_TO_SHED};
 /// polled again.
 const RESERVATION_TIME: Duration = Duration::from_millis(20);
 
-/// A caller's priority at the gate. Calls that are already under way go first, and the other kinds take turns so that
-/// none starves.
+/// A caller's priority while it waits for capacity. Calls that are already under way go first, and the other kinds take
+/// turns so that none starves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     /// The call has already sent requests, which would be wasted if it failed.

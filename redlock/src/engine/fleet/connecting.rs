@@ -28,7 +28,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 const RETURN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum timeout of a probe for a node's return.
 const RETURN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Backends ping idle connections more often than this. A longer silence means that this process was frozen.
+/// After this long without a reply from a node, assume that this process was frozen. Backends ping idle connections
+/// more often than that.
 const MAX_IDLE: Duration = Duration::from_secs(10);
 
 /// One bit for each node that failed to connect in time and has not replied since. Callers do not wait for such nodes

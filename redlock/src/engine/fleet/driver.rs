@@ -28,12 +28,12 @@ pub(crate) struct Driver {
     /// The process that has built this driver, to detect a fork.
     process: Process,
     pub(crate) env: Arc<dyn Env>,
-    /// The same object as `env`, if this is the driver of a `Locks`.
+    /// The supervisor behind `env`. Only set if this driver belongs to a `Locks`.
     pub(crate) supervisor: OnceLock<Arc<Supervisor>>,
     pub(crate) ensembles: OnceLock<Vec<Arc<dyn EnsembleNode>>>,
     pub(crate) quorum: Quorum,
     pub(crate) drift: DriftFactor,
-    /// Whether a node holds renewals back until its replicas have them.
+    /// Whether any node delays renewals until its replicas have received them.
     pub(crate) awaits_replicas: bool,
     /// The longest node timeout, for requests that are not about a particular lock.
     pub(crate) node_timeout: Duration,
@@ -293,7 +293,7 @@ impl Driver {
         is_new && self.quarantine(node).is_some()
     }
 
-    /// The obstacle that a node's known marker shows, such as the rest of its quarantine.
+    /// Why the node cannot grant according to its cached marker, for example because it is still in quarantine.
     fn quarantine(&self, node: usize) -> Option<ObstacleKind> {
         let node = self.nodes.get(node)?;
         let status = node.standing();

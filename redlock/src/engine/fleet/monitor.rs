@@ -150,8 +150,8 @@ impl<'a> NodeMonitor<'a> {
             let timeout = self.timeout();
             let now = self.driver.env.now();
 
-            // Decide which quarantines are over before the probes are sent. Only then have the other nodes stored
-            // every token that a quarantined one may have forgotten.
+            // Decide which quarantines are over before sending the probes. Only probes sent after a quarantine has
+            // ended cover every token that its node may have lost.
             let mut quarantine_over = Vec::with_capacity(before.len());
             for (node, &status) in before.iter().enumerate() {
                 quarantine_over.push(self.restart_guard.rules.needs_floor(status, self.time_of(node, now)));
@@ -174,7 +174,7 @@ impl<'a> NodeMonitor<'a> {
             let seen = self.observe(&before, &counter_bounds);
             let has_marker_problem = self.inspect_markers(&seen, &quarantine_over, timeout).await;
 
-            // A new marker needs a probe before its node's votes count. The call does nothing for other nodes.
+            // Request a probe for each node with a new marker, because its votes do not count until then.
             for node in 0..seen.len() {
                 self.driver.request_probe(node);
             }

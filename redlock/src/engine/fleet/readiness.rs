@@ -140,8 +140,8 @@ impl Readiness {
         self.quorum.nodes().saturating_sub(self.obstacles.len())
     }
 
-    /// The longest time until a quorum would grant, if nothing changes except that quarantines end. Zero if
-    /// it would grant now. `None` if the end of quarantines is not enough.
+    /// An upper bound on the time until a quorum can grant, assuming that nothing changes except that quarantines end.
+    /// Zero if it can grant now, and `None` if waiting will not help.
     ///
     /// It takes a client to end a quarantine. A running client does so promptly, and otherwise the next one does at
     /// startup. So the result is also zero if the nodes are only waiting for a client.

@@ -7,12 +7,12 @@ use std::sync::{Arc, OnceLock, Weak};
 use super::Driver;
 use crate::node::ShutdownHold;
 
-/// Counts as an unsettled release from [`begin`](Self::begin) until the node drops it. It keeps the client running.
+/// A guard that keeps the client running. A shutdown waits for it from [`begin`](Self::begin) until the node drops it.
 #[derive(Default)]
 pub(crate) struct ReleaseHold(AssertUnwindSafe<OnceLock<Arc<Driver>>>);
 
 impl ReleaseHold {
-    /// Puts a hold into the `slot` of a release or a period record, if a replica can replace this node's server.
+    /// Creates a hold and stores it in a request's `slot`. Returns `None` if this node cannot fail over to a replica.
     #[inline]
     pub(crate) fn attach(
         driver: &Driver,

@@ -23,7 +23,7 @@ pub(crate) struct RoundSummary<'a> {
 }
 
 impl Driver {
-    /// The start of a round, if it may be logged. Otherwise the clock is not read.
+    /// Returns the current time as the start of a round, or `None` without reading the clock if rounds are not logged.
     #[inline]
     pub(crate) fn time_round(&self) -> Option<Instant> {
         rounds::may_log().then(|| self.env.now())

@@ -171,7 +171,7 @@ pub(crate) fn same_server(
     nodes: &[Arc<dyn Node>],
     probes: &[Result<Identity, NodeError>],
 ) -> Option<[String; 2]> {
-    // The `None` leaves out the ids in the markers, so only the servers' own ids are compared.
+    // Compare only the servers' own ids. Passing `None` leaves out the incarnations from their markers.
     let ids: Vec<_> = probes
         .iter()
         .map(|probe| (probe.as_ref().ok().and_then(|id| id.instance.as_deref()), None))
@@ -187,8 +187,8 @@ pub(crate) fn same_server_text(first: &str, second: &str) -> String {
     )
 }
 
-/// Whether the node is a replica, or refuses the login or the TLS handshake. That happens to single nodes during a
-/// failover or a change of credentials, so it must not prevent startup as long as the others form a quorum.
+/// Whether the node is a replica, or refuses the login or the TLS handshake. This can happen to one node during a
+/// failover or a change of credentials. It must not prevent startup while the others form a quorum.
 pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
     matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
 }

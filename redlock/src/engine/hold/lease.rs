@@ -261,7 +261,7 @@ impl Lease {
     /// Completes when the given hold ends, or the whole lease if `hold` is `None`. Returns the reason if it was lost.
     pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
         self.until(|| {
-            // The tick ends an expired lease, even if the scheduler is late.
+            // Send a tick, so that an expired lease ends even if the renewal scheduler is late.
             if !self.is_forked() {
                 self.step(Event::Tick);
             }

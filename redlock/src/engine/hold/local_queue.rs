@@ -113,7 +113,7 @@ struct LocalQueue {
     shedding: Shedding,
     /// The first caller must inspect the queue again.
     has_changed: bool,
-    /// The caller that waits for such a change.
+    /// Wakes the caller that is waiting for `has_changed`.
     watcher: Option<Waker>,
 }
 

@@ -11,7 +11,7 @@ use crate::engine::hold::renewal::{Renewal, RenewalTicket};
 use crate::env::lock;
 use crate::protocol::safety::lease::Event;
 
-/// The open leases, each with its renewal ticket once it is scheduled. `None` after a shutdown.
+/// The open leases, each with its entry in the renewal schedule if it has one. `None` after a shutdown.
 type Leases = Option<Slab<(Arc<Lease>, Option<RenewalTicket>)>>;
 
 #[derive(Debug)]

@@ -23,9 +23,10 @@ const SEMAPHORE_LIFETIME: Duration = Duration::from_secs(60);
 /// The evidence that earlier callers of this client have left about one name.
 #[derive(Debug, Default)]
 pub(crate) struct NameHistory {
-    /// Until then the lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
+    /// Until this time, the lock is assumed to change hands quickly. Without a wait queue, its waiters then poll
+    /// instead of watching.
     pub(crate) hot_until: Instant,
-    /// Until then the lock counts as polled by many. Its waiters then poll slowly.
+    /// Until this time, the lock is assumed to have many pollers, so its waiters poll slowly.
     pub(crate) crowded_until: Instant,
     /// The latest series of back-to-back holds. Only recorded if there is no wait queue.
     pub(crate) streak: Option<Streak>,

@@ -85,7 +85,7 @@ enum RenewalResult {
     Renewed,
     /// Try again soon, until the lock is lost.
     Failed {
-        /// The retry pause is counted from this time at the latest.
+        /// When the round's node timeout ends. The pause before the retry starts no later than this.
         timeout_at: Instant,
         /// The nodes that had no connection.
         absent: NodeMask,
@@ -255,7 +255,7 @@ impl Renewal {
         let mut begin = Vec::new();
         while begin.len() < BATCH_SIZE.min(capacity) {
             let only_urgent = running + begin.len() >= MAX_EARLY_RENEWALS;
-            // The closure returns whether the renewal must stay in the backlog.
+            // Once many renewals are running, start only urgent ones and leave the rest in the backlog.
             let Some((ticket, lease)) = schedule.plan.take_due(now, |is_urgent| only_urgent && !is_urgent)
             else {
                 break;

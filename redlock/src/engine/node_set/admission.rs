@@ -64,7 +64,7 @@ impl Call<'_> {
 
     /// Ends the quarantines whose time has passed, until `is_enough`. Fails once waiting cannot achieve that.
     ///
-    /// `floor` gives the start of a node's fencing counters. A node without one stays in quarantine.
+    /// `floor` computes the minimum for a node's fencing counters. If it returns `None`, the node stays in quarantine.
     async fn admit(
         &mut self,
         mut quarantines: Quarantines,

@@ -86,8 +86,8 @@ fn covers_replacement(known: &Roster) -> bool {
     }
 }
 
-/// Whether the roster or a marker can show that the node is being removed, or was.
-/// A mistyped address looks like a finished removal if there is no such trace.
+/// Whether the roster or a marker shows that this node is being removed, or has been. Without such evidence, the
+/// address may simply be mistyped.
 fn has_trace_of_removal(view: &View<'_>, known: &Roster, node: &SeenNode<'_>) -> bool {
     let number = view.plan.number();
     // Any stored old list is enough, because `Proposal::validate` has compared it with the operator's list.

@@ -77,7 +77,7 @@ impl From<NoQuorum> for PeriodError {
 }
 
 impl Period {
-    /// The period that is running, by this reading.
+    /// The running period according to this reading, if there is one.
     pub(super) fn of(name: &LockName, reading: &Reading) -> Option<Self> {
         let record = reading.current()?;
         let description = Description::from_stored(record.holder.as_bytes());

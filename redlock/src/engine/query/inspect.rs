@@ -100,8 +100,8 @@ impl LockView {
         guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some())
     }
 
-    /// The nodes that cannot rule out a holder, with the reasons. They have not replied, have lost their data, or
-    /// do not count for this client. Or they have the key of an owner that may hold the lock in another node set.
+    /// The nodes that cannot rule out a holder, with the reasons. Such a node has not replied, has lost its data, or
+    /// does not count for this client. It may also have a key whose owner could hold the lock in another node set.
     pub fn doubts(&self) -> Vec<NodeError> {
         let snapshot = self.snapshot();
         self.nodes.iter().filter_map(|node| node.doubt(&snapshot)).collect()
@@ -314,7 +314,7 @@ fn content(reply: &Inspection) -> Content {
     }
 }
 
-/// Whether an owner cannot have a quorum of these nodes, but may have one in a set with one node more or less.
+/// Whether this owner could hold the lock only in a neighbouring node set, which has one node more or less than ours.
 fn may_hold_in_another_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
     snapshot.could_hold(Some(owner)) && snapshot.possible_votes(Some(owner)) < snapshot.quorum.size()
 }

@@ -28,7 +28,7 @@ pub(crate) trait StoreIdentity {
 pub(crate) enum Evidence<T> {
     /// Its reply is outstanding.
     Pending,
-    /// Its reply is outstanding, but another address lists it as a member.
+    /// This address has not replied yet, but another one lists it as a member of its store.
     Listed,
     /// Its query has failed or timed out.
     Missing,

@@ -68,7 +68,7 @@ pub(crate) struct AofEvidence<'a> {
     pub(crate) may_evict: bool,
     /// The number of commands that failed in the replay, if the server reports it.
     pub(crate) dropped_commands: Option<u64>,
-    /// The signature that the replay left in memory.
+    /// The signature that the server loaded when it replayed its AOF.
     pub(crate) signature: Option<AofSignature<'a>>,
     /// The server's present time, in microseconds.
     pub(crate) now: u64,

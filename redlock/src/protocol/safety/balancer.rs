@@ -50,7 +50,7 @@ impl<P: Copy + PartialEq> Sightings<P> {
             && previous != process
             && !self.may_be_restart(process)
         {
-            // Fail the attempt even if the safeguard is off, because it would otherwise never end.
+            // With the safeguard off, the conflict is not remembered. The attempt still fails, or it would never end.
             self.has_conflict = protections.one_store();
             return Destination::SharedWith(previous);
         }

@@ -85,7 +85,7 @@ struct Watch {
     moved: Option<Moved>,
     /// The result of [`Watch::may_have_jumped`] for the latest reading.
     is_suspect: bool,
-    /// Agreement with the other clocks does not count before this time, because this clock or ours has moved.
+    /// After this clock or ours has jumped, the time from which agreeing with the other clocks makes it trusted again.
     agreement_counts_from: Option<Instant>,
 }
 
@@ -185,7 +185,7 @@ impl Clocks {
             return Trust::Trusted;
         }
 
-        // The clock's own history does not rule out a jump. Only its agreement with the other clocks can.
+        // The clock's own history cannot rule out a jump, so compare it with the other clocks.
         let Some(distance) = self.distance_from_median(node, now) else { return Trust::Unwatched(None) };
         let agrees = distance.abs() <= self.budget.min_change / 2 || self.agrees_with_all(watch, now);
         if !agrees {
@@ -450,7 +450,7 @@ impl Slot {
         let ahead = self.lead_over(old);
         let behind = old.lead_over(self);
 
-        // The usual case. No limit is below `min_change`, so the exact limit need not be computed.
+        // Return early in the usual case of a small change. The limit computed below is never less than `min_change`.
         if ahead.max(behind) <= budget.min_change {
             return None;
         }
@@ -470,7 +470,7 @@ impl Slot {
     fn is_unsafely_ahead_of(&self, old: &Self, budget: &Budget) -> bool {
         let ahead = self.lead_over(old);
 
-        // The usual case. No limit is below half of `min_change`.
+        // Return early in the usual case of a small change. The limit computed below is at least half of `min_change`.
         if ahead <= budget.min_change / 2 {
             return false;
         }

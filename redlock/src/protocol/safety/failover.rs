@@ -78,7 +78,7 @@ pub(crate) struct Position {
     pub(crate) reached_at: Instant,
 }
 
-/// A grant that awaits a decision. The master made it before the latest listing.
+/// A grant that has not been accepted or refused yet. The master made it before it last listed its replicas.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingGrant {
     /// The lock's TTL, or zero for a release or a period record.
@@ -136,7 +136,8 @@ struct Follower<A> {
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 pub(crate) struct ReplicaSet<A> {
-    /// The replicas that the sentinels have named since the latest listing, and for how long each had been silent.
+    /// The replicas that the sentinels have reported since the master last listed its own, each with how long it had
+    /// been silent.
     announced: Vec<(A, Duration)>,
     followers: Vec<Follower<A>>,
     listed_at: Instant,

@@ -35,7 +35,7 @@ pub(crate) struct ProbedMarker {
 }
 
 impl ProbedMarker {
-    /// Whether the marker was written after `then`. `init` stores its own time as the end of the quarantine.
+    /// Whether the marker was written after `then`, judging by the end of the quarantine that it stores.
     fn is_younger_than(&self, then: Instant, quarantine: Duration) -> bool {
         let Some(node_time) = self.time else { return false };
 
@@ -52,8 +52,8 @@ impl ProbedMarker {
 
     /// An upper bound on the tokens that the node may have issued by `now`.
     fn token_bound_at(&self, now: Instant) -> u64 {
-        // Counters advance with the time. Add a margin for spans, because a grant reports only the last token of its
-        // span.
+        // Add the elapsed time, because counters advance with the clock. Also add a margin for the tokens that
+        // acquisitions reserve for handoffs.
         let elapsed = micros(now.saturating_since(self.at));
         self.counter_bound.saturating_add(elapsed).saturating_add(2 * MAX_TOKEN_SPAN)
     }
@@ -69,7 +69,7 @@ pub(super) struct Candidate {
     pub(super) markers: Vec<Option<Marker>>,
     /// How many nodes with a marker are needed for a quorum. Nodes that do not keep markers count towards every fleet.
     pub(super) needed: usize,
-    /// The client's node set in that fleet's roster.
+    /// The members that this fleet's roster lists for the client's node set.
     pub(super) roster: Option<Members>,
     /// The client's own list.
     pub(super) list: Members,
@@ -88,8 +88,8 @@ pub(super) enum Leases {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Home {
     pub(super) fleet: Option<u64>,
-    /// For each address, the last marker that was probed while its fleet was the home. Empty until a quorum has been
-    /// seen in one fleet.
+    /// For each address, the last marker probed there that belonged to the fleet in use at the time. Empty until a
+    /// quorum has been seen in one fleet.
     probed_markers: Vec<Option<ProbedMarker>>,
     roster: Option<Members>,
     /// Locks of a previously used fleet may be valid until this time.
@@ -108,7 +108,7 @@ impl Home {
         self.fleet
     }
 
-    /// The last marker that was probed at this address while its fleet was the home.
+    /// The last marker probed at this address that belonged to the fleet in use at the time.
     pub(super) fn probed(&self, node: usize) -> Option<ProbedMarker> {
         *self.probed_markers.get(node)?
     }

@@ -28,11 +28,11 @@ pub(crate) use rounds::{Acquire, Extension, Length};
 
 /// The maximum number of handoffs of one lease.
 ///
-/// Each acquisition advances the fencing counter by this many microseconds.
-/// With a larger number, a name that is constantly acquired would push its counter ever further ahead of the time.
+/// Each acquisition reserves a fencing token for every possible handoff, and counters follow the time in microseconds.
+/// With a larger limit, the counter of a busy lock would run ever further ahead of the clock.
 pub(crate) const MAX_HANDOFFS: u32 = 256;
 
-/// A loss by expiry is reported this much before the validity ends, because a timer never fires early.
+/// How long before the end of the validity an expiry is reported. This makes up for timers that fire slightly late.
 const LOSS_LEAD_TIME: Duration = Duration::from_millis(1);
 
 /// The terms on which a caller holds a lock.
@@ -178,7 +178,8 @@ impl LeaseMachine {
         }
     }
 
-    /// Compares the lease with its state, token and validity before a step. Does nothing in release builds.
+    /// Asserts that a step was legal, given the state, token and validity from before it. Does nothing in release
+    /// builds.
     fn assert_invariants(&self, before: State, token: Option<FencingToken>, valid_until: Instant) {
         if self.state.has_ended() {
             debug_assert!(self.session.valid_until() == valid_until, "an ended lease is extended");
@@ -275,7 +276,7 @@ impl LeaseMachine {
 
     /// Ends the hold for a caller that waits for the replies. `Refused` means that the keys stay on the nodes.
     fn release(&mut self, now: Instant) -> Outcome {
-        // A second release must not remove the keys that the first one had to leave.
+        // If the first release had to leave the keys on the nodes, leave them again.
         let is_repeated = self.state == State::Released;
         if is_repeated && !self.session.is_closing() {
             return Outcome::Refused;
@@ -376,7 +377,7 @@ impl LeaseMachine {
 
     /// How a hold ended, or `None` while its holder may still act. Detects expiry even without an [`Event::Tick`].
     pub(crate) fn end_of(&self, hold: usize, now: Instant) -> Option<End> {
-        // A former holder must not act on the validity of its successor.
+        // Report a hold that was handed off as released, so that its holder cannot rely on the next holder's validity.
         let was_handed_off = hold < self.hold();
         if was_handed_off && self.session.protections.handoff_hold() {
             return Some(End::Released);

@@ -75,7 +75,7 @@ impl RosterCopy {
         self.roster().is_some_and(|roster| roster.is_only(number, list))
     }
 
-    /// Whether the node's stored roster is missing any part of `known`.
+    /// Whether the node's stored roster is missing any part of the `known` one.
     pub(crate) fn lacks(&self, known: &Roster) -> bool {
         let Self::Stored(_, stored) = self else { return false };
 
@@ -152,7 +152,8 @@ pub(crate) fn judge(
 ) -> Judgement {
     let sets = NodeSets::of(protections);
 
-    // Returned servers and nodes of other fleets have no influence on any later phase.
+    // First hide nodes of other fleets, and servers that are back at an address after being replaced. They must not
+    // influence the steps below.
     let mut seen = without_returned_servers(list, protections);
     let strays = strays::find(wanted, home, list, &seen, protections);
     let mixed = find_mixed(&strays, protections);
@@ -321,7 +322,7 @@ impl Findings<'_> {
         }
 
         if self.roster.excludes(entry, self.protections) {
-            // A mismatch in the server's own marker is the more specific reason.
+            // Prefer to report a mismatch in the server's own marker, which is more specific.
             if let Step::Foreign(mismatch) = self.preliminary_steps[node] {
                 return exclude(mismatch);
             }
@@ -441,8 +442,8 @@ fn has_member_with_our_list(list: &[Entry<'_>], judgement: &Judgement) -> bool {
     false
 }
 
-/// Returns the latest set's number and servers if it has more servers than its recorded size. That means that two
-/// different changes used the same number.
+/// Detects two different changes that used the same node set number. If the latest set has more servers than its
+/// recorded size, returns its number and those servers.
 pub(crate) fn overfull_set<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<(u64, Vec<&'a str>)> {
     let roster = merged(fleet, list);
     let number = roster.latest()?;

@@ -71,7 +71,7 @@ impl Reading {
 
     /// The record that counts: a start, or its cancellation.
     fn latest(&self) -> Option<&PeriodRecord> {
-        // With the safeguard switched off, tests get the worst choice.
+        // With the safeguard switched off, pick the oldest record so that tests can observe the failure.
         if !self.protections.period_latest() {
             return self.records().min_by_key(|record| record.version);
         }
@@ -124,8 +124,8 @@ impl Reading {
 
     /// The version of a new start. Starts have even versions, and the next odd version cancels them: 15 cancels 14.
     fn next_version(&self, token: Option<FencingToken>) -> u64 {
-        // A lock with `once_per` has a token even if the settings turn fencing off. Tokens order the holders, including
-        // those whose records we did not see.
+        // Derive the version from the fencing token, which also orders holders whose records we did not see. A lock
+        // with `once_per` always has a token, even with fencing turned off.
         let by_token = match token {
             Some(token) if self.protections.period_token() => token.get(),
             _ => 0,

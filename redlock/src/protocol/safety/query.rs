@@ -59,7 +59,7 @@ impl NodeReply {
         match self.rejection {
             // The node serves another fleet. We only assume a holder there if the node has a key.
             Some(Rejection::Foreign(mismatch)) if mismatch.hides_holders() => self.is_held,
-            // A mismatch that is not tolerable shows that this client's own configuration may be wrong.
+            // Assume a holder if the mismatch suggests that this client's own configuration is wrong.
             Some(Rejection::Foreign(mismatch)) => !mismatch.is_tolerable(),
             Some(Rejection::MixedList(_)) => true,
             _ => false,

@@ -59,7 +59,7 @@ pub(crate) enum Step {
     Quarantine(NodeSetConfig),
     /// The node is in quarantine, and its fleet differs from that of the other nodes. Move it to their fleet.
     Join(NodeSetConfig),
-    /// Wait. Its quarantine ends by its own clock, or nothing can be done now.
+    /// Wait until the node's quarantine ends, or until this client is able to act on it.
     Wait,
     /// The node may grant, but its floor is still provisional and must be made final.
     Confirm,
@@ -184,8 +184,8 @@ fn config_for_new_markers<'a>(
         }
     }
 
-    // Prefer the latest set. Within it prefer an unsettled marker, because the change is still running as long as one
-    // exists.
+    // Prefer the latest set. Within that set, prefer a marker that is not settled yet, because it shows that the change
+    // is still running.
     let furthest = serving_us.into_iter().max_by_key(|config| (config.epoch, config.stage != Stage::Settled));
     if furthest.is_some() {
         return furthest;
@@ -265,7 +265,8 @@ fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
         Some(ConfigMismatch::OtherFleet { .. }) if !is_admitted => {
             agreed.marks.map_or(Step::Wait, Step::Join)
         }
-        // A client with an outdated list created this fleet. Changing our node set would not bring the node back.
+        // Report a second fleet, created by a client with an outdated list. Unlike a missed change, this cannot be
+        // fixed by changing our node set.
         Some(ConfigMismatch::EarlierNodeSet { theirs, .. }) if is_admitted && fleet != agreed.ours.fleet => {
             Step::Foreign(ConfigMismatch::SecondFleet { fleet, theirs })
         }

@@ -71,8 +71,10 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
 
 /// Selects all these readers, or none if a holder could survive the revocation.
 ///
-/// At least one reader must be able to have a quorum in our node set. Otherwise the caller needs to use the other set's
-/// list. `can_stop` only rules out a quorum in our set, but `Revocation::has_ended` also covers neighbouring sets.
+/// At least one reader must be able to have a quorum in our node set. Otherwise the lock must be revoked with the other
+/// set's list of nodes.
+///
+/// `can_stop` only rules out a quorum in our set. `Revocation::has_ended` later checks the previous and next sets too.
 fn target_readers(snapshot: &Snapshot, readers: Vec<OwnerId>) -> Targets {
     // We cannot write a tombstone for a reader that does not appear in any reply.
     let may_miss_reader = snapshot.could_hold(None);
@@ -215,7 +217,7 @@ impl Revocation {
         let nodes = snapshot.nodes.iter().zip(&self.had_key);
         let confirming = nodes.filter(|&(node, &had_key)| self.confirms_end(node, had_key)).count();
 
-        // Any set of `witnesses` nodes overlaps every quorum that the owner could have.
+        // Require enough confirming nodes to overlap every quorum that the owner could have.
         if confirming < snapshot.witnesses {
             return false;
         }

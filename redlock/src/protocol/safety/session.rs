@@ -51,7 +51,7 @@ pub(crate) struct RoundId(u32);
 pub(crate) struct RoundRequest {
     /// No node runs the request after this point.
     pub(crate) deadline: Instant,
-    /// How long a node may keep the key from then on, drift included.
+    /// How long a node may keep the key after `deadline`, including clock drift.
     pub(crate) keeps_for: Duration,
     /// Until when the lock is valid if a quorum grants.
     pub(crate) valid_until: Instant,
@@ -175,7 +175,7 @@ impl LockSession {
         let VoteEvent { round, node, vote, counter, key_effect, .. } = reply;
         let vote = vote.map_or(Vote::Unknown, Validated::into_inner);
 
-        // A request can create a key after its round has ended, and that key needs a release too.
+        // Record the effect even if the round has ended, because a key that was created late must be released too.
         let adopts_stragglers = self.protections.adopt_stragglers();
         if let Some(key_effect) = key_effect
             && (adopts_stragglers || self.round(round).is_some())

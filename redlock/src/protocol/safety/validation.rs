@@ -245,7 +245,7 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
     match grant.membership {
         Membership::Excluded(mismatch) => Err(Rejection::Foreign(mismatch)),
         Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
-        // Both rejections make the engine examine the server. They differ in their message.
+        // Either rejection makes the engine examine the server. Only the error message differs.
         Membership::Unjudged if !grant.is_checked => Err(Rejection::Unchecked),
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Unjudged | Membership::Unguarded => Ok(()),

@@ -39,9 +39,9 @@ enum Verdict {
     Unjudged,
     /// The node does not keep a marker, so there is nothing to judge.
     Unguarded,
-    /// Replies under this marker count.
+    /// Replies count as long as the node has this marker.
     Member(Subject),
-    /// Replies under this marker do not count. An unmarked server has no subject.
+    /// Replies do not count as long as the node has this marker. `None` stands for a server without a marker.
     Excluded(Option<Subject>, ConfigMismatch),
 }
 
@@ -71,14 +71,14 @@ pub(crate) struct Probe {
     pub(crate) time: Option<u64>,
 }
 
-/// The actions that a judgement asks for.
+/// What the engine must do after the nodes have been judged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Effects {
     /// All leases end, including those that are being acquired.
     pub(crate) ends_leases: bool,
     /// A new server may now vote. It lacks the keys of held locks.
     pub(crate) has_new_voter: bool,
-    /// A verdict has changed, so a marker may need a change.
+    /// Whether any verdict changed, in which case markers may need updating.
     pub(crate) has_changed: bool,
 }
 
@@ -392,7 +392,7 @@ impl Verdicts {
         Some(probed)
     }
 
-    /// Whether one verdict covers both states.
+    /// Whether the two statuses have the same incarnation, fleet and node set, so that one verdict applies to both.
     fn has_same_subject(&self, one: MemoryStatus, other: MemoryStatus) -> bool {
         self.subject(marker_id(one)) == self.subject(marker_id(other))
     }

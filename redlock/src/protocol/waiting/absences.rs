@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use crate::id::Instant;
 
-/// The time allowed for the backoff before a reconnect. [`RECONNECT_ROUND_TRIPS`] are added to it.
+/// The time allowed for a backend's backoff before it reconnects. The time for [`RECONNECT_ROUND_TRIPS`] is added to
+/// it.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
-/// The round trips of TCP, TLS, the handshake of a store, and the repeated request.
+/// The round trips that a reconnect needs: for TCP, TLS, the store's handshake, and repeating the request.
 const RECONNECT_ROUND_TRIPS: u32 = 6;
 
 #[derive(Debug, Clone, Copy)]
@@ -26,7 +27,7 @@ impl Absences {
         Self(vec![Presence::RepliedAt(Instant::default()); nodes])
     }
 
-    /// Begins an absence, unless one has begun already or the node has replied since this request was sent.
+    /// Marks the node as absent, unless it already is or has replied since this request was sent.
     pub(super) fn on_failure(&mut self, node: usize, sent: Instant) {
         if matches!(self.0[node], Presence::RepliedAt(at) if at <= sent) {
             self.0[node] = Presence::Absent { since: sent, awaited_from: sent };

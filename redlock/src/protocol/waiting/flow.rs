@@ -32,7 +32,7 @@ const ABSTENTION_TIME: Duration = Duration::from_secs(1);
 /// A node counts as too slow once it has been skipping requests for this long. Until then, its window may still be
 /// growing.
 const MIN_LAG_TIME: Duration = Duration::from_secs(1);
-/// A lag is over after this time without a skipped request.
+/// After this long without skipping a request, a node counts as having caught up.
 const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 /// The shortest time between two early renewals of all locks.
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
@@ -78,7 +78,8 @@ impl Budget {
         self.deadline.saturating_since(self.started) / self.locks.max(1)
     }
 
-    /// Whether the call has too little time left, if a round takes `round`, and its task runs `lag` after each wake-up.
+    /// Whether the call has too little time left to get its locks. `round` is the typical duration of a round, and
+    /// `lag` is the runtime's delay in waking a task.
     pub(crate) fn is_too_late(self, round: Duration, lag: Duration, now: Instant) -> bool {
         // Estimate generously: allow twice the typical round for each lock, and add one extra lock as a margin.
         let per_lock = round.saturating_mul(2).saturating_add(Duration::from_millis(1));
@@ -283,7 +284,7 @@ impl<T> Flow<T> {
         self.nodes[node].link == Link::Replying && self.nodes[node].replied_at >= since
     }
 
-    /// The part of the node's latest stall that lies after `since`.
+    /// How much of the node's latest stall happened after `since`.
     pub(crate) fn stalled_since(&self, node: usize, since: Instant) -> Duration {
         let stall = &self.nodes[node].stall;
         stall.end.saturating_since(stall.start.max(since))
@@ -391,7 +392,7 @@ impl<T> NodeFlow<T> {
         self.lag.is_some_and(|lag| lag.latest > since)
     }
 
-    /// Records a reply, and the stall that it ends if the node was silent for unusually long.
+    /// Records a reply. If the node had been silent for unusually long, also records that as a stall.
     fn on_reply(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
         let silent_since = self.unanswered_at.unwrap_or(sent.at).max(self.replied_at);
         if self.outbox.window.is_gap(now.nanos_since(silent_since)) {

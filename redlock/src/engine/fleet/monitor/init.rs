@@ -147,7 +147,7 @@ impl NodeMonitor<'_> {
         let mut guarded = nodes.filter(|&node| statuses[node] != MemoryStatus::Unguarded);
 
         let Some(config) = self.existing_fleet(&statuses) else {
-            // Create a fleet on the first node alone. Of several clients only one succeeds.
+            // Create the fleet on the first node only, so that just one of several concurrent clients succeeds.
             let Some(first) = guarded.next() else { return Vec::new() };
             let mark = Mark::Init { incarnation: new_incarnation(self.driver), floor };
             return vec![(first, MarkRequest::new(self.restart_guard.rules.wanted, mark))];

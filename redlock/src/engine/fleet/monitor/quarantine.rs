@@ -46,7 +46,7 @@ impl NodeMonitor<'_> {
             events::marker_not_changed(&error);
         }
 
-        // `Confirm` is not urgent, because that node grants already. Only its counter floor is still provisional.
+        // Do not count `Confirm` as a problem. Such a node already grants locks, and only waits for its final floor.
         judgement.steps.iter().any(|step| !matches!(step, Step::Rest | Step::Confirm))
     }
 

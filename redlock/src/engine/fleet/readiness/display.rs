@@ -179,7 +179,7 @@ impl Readiness {
         node.and_then(NodeSnapshot::obstacle).is_some_and(|kind| kind.is_waiting())
     }
 
-    /// Writes whether the wait can be skipped, if no node is admitted.
+    /// If all nodes are waiting out a quarantine, tells the user whether that wait can be skipped.
     fn write_usage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.granting() > 0 || !self.obstacles.iter().all(|obstacle| self.awaits_quarantine(obstacle)) {
             return Ok(());

@@ -14,7 +14,7 @@ use crate::protocol::safety::restart::{self, NodeSets, ObservedNode, Step};
 /// Whether the nodes were in use before their present state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
-    /// No evidence either way, for example if a client that was already running has begun all quarantines.
+    /// There is no evidence either way. For example, all quarantines were started by a client that was already running.
     Unknown,
     /// The nodes were empty when this client, or the one that created the fleet, first saw them. This client has not
     /// seen them used since.

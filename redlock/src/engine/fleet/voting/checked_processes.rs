@@ -130,7 +130,7 @@ impl Checks {
         Ok(())
     }
 
-    /// Records which server is unfit, so that the result does not apply to its successor.
+    /// Records which server failed the checks, so that a replacement at the same address is checked afresh.
     pub(crate) fn refuse(&self, node: usize, server: Probed) {
         lock(&self.records)[node].refused = Some(server);
     }

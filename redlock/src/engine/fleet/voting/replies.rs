@@ -52,8 +52,8 @@ impl Duplicates {
 }
 
 impl Driver {
-    /// Returns the vote if it counts, and an error otherwise. `admit` decides that for the vote's round. The vote also
-    /// updates the monitor, flow control and the metrics.
+    /// Returns the vote if it counts, and an error otherwise. The callback `admit` makes that decision. Also reports
+    /// the vote to the monitor, flow control and the metrics.
     pub(crate) fn validate_vote(
         &self,
         node: usize,
@@ -190,7 +190,7 @@ impl Driver {
         }
     }
 
-    /// Logs once for each server that `node` and `first` both lead to it.
+    /// Logs that `node` and `first` lead to the same server, unless that server was already reported.
     #[cold]
     fn report_duplicate(&self, server: Incarnation, node: usize, first: usize) {
         if self.is_new_duplicate(server) {

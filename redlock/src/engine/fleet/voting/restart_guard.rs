@@ -59,7 +59,8 @@ pub(crate) struct State {
 /// The known state of a node, apart from its clock and its verdict.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeRecord {
-    /// The minimum for its fencing counters. They may have reached it before the node's clock was set back.
+    /// The highest value that its fencing counters may have reached before its clock was set back. Its floor must be at
+    /// least this.
     pub(crate) min_floor: u64,
     /// When the node was last probed.
     pub(crate) probed_at: Option<Instant>,

@@ -128,8 +128,8 @@ impl Driver {
         self.checks.state(node) == CheckState::Passed && !self.needs_probe(node)
     }
 
-    /// Waits for the servers whose grants would have made a quorum if they had been vetted. Returns whether another
-    /// round is worthwhile.
+    /// Waits for new servers to be checked, if their grants could have completed a quorum in this round. Returns
+    /// whether another round is worthwhile.
     pub(crate) async fn await_new_servers(&self, round: &[NodeReport], deadline: Instant) -> bool {
         let mut unvetted = Vec::new();
         let mut may_grant = 0;

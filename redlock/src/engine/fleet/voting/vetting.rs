@@ -101,7 +101,7 @@ fn log_unfit(driver: &Driver, node: usize, error: &NodeError) {
     events::node_foreign(Route::Queued, &error.node, &error.detail);
 }
 
-/// Makes one attempt. The probe itself leads to the verdict on the marker.
+/// Tries once to vet the node's server. Its marker is judged as a side effect of the probe.
 async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: bool) -> CheckState {
     let timeout = driver.node_timeout.max(RETRY_INTERVAL);
     let Some((_, reply)) = driver.probe_each([node], timeout).await.pop() else { return CheckState::Due };
@@ -191,7 +191,7 @@ pub(crate) fn conclude(
         return CheckState::Unfit(error);
     }
 
-    // A server that did not reply has no bad findings, but it has not passed either.
+    // Do not pass a server that did not reply, even though nothing bad was found.
     for finding in report.findings() {
         if let FindingKind::Unreachable { error } = &finding.kind {
             let away = NodeError::not_applied(&address.into(), NodeErrorKind::NotReady, error.detail.clone());

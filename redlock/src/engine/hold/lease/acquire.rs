@@ -128,7 +128,7 @@ pub(super) fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
 }
 
 impl Inner {
-    /// The state of a new lease. It has the subscriber of its first round already, so that no reply is missed.
+    /// Creates the state of a new lease. It is already subscribed to its first round, so that no reply is missed.
     #[inline]
     fn acquiring(machine: LeaseMachine, round: RoundId, info: HolderInfo) -> Self {
         Self {
@@ -231,7 +231,8 @@ impl Lease {
         let deadline = request.deadline;
         let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
 
-        // A request may wait in the outbox for half of the time until the deadline. The node needs the rest.
+        // Let a request wait in the outbox for at most half of the time until the deadline, leaving the rest for the
+        // node to reply.
         let mut envelope =
             Envelope::new(RequestKind::Acquire(self.owner), self.node_timeout, started).within(budget);
         envelope.expires_at = started.saturating_add(deadline.saturating_since(started) / 2);

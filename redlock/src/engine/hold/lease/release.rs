@@ -20,8 +20,8 @@ use crate::telemetry::{LockEvent, events};
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How many retries use the lease's own backoff before switching to a shared tick.
 const EARLY_RETRIES: u32 = 4;
-/// Later retries happen at multiples of this interval, so that the many releases left by an outage share a timer and a
-/// batch.
+/// Later retries happen at multiples of this interval. The many releases left by an outage then share a timer, and are
+/// sent together.
 const RETRY_TICK: Duration = Duration::from_millis(500);
 /// A shorter tick, used while a node may be reconnecting, because not every store reports its reconnects.
 const RECONNECT_TICK: Duration = Duration::from_millis(100);

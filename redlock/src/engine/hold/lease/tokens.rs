@@ -77,7 +77,7 @@ impl Hold {
         inner.tokens.ended_guards = self.number + 1;
         let work = inner.tokens.work.upgrade()?;
 
-        // Keep the first time, because a leadership calls this more than once.
+        // Keep the time of the first call, because a leadership calls this more than once.
         if inner.tokens.left_at(self.number).is_none() {
             inner.tokens.left_to_tokens = Some((self.number, self.lease.now()));
         }

@@ -23,7 +23,7 @@ pub(super) struct Handoff {
     offered: Vec<Box<LeaseGuard>>,
     /// The latest period in which other processes could start a round first.
     gap: Option<Gap>,
-    /// Since this time, the lock has passed between tasks of this process without a gap.
+    /// Since when the tasks of this process have been passing the lock among themselves without leaving a gap.
     busy_since: Option<Instant>,
     /// The latest release by a holder from this queue.
     released_at: Instant,
@@ -182,8 +182,8 @@ impl LocalQueues {
         drop(offers);
     }
 
-    /// Notes that a lease was released in this process, and wakes the heads that compete for it. With a `gap`,
-    /// the queue of `key` lets all others start a round first.
+    /// Records a release in this process, and wakes the first waiter of each queue that competes for the lock. If a
+    /// `gap` is given, the waiters for `key` let others go first until it ends.
     pub(crate) fn released(&self, key: &LockKey, lease: &Arc<Lease>, gap: Option<Gap>, env: &dyn Env) {
         let mut state = self.state();
         let former_holder = state.take_holder(lease);
@@ -277,7 +277,7 @@ impl Place<'_> {
         self.with_handoff(|handoff| handoff.contention = contention);
     }
 
-    /// Records the head's entries on the nodes, for a shutdown.
+    /// Records the first waiter's entries in the nodes' wait queues, so that a shutdown can remove them.
     pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
         self.with_handoff(|handoff| handoff.entries = Arc::downgrade(entries));
     }

@@ -12,7 +12,7 @@ use crate::node::Ticket;
 #[derive(Debug, Default)]
 pub(super) struct SharedTicket {
     enqueued: Option<Enqueued>,
-    /// The id of the caller whose arrival the ticket records.
+    /// The id of the caller that created the ticket.
     drawn_by: u64,
     /// When a round with the shared ticket was last granted.
     used_at: Instant,

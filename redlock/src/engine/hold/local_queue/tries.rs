@@ -18,7 +18,7 @@ pub(super) struct Tries {
     /// The number of callers that may have a round in flight.
     pub(super) width: usize,
     max_width: usize,
-    /// The latest refusal, and the first caller that arrived after its round was sent.
+    /// The latest refusal, with the id of the first caller that arrived too late to share it.
     refusal: Option<(Arc<RoundError>, u64)>,
 }
 

@@ -106,7 +106,7 @@ impl<T> Plan<T> {
 
     /// Removes an entry. `None` if it was removed before.
     pub(super) fn remove(&mut self, ticket: RenewalTicket) -> Option<T> {
-        // An old ticket must not remove the entry that has its index now.
+        // Check the ticket first, so that an old one cannot remove a newer entry with the same index.
         self.get(ticket)?;
 
         self.unschedule(ticket.index);
@@ -285,7 +285,7 @@ impl Grid {
         let max_spacing = (nanos(ttl) / Self::MIN_POINTS_PER_TTL).clamp(1, Self::MAX_SPACING_NANOS);
         let spacing = 1 << max_spacing.ilog2();
 
-        // A time before the first point stays as it is.
+        // Saturate, so that a time before the first grid point is left unchanged.
         let since_last_point = at.as_nanos().saturating_sub(self.phase) % spacing;
         Instant::from_nanos(at.as_nanos() - since_last_point)
     }

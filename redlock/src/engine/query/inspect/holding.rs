@@ -41,8 +41,8 @@ impl Holding {
         Self::of_replies(view, owner, view.replies().filter(|reply| reply.owner == Some(owner)).collect())
     }
 
-    /// Describes an owner, using the remaining time and counter that at least a quorum of its `replies` reach. With
-    /// fewer replies, uses the smallest values.
+    /// Describes an owner from its `replies`. For the remaining time and the counter, uses the highest value that a
+    /// quorum reaches. With fewer replies than a quorum, uses the lowest value.
     pub(super) fn of_replies(view: &LockView, owner: OwnerId, replies: Vec<&Inspection>) -> Self {
         let votes = replies.len();
 
@@ -76,7 +76,7 @@ impl Holding {
     /// Describes a hold of this process that has kept an acquisition waiting until its limit.
     /// The `Busy` error then says that the caller may have waited for itself.
     ///
-    /// `shown` is the holder that an inspection has found. The local state describes the hold if there is none.
+    /// `shown` is the holder that an inspection found. If there is none, the description comes from local state.
     pub(crate) fn of_this_process(hold: &Hold, shown: Option<Self>) -> Self {
         let now = hold.lease.now();
         if let Some(shown) = shown {

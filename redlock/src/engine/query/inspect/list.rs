@@ -23,7 +23,7 @@ const MAX_CONCURRENT_INSPECTIONS: usize = 64;
 pub struct ListError {
     /// How many nodes have listed their locks. Nodes that have lost their data, or belong to another set, do not count.
     pub listed: usize,
-    /// The number of nodes that together show every held lock.
+    /// How many nodes must list their locks to be sure that none is missed.
     pub needed: usize,
     /// The nodes that caused the error, with the reasons.
     pub nodes: Vec<NodeError>,

@@ -27,7 +27,7 @@ impl<M: PartialEq> Overruled<M> {
         self.strays.retain(|(_, master)| master != agreed);
     }
 
-    /// Whether this reply must be left out.
+    /// Whether this sentinel was overruled for naming this master, so that its reply must be ignored.
     pub(crate) fn contains(&self, sentinel: usize, master: &M) -> bool {
         self.strays.iter().any(|(stray, its_master)| *stray == sentinel && its_master == master)
     }

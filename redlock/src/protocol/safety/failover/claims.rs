@@ -14,7 +14,7 @@ pub(crate) struct Claim<A> {
     pub(crate) replicas: Vec<A>,
     /// Its `config-epoch`, which each failover raises. `None` if the sentinel refuses the query.
     pub(crate) epoch: Option<u64>,
-    /// Whether the sentinel reaches the master. `None` if it does not say.
+    /// Whether the sentinel can reach the master, or `None` if it does not report that.
     pub(crate) is_reached: Option<bool>,
     /// The id of the master's process.
     pub(crate) run_id: Option<String>,

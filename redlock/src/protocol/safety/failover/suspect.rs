@@ -47,7 +47,7 @@ pub(crate) enum Inquiry {
 pub(crate) enum SentinelReport {
     /// It promotes a replica, or names the suspect as the master.
     Failover,
-    /// It does not report a promotion, and does not name a different master when asked afterwards.
+    /// The sentinel reports no promotion, and a follow-up query does not name a different master.
     NoFailover,
     /// Its address refuses connections. It has probably stopped.
     Stopped,
@@ -123,11 +123,11 @@ pub(super) struct Suspect<A> {
     pub(super) address: A,
     /// When this client noticed that the replica had left.
     since: Instant,
-    /// The time for which it had been silent by then.
+    /// How long the replica had already been silent when it left.
     earlier_silence: Duration,
     /// `Silent` until the first query has ended.
     inquiry: Inquiry,
-    /// It has confirmed its promotion. A missing reply does not undo that.
+    /// Whether the replica has ever confirmed its promotion. This stays set even if it stops replying.
     was_promoted: bool,
     /// The report of each sentinel. Empty until the first queries have begun.
     reports: Vec<SentinelReport>,
@@ -159,13 +159,15 @@ impl<A: Clone> Suspect<A> {
             return Decision::Refuse(Objection::Reported(self.address.clone()));
         }
 
-        // Sentinels never promote a replica that had been silent for this long before it left.
+        // Accept the grant if the replica had long been silent when it left, because sentinels never promote such a
+        // replica.
         if self.earlier_silence >= MAX_SILENCE {
             return Decision::Count(Vec::new());
         }
 
         if sentinels == SentinelEvidence::Pending {
-            // Replicas stop routinely, so a hung sentinel must not block lock holders in that case.
+            // If the replica seems to have stopped, wait only briefly for the sentinels. That is routine, so a hung
+            // sentinel must not block lock holders.
             if self.seems_stopped() && self.report_wait >= max_wait(grant.ttl) {
                 return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
             }

@@ -132,7 +132,7 @@ impl LeaseMachine {
         let remaining = self.session.valid_until().saturating_since(now);
         let has_enough_validity = self.terms.ttl >= terms.ttl && remaining >= terms.ttl.get() / 2;
 
-        // The terms change in any case, so that the extension requests the new TTL.
+        // Adopt the new terms even if the hold cannot begin yet, so that the extension requests the new TTL.
         self.terms = terms;
         if !has_enough_validity && self.session.protections.handoff_validity() {
             return Outcome::NeedsExtension;

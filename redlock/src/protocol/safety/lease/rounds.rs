@@ -105,7 +105,7 @@ impl LeaseMachine {
         };
         let shortfall = full_ttl.get().saturating_sub(wanted_ttl.get());
 
-        // Once the validity has ended, somebody else may have taken the lock.
+        // The round must finish within the current validity, because somebody else may take the lock after that.
         let deadline = self.session.valid_until();
         let (ttl, times) = self.round_times(wanted_ttl, deadline, drift, now);
 
@@ -208,7 +208,7 @@ impl LeaseMachine {
             Some(Conclusion::Held { token, .. }) if is_acquiring => self.on_granted(token, now),
             Some(Conclusion::Failed) if is_acquiring => self.abandon(),
             Some(Conclusion::Lost(reason)) => self.lose(reason, now),
-            // An extension moves only the session's validity. After a failed one, the old validity remains.
+            // The lease's state stays the same. The session has already updated the validity if an extension succeeded.
             Some(Conclusion::Held { .. } | Conclusion::Failed) | None => {}
         }
 

@@ -49,7 +49,7 @@ pub(crate) enum Refusal {
     SameServer(usize, usize),
     /// The node to be added serves this other fleet.
     InUse(u64),
-    /// The nodes have this set, which is neither the old nor the new one.
+    /// The nodes are in the set with this number, which is neither the old nor the new one.
     OtherSet(u64),
     /// Clients of the old set cannot be shut out before the new set is open.
     NotOpen,
@@ -159,7 +159,7 @@ impl<'a> View<'a> {
             return Err(Refusal::Unguarded(node.index));
         }
 
-        // An added node may have the marker of an earlier use, so only the old nodes decide.
+        // Only look at the old nodes, because the node being added may have a marker from earlier use.
         let old_nodes = nodes.iter().filter(|node| node.role != Role::Joins);
         let configs: Vec<_> = old_nodes.filter_map(|node| Some(node.status.marker()?.charter)).collect();
         if let Some(theirs) = configs.iter().find(|config| config.max_ttl != plan.new.wanted.max_ttl) {
@@ -340,7 +340,7 @@ impl<'a> View<'a> {
 
 /// Whether a node must enter the new set `ours` with a new incarnation, because it may lack valid locks.
 fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
-    // A removed node never votes in the new set.
+    // A node that is being removed needs no quarantine, because it never votes in the new set.
     if node.role == Role::Leaves {
         return false;
     }

@@ -118,7 +118,7 @@ impl<'a> Proposal<'a> {
             return false;
         }
 
-        // An operator behind proxies has no address in common with the roster, so there is nothing to compare.
+        // Accept a list that has no address in common with the roster, as when the operator connects through proxies.
         if !members.shares_address_with(&self.old) {
             return true;
         }
@@ -155,7 +155,8 @@ impl<'a> Proposal<'a> {
             return None;
         }
 
-        // All operators write in the same order, so that one of two concurrent changes usually wins.
+        // Sort the nodes so that all operators write in the same order. One of two concurrent changes then usually
+        // wins.
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| self.is_admitted(node)).collect();
         nodes.sort_by_key(|node| node.address);
         Some(nodes)

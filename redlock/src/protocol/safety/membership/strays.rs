@@ -115,9 +115,10 @@ impl OurFleet<'_> {
         Some(Stray::Mixed(ConfigMismatch::OtherFleet { theirs: theirs.fleet, ours: self.config.fleet }))
     }
 
-    /// Classifies a node of another fleet whose `mismatch` could mean that the client's configuration is wrong. `None`
-    /// leaves the node to the rules of `restart`. Those rules exclude only this node, whereas `Mixed` excludes all
-    /// nodes.
+    /// Classifies a node of another fleet when its `mismatch` suggests that this client is misconfigured.
+    ///
+    /// Returning `Mixed` stops all nodes from voting. Returning `None` leaves the decision to `restart`, which excludes
+    /// only this node.
     fn classify_conflict(
         &self,
         entry: &Entry<'_>,

@@ -36,7 +36,8 @@ impl Fencing {
         }
     }
 
-    /// The token, once a quorum stores it. `must_be_stored` is the safeguard `fence_quorum`.
+    /// Returns the token once a quorum stores it. `must_be_stored` is only false if the safeguard `fence_quorum` is
+    /// off.
     pub(crate) fn token(&self, must_be_stored: bool) -> Option<u64> {
         let top = self.top?;
 

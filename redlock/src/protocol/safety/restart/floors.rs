@@ -58,11 +58,11 @@ impl Knowledge {
 /// | Silent and provisional nodes could still provide enough witnesses | wait | One of them may store the last token |
 /// | Otherwise | floor | Too many nodes have forgotten. The order of tokens depends on the clocks |
 pub(crate) fn floor(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed) -> Option<u64> {
-    // A floor must cover the node's own counters too.
+    // Wait until the node has reported its own counters, because the floor must cover them too.
     seen.get(node)?.counter_bound?;
 
     if must_wait(node, seen, quorum, agreed) {
-        // A node that has not replied may store a greater token.
+        // Wait, because a node that has not replied may store a greater token.
         return None;
     }
 

@@ -16,8 +16,8 @@ use crate::protections::Protections;
 use crate::protocol::safety::membership::Judgement;
 use crate::protocol::{Clocks, DriftFactor, Moved, Quorum};
 
-/// Fencing counters are at most one second ahead of their node's time, unless the node has recorded a higher
-/// value. In microseconds.
+/// How far a fencing counter can be ahead of its node's clock, in microseconds, unless the node has recorded a higher
+/// bound.
 const MAX_COUNTER_LEAD: u64 = 1_000_000;
 
 /// The restart guard's settings, which all clients of a node set share.
@@ -48,7 +48,8 @@ pub(crate) struct NodeTiming {
 }
 
 impl RestartGuard {
-    /// The guard for the node set with this `number`. `fleet` applies only if the nodes have none yet.
+    /// Creates the guard for the node set with this `number`. The id `fleet` is only used if the nodes do not belong to
+    /// a fleet yet.
     pub(crate) fn new(
         fleet: u64,
         number: u64,
@@ -143,8 +144,8 @@ impl RestartGuard {
             return None;
         }
 
-        // If more time is left than any quarantine can last, the node's clock was set back. Twice our own quarantine is
-        // a safe bound, even with the largest drift factor of 0.5.
+        // Restart a quarantine that ends implausibly late, which means that the node's clock was set back. No client's
+        // quarantine lasts twice as long as ours, even with the largest drift factor.
         let latest_plausible_end = timing.time?.saturating_add(micros(2 * self.quarantine));
         if judgement.steps[node] == Step::Wait && marker.until > latest_plausible_end {
             return Some(Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine });
@@ -241,7 +242,7 @@ impl RestartGuard {
             return None;
         }
 
-        // A clock that was set forward may have expired keys early, which has the same effect as a loss of data.
+        // Quarantine a node whose clock jumped forward. It may have expired keys early, which is as bad as losing data.
         if moved.by > 0 {
             let quarantine = Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine };
             return Some(MarkRequest::new(marker.charter, quarantine));

@@ -12,8 +12,8 @@ use crate::id::{Incarnation, Instant, Marker, MemoryStatus, Ttl};
 /// A greater value would lengthen every quarantine.
 pub(crate) const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30));
 
-/// Locks are given up this long before a short quarantine ends. Until then the markers may be repaired, and
-/// locks with a short TTL expire in the usual way.
+/// If another client has started too short a quarantine, we give up our locks this long before it ends. Waiting until
+/// then leaves time for the markers to be repaired.
 const GIVE_UP_MARGIN: Duration = Duration::from_secs(10);
 
 /// The origin of the longest TTL.
@@ -65,8 +65,8 @@ pub(crate) enum Risk {
 /// Watches for quarantines that another client has made too short.
 #[derive(Debug, Default)]
 pub(crate) struct ShortQuarantines {
-    /// For each node, its last incarnation with a sufficient `maxExpiration`. If `init` lowers the value later, that
-    /// incarnation still has our keys.
+    /// For each node, the last incarnation whose `maxExpiration` was at least ours. That incarnation keeps our keys
+    /// even if `init` lowers the value later.
     safe: Vec<Option<Incarnation>>,
     /// The end of the first short quarantine.
     pub(crate) end: Option<Instant>,
@@ -94,7 +94,8 @@ impl ShortQuarantines {
             if marker.charter.max_ttl >= guard.wanted.max_ttl {
                 self.safe[index] = Some(marker.incarnation);
 
-                // Only a node that has just replied has a counter bound. Any other marker may be outdated.
+                // Count the node only if it has just replied, which its counter bound shows. Otherwise its marker may
+                // be outdated.
                 if node.counter_bound.is_some() {
                     confirmed_safe += 1;
                 }

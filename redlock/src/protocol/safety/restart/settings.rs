@@ -98,7 +98,8 @@ impl Support {
 
         match self {
             Self::Majority => true,
-            // Clients with the other settings may still hold locks, so no quarantine may become shorter.
+            // Only replace a marker if its quarantine would not get shorter, because clients with the other settings
+            // may still hold locks.
             Self::Leading => is_quarantined && theirs.max_ttl <= ours.max_ttl,
             Self::Open | Self::Opposed => false,
         }

@@ -54,9 +54,9 @@ enum Release {
     /// A release is in flight for these traces. Requests that still await a reply are not covered, because the release
     /// may overtake them on a new connection.
     InFlight(Traces),
-    /// A further release is due if there are open traces.
+    /// Another release is sent as soon as there is something to clean up.
     Ready,
-    /// A further release waits for the retry timer, or for a new trace.
+    /// Another release is held back until the retry timer fires, or a further request may have left a key.
     Paused,
     /// A release removed the key, and only one request could have created it. The key cannot reappear, because requests
     /// never run twice and no new ones follow a release.
@@ -71,7 +71,7 @@ enum Granted {
     Never,
     /// The node created the key. Contains its incarnation, if it reported one.
     In(Option<Incarnation>),
-    /// As `In`, but the grant has run out while other nodes kept the lock.
+    /// The node created the key, but that grant has expired while other nodes kept the lock.
     Lapsed(Option<Incarnation>),
 }
 
@@ -114,7 +114,7 @@ impl NodeAccount {
             KeyEffect::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
         }
 
-        // Release a new trace without waiting for the retry timer.
+        // The request may have left a key, so allow a release without waiting for the retry timer.
         self.end_pause();
     }
 
@@ -177,7 +177,8 @@ impl NodeAccount {
         matches!(self.release, Release::InFlight(_))
     }
 
-    /// Records a release. Returns the time until which requests without a reply may run.
+    /// Records that a release was sent. If earlier requests got no reply, returns the latest time at which they could
+    /// still run.
     pub(super) fn release(&mut self) -> Option<Instant> {
         let covered = std::mem::take(&mut self.open);
         self.release = Release::InFlight(covered);
@@ -206,7 +207,7 @@ impl NodeAccount {
         self.release = if self.open.keys > 0 { Release::Ready } else { Release::Paused };
     }
 
-    /// Records a release without a reply. Its traces are open again, for a retry after a pause.
+    /// Records that a release got no reply. What it was meant to clean up is retried after a pause.
     pub(super) fn release_failed(&mut self) {
         if let Release::InFlight(covered) = self.release {
             self.open.add(covered);

@@ -40,7 +40,8 @@ pub(crate) enum ReleaseReply {
         /// Whether requests that timed out can no longer take effect.
         settled: bool,
     },
-    /// As `Done`, from a server that must not count for the outcome. The reply still settles the node's account.
+    /// The node ran the release, but its reply does not count towards a quorum. It still tells us whether the key is
+    /// gone.
     Uncounted { was_held: bool, settled: bool },
     /// An error or a timeout.
     Failed,

@@ -56,7 +56,7 @@ impl RequestKind {
 pub(crate) struct Envelope {
     pub(crate) kind: RequestKind,
     node_timeout: Nanos,
-    /// The part of the caller's wait limit for this lock.
+    /// This lock's share of the caller's wait limit.
     wait_limit: Option<Nanos>,
     /// The request is dropped if it is still unsent at this time.
     pub(crate) expires_at: Instant,

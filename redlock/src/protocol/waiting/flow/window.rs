@@ -24,7 +24,8 @@ pub(super) type Nanos = u64;
 
 const MILLISECOND: Nanos = 1_000_000;
 
-/// Added to every measured window size, which evens out the shares of competing processes.
+/// A constant that is added to every measured window size. It helps processes with small windows to get a fair share of
+/// the node.
 const MIN_SIZE: usize = 8;
 /// The assumed time per request when there is no recent measurement. It determines the initial window size. A nearby
 /// node is measured quickly, so its window can start small, and many processes can start together without saturating
@@ -36,15 +37,15 @@ const MIN_FIRST_SIZE: usize = 32;
 const MAX_FIRST_SIZE: usize = 200;
 /// The largest window: half the number of requests that a backend can buffer for one node.
 const MAX_SIZE: usize = 4_096;
-/// The maximum growth factor per round trip. It keeps mostly idle processes from each assuming that they have the whole
-/// node.
+/// The maximum growth factor per round trip. Without it, several mostly idle processes could each claim the node's
+/// whole capacity.
 const MAX_GROWTH: u64 = 4;
 /// Delays up to this long are treated as noise from disks and schedulers.
 const MAX_NOISE: Nanos = 20 * MILLISECOND;
 /// A wait limit counts as at least this long, so that one hasty caller does not slow down all others.
 const MIN_WAIT_LIMIT: Nanos = 50 * MILLISECOND;
-/// A timeout or peak is remembered for this multiple of the timeout. By default that equals the TTL, so the value
-/// survives until the next renewal.
+/// How long a recent timeout or peak delay is remembered, as a multiple of the timeout. By default this equals the TTL,
+/// so the value survives until the next renewal.
 const RETENTION_IN_TIMEOUTS: u64 = 20;
 
 #[derive(Debug)]
@@ -76,7 +77,7 @@ enum Drain {
     Off,
     /// Every reply has been slow since this time.
     Pending(Instant),
-    /// At most `limit` requests are in flight. Those that were sent from `since` on show the effect.
+    /// At most `limit` requests may be in flight. Only requests sent from `since` onwards show whether that helps.
     Running { limit: usize, since: Instant },
 }
 
@@ -154,7 +155,8 @@ impl Window {
 
     /// Records the timeouts of a request, and forgets outdated measurements.
     ///
-    /// Returns whether the window has had capacity for a while, so that no backlog is being sent.
+    /// Returns whether the window has had spare capacity for a while, which means that the request is not part of a
+    /// backlog.
     pub(super) fn on_send(&mut self, node_timeout: Nanos, wait_limit: Option<Nanos>, now: Instant) -> bool {
         let timeout = match wait_limit {
             Some(limit) => limit.max(MIN_WAIT_LIMIT).min(node_timeout),
@@ -207,8 +209,8 @@ impl Window {
             return;
         }
 
-        // Count releases as half, because they have less than half the bytes of an acquire. Otherwise they would widen
-        // the window to more acquires than the link can carry.
+        // Count each release as half a request, because it is less than half the size of an acquire. Otherwise a burst
+        // of releases would make the window too wide for acquires.
         let measured_size = fits(sent.position - sent.follow_ups / 2, took, target);
 
         // Ignore measurements from a mostly empty window, which cannot confirm its size.

@@ -12,7 +12,7 @@ pub(super) enum Rivalry<O> {
     Alone,
     /// The next round follows a notification.
     Notified,
-    /// The latest round saw this owner, which is new.
+    /// The latest round saw this owner for the first time, so the lock is changing hands.
     Changing(Option<O>),
     /// The last two rounds both saw this owner.
     Lasting(Option<O>),

@@ -30,8 +30,8 @@ impl<O: Copy + Eq> SeenOwners<O> {
         Self { quorum, node_timeout, seen: Vec::new() }
     }
 
-    /// Records a split round. Returns whether long-lived keys and unusable nodes are enough to prevent a quorum, which
-    /// makes retrying pointless.
+    /// Records a round with a split vote. Returns whether retrying is pointless, because too many nodes are unusable or
+    /// have long-lived keys.
     pub(super) fn show_holder(&mut self, slot: usize, round: &FailedRound<'_, O>) -> bool {
         let mut blocking = 0;
         for (node, vote) in round.votes.iter().enumerate() {

@@ -25,7 +25,7 @@ pub(crate) enum SlotState {
     Unknown,
 }
 
-// Each slot needs a bit in `Slots::taken`.
+// Checks that the bit mask `Slots::taken` has room for every slot.
 const _: () = assert!(crate::id::slot::MAX_PERMITS <= u64::BITS);
 
 #[derive(Debug)]

@@ -3,7 +3,7 @@
 use super::{Criteria, ExaminedNode, offsets};
 use crate::node::{Expiring, Forecast};
 
-/// The basis of the warnings about one node. It is empty if the node has not replied.
+/// The evidence for warnings about one node. It is empty if the node has not replied.
 #[derive(Debug, Default)]
 pub(crate) struct Outlook {
     forecasts: Vec<Forecast>,

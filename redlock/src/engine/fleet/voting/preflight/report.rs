@@ -162,9 +162,9 @@ impl Report {
         self.findings.iter().map(Finding::severity).max().unwrap_or(Severity::Good)
     }
 
-    /// The findings that make a build fail, the worst first: errors, and in strict mode warnings too. Whether
-    /// a node replies now is not a matter of its settings, so it is judged elsewhere.
-    /// Outside of strict mode, nodes that refuse writes are tolerated while the others are a quorum.
+    /// The findings that make a build fail, the worst first: errors, and in strict mode warnings too. Unreachable nodes
+    /// are handled elsewhere. Outside of strict mode, nodes that refuse writes are tolerated while the others are a
+    /// quorum.
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
         let severities: &[Severity] =
             if strict { &[Severity::Error, Severity::Warning] } else { &[Severity::Error] };

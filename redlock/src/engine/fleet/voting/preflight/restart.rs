@@ -17,9 +17,9 @@ pub struct RestartCost {
     pub node: Arc<str>,
     /// The consequence of a restart.
     pub effect: RestartEffect,
-    /// The cause of the effect, phrased to follow the address.
+    /// Why a restart has this effect. The text is meant to be printed after the node's address.
     pub reason: String,
-    /// The change that avoids the cost, with all its parts. `None` if there is no cost, or if it is unknown.
+    /// All the steps needed to avoid the cost. `None` if there is no cost, or if it is unknown.
     pub advice: Option<String>,
 }
 
@@ -96,7 +96,8 @@ fn predict(
     with_guard(examination, criteria)
 }
 
-/// A node without a marker grants at once after a restart. So it loses locks, unless its AOF keeps all of them.
+/// Predicts the restart of a node that the restart guard does not cover. It grants again at once, so locks are lost
+/// unless its AOF keeps them all.
 fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
     if let Some(aof) = &examination.aof
         && has_no_known_defect(aof)

@@ -102,8 +102,8 @@ impl RestartGuardState {
     }
 }
 
-/// The marker that a node had when it granted. The known marker may be older or newer than the grant, so it only
-/// supplies the parts that the grant lacks.
+/// The marker that a node had when it granted. Values in the grant take precedence over the cached marker, which may be
+/// older or newer.
 fn marker_of_grant(grant: &Grant, node: &dyn Node) -> Option<MarkerId> {
     if let Some(marker) = grant.incarnation.zip(grant.charter) {
         return Some(marker);

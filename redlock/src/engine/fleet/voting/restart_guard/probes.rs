@@ -24,7 +24,7 @@ impl RestartGuardState {
     ) {
         for (index, (node, reply)) in nodes.iter().zip(replies).enumerate() {
             if let Ok(identity) = reply {
-                // No status was known before the first probe. With `Unknown`, the probe can confirm any marker.
+                // Pass `Unknown` as the earlier status, so that the first probe confirms whatever marker it found.
                 self.note_probe(index, &**node, identity, MemoryStatus::Unknown, now);
             }
         }

@@ -102,7 +102,7 @@ impl View<'_> {
             return Ok(None);
         }
 
-        // Only a node that has kept its incarnation was certainly closed during the whole wait.
+        // Count the nodes that were closed throughout the wait. That is only certain if their incarnation is unchanged.
         let always_closed = self.closed().iter().filter(|node| closure.closed.contains(node)).count();
         if !self.plan.before.blocked_by(always_closed) {
             return Ok(None);
