@@ -134,7 +134,6 @@ impl Monitor {
     }
 
     async fn run(self: Arc<Self>, mut sockets: Sockets) {
-        let mut has_reconnected = false;
         loop {
             let socket = sockets.borrow_and_update().clone();
             let watch_socket = async {
@@ -142,7 +141,7 @@ impl Monitor {
                     tokio::select! {
                         biased;
                         () = self.fail_when_silent(&socket) => {}
-                        never = self.keep_token_usable(has_reconnected) => match never {},
+                        never = self.keep_token_usable() => match never {},
                     }
                 }
                 std::future::pending().await
@@ -153,7 +152,6 @@ impl Monitor {
                 changed = sockets.changed() => if changed.is_err() { return },
                 () = watch_socket => {}
             }
-            has_reconnected = true;
         }
     }
 

@@ -3,37 +3,26 @@
 //! etcd's default tokens contain a Raft index, and a member waits until it has reached that index. After a restore or
 //! a loss of data, every request with an earlier token therefore hangs, while health checks still get replies.
 //!
-//! A slow ensemble looks similar, and a login is expensive. So one read tests the token first, and the old token stays
-//! in use until a login has succeeded.
+//! A slow ensemble or a slow login looks similar, and further logins would make it worse. So the token is tested
+//! first, and it stays in use until a login has succeeded.
 
 use std::convert::Infallible;
 use std::time::Duration;
 
 use super::{Monitor, ping};
-use crate::backend::common::reconnect::max_pause;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::etcd::channel::log_in;
-use crate::backend::etcd::failure::{Failure, Result};
+use crate::backend::etcd::failure::Result;
 use crate::backend::etcd::keys::TOP;
 use crate::env::lock;
 use crate::id::Instant;
-use crate::node::NodeErrorKind;
 
-/// The timeout of the test on a new socket, which may lead to a restored server.
-const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// The timeout of any other test. A slow ensemble reports a timeout of its own after 7 s by default.
-const PATIENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a patient test.
+/// How long a member gets to accept or refuse a token. It may be busy with the logins of all its clients.
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause after a test.
 const TEST_PAUSE: Duration = Duration::from_secs(15);
 /// A request that is given up sooner has only lost against its copy on another member, or had a short deadline.
 const MIN_HANG: Duration = Duration::from_secs(1);
-
-#[derive(PartialEq, Eq)]
-enum TokenTest {
-    Finished,
-    /// The member cannot serve yet, and has said so without looking at the token.
-    Inconclusive,
-}
 
 impl Monitor {
     /// Records that a request from this time was given up.
@@ -44,40 +33,34 @@ impl Monitor {
     }
 
     /// Runs for as long as one socket is open.
-    pub(super) async fn keep_token_usable(&self, has_reconnected: bool) -> Infallible {
+    pub(super) async fn keep_token_usable(&self) -> Infallible {
         let dialer = &self.transport.dialer;
         if !dialer.access.login.is_set() {
             return std::future::pending().await;
         }
 
-        if has_reconnected {
-            let mut failures = 0_u32;
-            while self.replace_token_if_ignored(RECONNECT_TIMEOUT).await == TokenTest::Inconclusive {
-                failures = failures.saturating_add(1);
-                sleep(&*dialer.env, max_pause(failures)).await;
-            }
-        }
-
-        // A gRPC proxy keeps the socket open while its servers are restored.
         loop {
             self.request_hung.notified().await;
-            self.replace_token_if_ignored(PATIENT_TIMEOUT).await;
+
+            // A frozen member would collect the logins.
+            ping(self.channel.clone()).await;
+
+            if within(&*dialer.env, TEST_TIMEOUT, self.present_token()).await.is_none() {
+                // If the login fails, the next request that hangs leads to another test.
+                drop(self.replace_token().await);
+            }
             sleep(&*dialer.env, TEST_PAUSE).await;
         }
     }
 
-    async fn replace_token_if_ignored(&self, timeout: Duration) -> TokenTest {
-        // A frozen member would collect the logins.
-        ping(self.channel.clone()).await;
-
-        let mut client = self.client().kv_client();
-        match within(&*self.transport.dialer.env, timeout, client.get(TOP, None)).await {
-            Some(Err(error)) if is_not_ready(&Failure::of(&error, false)) => return TokenTest::Inconclusive,
-            Some(_) => {}
-            // If the login fails, the next request that hangs leads to another test.
-            None => drop(self.replace_token().await),
-        }
-        TokenTest::Finished
+    /// Completes at any reply to a request with the token, including a refusal.
+    ///
+    /// After a refused read, `etcd_client` would log in by itself, and a slow login would look like an ignored token.
+    /// A watch is refused within its stream, which causes no login.
+    async fn present_token(&self) {
+        let mut client = self.client().watch_client();
+        let Ok(mut stream) = client.watch(TOP, None).await else { return };
+        drop(stream.message().await);
     }
 
     async fn replace_token(&self) -> Result<()> {
@@ -90,8 +73,4 @@ impl Monitor {
         self.transport.token_replaced.notify_one();
         Ok(())
     }
-}
-
-fn is_not_ready(failure: &Failure) -> bool {
-    failure.kind == NodeErrorKind::NotReady && !failure.log_in_again
 }

@@ -42,6 +42,8 @@ struct Shared {
     diversion: Mutex<Option<(&'static str, String, ArmedFault)>>,
     /// The number of injected errors so far.
     given: AtomicUsize,
+    /// The paths of all calls so far.
+    calls: Mutex<Vec<String>>,
 }
 
 impl Relay {
@@ -56,6 +58,7 @@ impl Relay {
             next_answer: Mutex::default(),
             diversion: Mutex::default(),
             given: AtomicUsize::new(0),
+            calls: Mutex::default(),
         });
         let serving = Arc::clone(&shared);
         thread::spawn(move || {
@@ -102,6 +105,11 @@ impl Relay {
         *self.shared.hook.lock().unwrap() = Some(((method, Box::new(action)), fault));
     }
 
+    /// The number of calls of the methods with this suffix.
+    pub(crate) fn calls(&self, method: &str) -> usize {
+        self.shared.calls.lock().unwrap().iter().filter(|path| path.ends_with(method)).count()
+    }
+
     pub(crate) fn given(&self) -> usize {
         self.shared.given.load(Ordering::SeqCst)
     }
@@ -116,6 +124,8 @@ async fn connection(stream: TcpStream, shared: Arc<Shared>) -> Result<(), AnyErr
 
     while let Some(request) = requests.accept().await {
         let (request, respond) = request?;
+        shared.calls.lock().unwrap().push(request.uri().path().to_owned());
+
         let diversion = shared.diversion.lock().unwrap().clone();
         let server = match diversion {
             Some((method, server, fault)) if request.uri().path().ends_with(method) => {

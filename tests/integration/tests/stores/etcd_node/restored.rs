@@ -1,4 +1,6 @@
-//! A client with a login, whose ensemble is replaced by one with a lower Raft index.
+//! A client with a login, whose ensemble is replaced by one that does not know its token.
+
+use std::time::Duration;
 
 use super::relay::Relay;
 use super::*;
@@ -32,6 +34,27 @@ fn assert_first_vote_is_quarantined(node: &Arc<EtcdNode>) {
 }
 
 #[test]
+fn slow_login_after_a_refused_token_causes_no_second_login() {
+    // With its higher Raft index, the second server refuses the token promptly, as after an ordinary restart.
+    let [second, first] = start_original_and_restored();
+    let relay = Relay::to(first.addresses().remove(0));
+    let node = start_through(&relay.address, &second);
+    let earlier_logins = relay.calls("Authenticate");
+    let logins = || relay.calls("Authenticate") - earlier_logins;
+
+    let (_hold, held) = std::sync::mpsc::channel::<()>();
+    relay.before_next("Authenticate", move || held.recv().unwrap_or_default());
+    relay.divert("", second.addresses().remove(0));
+    block_on(Arc::clone(&node).probe()).unwrap_err();
+
+    eventually("the node tests its token", || relay.calls("Watch") > 0 || logins() > 1);
+    // A login that the refusal causes would follow within a round trip.
+    std::thread::sleep(Duration::from_millis(200));
+    assert_eq!(logins(), 1);
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
 fn ignored_token_is_replaced_after_a_reconnect() {
     let [original, restored] = start_original_and_restored();
     let network = gateways(&original.addresses());
