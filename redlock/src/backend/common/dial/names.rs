@@ -36,6 +36,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The first pause before a failed lookup is repeated beside the attempt at the remembered addresses. It then doubles.
 const FIRST_LOOKUP_PAUSE: Duration = Duration::from_millis(50);
 const MAX_LOOKUP_PAUSE: Duration = Duration::from_millis(200);
+/// Lookups are only repeated for this long after a name has begun to fail. By then, a lock with the default TTL has
+/// either expired or does not depend on this server.
+const REPEAT_PERIOD: Duration = Duration::from_secs(10);
 /// Reconnects share an unfinished lookup of up to this age, because each one that hangs occupies a thread.
 const MAX_SHARED_AGE: Duration = Duration::from_secs(5);
 /// Sentinels and Clusters can keep announcing new names, so only this many are remembered.
@@ -53,6 +56,8 @@ struct Name {
     addresses: Vec<SocketAddr>,
     /// The start of the lookup that gave this answer.
     asked_at: Instant,
+    /// The start of the first lookup that has failed temporarily since that answer.
+    failing_since: Option<Instant>,
     /// The newest lookup and its start.
     latest: Option<(WeakShared<BoxFuture<'static, Resolved>>, Instant)>,
     /// The addresses of the latest fallback that no answer has confirmed since.
@@ -107,12 +112,20 @@ impl Name {
 
         match result {
             Ok(addresses) => self.addresses.clone_from(addresses),
-            Err(error) if is_temporary(error) => return,
+            Err(error) if is_temporary(error) => {
+                self.failing_since.get_or_insert(asked_at);
+                return;
+            }
             Err(_) => self.addresses.clear(),
         }
         self.asked_at = asked_at;
+        self.failing_since = None;
         self.unconfirmed.retain(|address| !self.addresses.contains(address));
         self.distrusted.retain(|address| !self.addresses.contains(address));
+    }
+
+    fn has_lasting_failure(&self, now: Instant) -> bool {
+        self.failing_since.is_some_and(|since| now.saturating_since(since) >= REPEAT_PERIOD)
     }
 
     fn lookup_to_share(&self, now: Instant) -> Option<Lookup> {
@@ -186,7 +199,7 @@ impl Dialer {
         let remembered = tokio::select! {
             biased;
             remembered = self.try_remembered(name) => remembered,
-            answer = self.repeat_until_answered(server, name) => return answer,
+            Some(answer) = self.repeat_until_answered(server, name) => return answer,
         };
 
         match remembered {
@@ -197,10 +210,10 @@ impl Dialer {
         Err(failure)
     }
 
-    /// Repeats a lookup until DNS gives addresses, or says that there is no such name.
-    async fn repeat_until_answered(&self, server: &Endpoint, name: &Mutex<Name>) -> Resolved {
+    /// Repeats a lookup until DNS gives addresses, or says that there is no such name. Gives up after [`REPEAT_PERIOD`].
+    async fn repeat_until_answered(&self, server: &Endpoint, name: &Mutex<Name>) -> Option<Resolved> {
         let mut pause = FIRST_LOOKUP_PAUSE;
-        loop {
+        while !lock(name).has_lasting_failure(self.env.now()) {
             sleep(&*self.env, pause).await;
             pause = MAX_LOOKUP_PAUSE.min(pause * 2);
 
@@ -210,9 +223,10 @@ impl Dialer {
 
             let result = lookup.result.await;
             if result.is_ok() || lock(name).addresses.is_empty() {
-                return result;
+                return Some(result);
             }
         }
+        None
     }
 
     pub(crate) fn on_failed_fallback(&self, server: &Endpoint) {

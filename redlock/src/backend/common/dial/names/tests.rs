@@ -117,6 +117,28 @@ async fn distant_remembered_address_is_reached_while_a_repeated_lookup_hangs() {
 }
 
 #[tokio::test]
+async fn lookups_are_repeated_only_at_the_start_of_each_failure() {
+    let address = accepting().await;
+    let server = server();
+    let (dialer, env) = dialer_that_knows(address).await;
+    let name = dialer.names.entry(&server);
+
+    for (duration, is_repeated) in [(REPEAT_PERIOD, false), (REPEAT_PERIOD / 2, true)] {
+        for _ in 0..2 {
+            env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+            dialer.resolve(&server).await.unwrap();
+            env.advance(duration / 2);
+        }
+
+        *lock(&env.lookups) = vec![vec![address]];
+        assert_eq!(in_time(dialer.repeat_until_answered(&server, &name)).await.is_some(), is_repeated);
+
+        // An answer ends this failure.
+        dialer.resolve(&server).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn late_answer_replaces_the_remembered_address() {
     let old = accepting().await;
     let new = accepting().await;
