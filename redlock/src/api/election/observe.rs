@@ -396,7 +396,12 @@ impl ObserverState {
         let is_regular_poll = self.pause >= self.poll;
         self.pause = (self.pause * 2).min(self.poll);
 
-        let notification = std::pin::pin!(first_notification(self.start_watches()));
+        let mut watches = self.start_watches();
+        if is_regular_poll {
+            watches.extend(self.unwatched.iter().filter_map(|&node| self.start_key_check(node)));
+        }
+
+        let notification = std::pin::pin!(first_notification(watches, &mut self.unwatched));
         if let Either::Left((node, _)) = select(notification, timer).await {
             self.idle_notifications += 1;
             return Some(node);
@@ -423,14 +428,32 @@ impl ObserverState {
             }
 
             let armed = Arc::clone(node).watch(self.name.clone());
-            watches.push(Box::pin(async move { armed.await?.await.map(|()| index) }));
+            watches.push(Box::pin(async move { armed.await?.await.map(|()| NodeEvent::Notified(index)) }));
         }
         watches
     }
+
+    /// Asks an unwatched node for the leader's key, because queries may never wait for its reply.
+    fn start_key_check(&self, index: usize) -> Option<NodeFuture<NodeEvent>> {
+        let owner = self.latest.as_ref()?.owner;
+        let reply = Arc::clone(self.locks.nodes().get(index)?).inspect(self.name.clone());
+
+        Some(Box::pin(async move {
+            let has_key = reply.await?.owner == Some(owner);
+            Ok(if has_key { NodeEvent::HasKey(index) } else { NodeEvent::LacksKey })
+        }))
+    }
 }
 
-/// Running watches, each of which returns the index of its node.
-type Watches = FuturesUnordered<NodeFuture<usize>>;
+/// What a node reports between two queries. The number is its index.
+enum NodeEvent {
+    Notified(usize),
+    HasKey(usize),
+    LacksKey,
+}
+
+/// The running watches, and the checks of the unwatched nodes.
+type Watches = FuturesUnordered<NodeFuture<NodeEvent>>;
 
 /// Whether a node has replied with this owner's key. A query does not wait for its slowest nodes.
 fn shows_key(view: &LockView, node: usize, owner: OwnerId) -> bool {
@@ -438,11 +461,13 @@ fn shows_key(view: &LockView, node: usize, owner: OwnerId) -> bool {
     node.answer.as_ref().is_ok_and(|reply| reply.owner == Some(owner))
 }
 
-/// Returns the first node whose watch succeeds.
-async fn first_notification(mut watches: Watches) -> usize {
+/// Returns the first node whose watch succeeds. Until then, removes the nodes that have the key from `unwatched`.
+async fn first_notification(mut watches: Watches, unwatched: &mut Vec<usize>) -> usize {
     while let Some(result) = watches.next().await {
-        if let Ok(node) = result {
-            return node;
+        match result {
+            Ok(NodeEvent::Notified(node)) => return node,
+            Ok(NodeEvent::HasKey(node)) => unwatched.retain(|&other| other != node),
+            Ok(NodeEvent::LacksKey) | Err(_) => {}
         }
     }
 

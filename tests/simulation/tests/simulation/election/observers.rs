@@ -165,6 +165,28 @@ fn observer_is_notified_after_each_node_has_lost_the_key_repeatedly() {
 }
 
 #[test]
+fn slowest_node_is_watched_again_once_it_has_regained_the_key() {
+    let world = World::new(3);
+    let leader = world.process();
+    let leadership = world.campaign(&leader);
+
+    // Only the slowest node can notify, and no query waits for it.
+    let other = world.process_with(|builder| builder, |election| election.poll_interval(5 * SECOND));
+    other.links[0].set(Fault::delay(5 * MS, 5 * MS));
+    for link in &other.links[1..] {
+        link.set(Fault::delay(MS, MS));
+        link.set_for(Op::Watch, Fault::refuse());
+    }
+    let mut observer = other.election.observe().unwrap();
+    assert!(matches!(next(&world, &mut observer), Observation::Leader(_)));
+
+    world.nodes[0].flush();
+    quiet(&world, &mut observer, 30 * SECOND);
+    assert_eq!(world.holders(NAME), 3);
+    assert_is_notified(&world, &mut observer, leadership);
+}
+
+#[test]
 fn node_that_keeps_lacking_the_key_causes_no_further_queries() {
     // With the longer delay, no query waits for that node's reply.
     for delay in [Duration::ZERO, 5 * MS] {
