@@ -77,3 +77,20 @@ fn blocked_stderr_does_not_prevent_the_abort() {
     let mut leader = Process::spawn(this_test().env(CHILD, "1").stderr(OwnedFd::from(full)));
     assert_eq!(leader.wait().signal(), Some(libc::SIGABRT));
 }
+
+#[test]
+#[allow(unsafe_code, reason = "the default action of a signal has no safe wrapper")]
+fn closed_stderr_does_not_turn_the_abort_into_sigpipe() {
+    if env::var_os(CHILD).is_some() {
+        // SAFETY: the default action runs no code in this process.
+        unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
+        return overrun_without_a_log();
+    }
+
+    let (_, pipe) = io::pipe().unwrap();
+    let (_, socket) = UnixStream::pair().unwrap();
+    let closed = [OwnedFd::from(pipe), OwnedFd::from(socket)];
+    for mut leader in closed.map(|stderr| Process::spawn(this_test().env(CHILD, "1").stderr(stderr))) {
+        assert_eq!(leader.wait().signal(), Some(libc::SIGABRT));
+    }
+}
