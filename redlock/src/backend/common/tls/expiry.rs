@@ -15,6 +15,9 @@ const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
+/// A certificate with a shorter lifetime than this is assumed to be renewed automatically.
+const SHORT_LIFETIME: u64 = 10 * DAY;
+
 /// The shortest time between two handshakes that only fetch a server's certificate.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(HOUR);
 /// A warning outlasts two failed handshakes. After that, the server has probably been removed.
@@ -47,17 +50,23 @@ impl Validity {
         Some(FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) })
     }
 
-    /// Whether it should have been renewed by now.
+    /// Whether it should have been renewed by now, so that a running client warns.
     pub(crate) fn is_overdue(self, now: u64) -> bool {
-        self.end.saturating_sub(now) <= self.notice()
+        // Automation may wait until only a tenth of the lifetime is left, which must not raise an alert every day.
+        let notice = if self.lifetime() < SHORT_LIFETIME { self.lifetime() / 20 } else { self.notice() };
+        self.end.saturating_sub(now) <= notice
     }
 
-    /// How long before its end it is overdue. Short-lived certificates are renewed late, so this follows the lifetime.
+    fn lifetime(self) -> u64 {
+        self.end.saturating_sub(self.start)
+    }
+
+    /// How long before its end a check reports it.
     fn notice(self) -> u64 {
-        (self.end.saturating_sub(self.start) / 5).min(14 * DAY)
+        (self.lifetime() / 5).min(14 * DAY)
     }
 
-    /// The remaining time, if it is overdue or has only minutes left.
+    /// The remaining time, if it is within the notice or only minutes are left.
     fn remaining_if_short(self, now: u64) -> Option<String> {
         let limit = self.notice().max(10 * MINUTE);
         match self.end.saturating_sub(now) {

@@ -42,7 +42,7 @@ fn warning_time_follows_the_lifetime() {
 #[test]
 fn certificate_for_minutes_is_not_overdue_from_the_start() {
     let validity = Validity { start: 0, end: 10 * MINUTE };
-    assert_eq!([0, 7, 8].map(|minutes| validity.is_overdue(minutes * MINUTE)), [false, false, true]);
+    assert_eq!([0, 569, 570].map(|seconds| validity.is_overdue(seconds)), [false, false, true]);
 }
 
 #[test]
@@ -53,10 +53,16 @@ fn timely_renewal_costs_one_handshake_and_no_warning() {
 #[test]
 fn daily_certificates_raise_no_warning() {
     let (_, changes) = follow(|date| {
-        let start = date - date % (16 * HOUR);
+        let start = date - date % (22 * HOUR);
         Some(Validity { start, end: start + DAY })
     });
     assert!(changes.is_empty(), "{changes:?}");
+}
+
+#[test]
+fn forgotten_daily_certificate_warns_an_hour_ahead() {
+    let (_, changes) = follow(|_| Some(Validity { start: 0, end: DAY }));
+    assert_eq!(changes, [23 * HOUR]);
 }
 
 #[test]
