@@ -417,10 +417,9 @@ impl FindingKind {
             Self::NoPassword => "set requirepass or ACL users there, and log in",
             Self::UnusedPassword => "set requirepass there, or leave the password out here",
             Self::ClockOff { .. } => {
-                "synchronise the clocks: let NTP slew them on all nodes. Before you step a clock, stop its server, and with \
-                 trustAof delete its data. Otherwise a lock can get two holders. With the restart guard, this node has no \
-                 vote during a client's first maxExpiration. With fencing on, it cannot vote while its offset exceeds \
-                 maxExpiration"
+                "synchronise the clocks: let NTP slew them on all nodes. A step can give a lock two holders, so if you \
+                 need one, first make sure that the other nodes can grant locks, then stop this server, and with \
+                 trustAof delete its data"
             }
             Self::Slow { .. } => "raise the node timeout and the TTL, or use closer nodes",
             Self::SameServer { .. } => {

@@ -27,6 +27,8 @@ pub(crate) enum Hazard {
 pub(crate) enum Level {
     WellBelow,
     JustBelow,
+    /// The estimate is above the threshold, but the error of the measurement could explain that.
+    Uncertain,
     JustAbove,
     WellAbove,
 }
@@ -47,28 +49,43 @@ impl Level {
     }
 }
 
-/// The result of one check for one hazard. A check that cannot tell makes no forecast.
+/// The result of one check for one hazard. A check without a measurement makes no forecast.
 #[derive(Debug, Clone)]
 pub(crate) struct Forecast {
     pub(crate) hazard: Hazard,
     pub(crate) level: Level,
     /// The warning, if the level is above the threshold.
     pub(crate) finding: Option<FindingKind>,
+    /// Replaces the general advice on the finding.
+    pub(crate) fitted_advice: Option<&'static str>,
 }
 
 impl Forecast {
     /// Discards `finding` if the level is below the threshold.
     pub(crate) fn new(hazard: Hazard, level: Level, finding: FindingKind) -> Self {
-        Self { hazard, level, finding: level.is_above().then_some(finding) }
+        Self { hazard, level, finding: level.is_above().then_some(finding), fitted_advice: None }
     }
 
     pub(crate) fn harmless(hazard: Hazard) -> Self {
-        Self { hazard, level: Level::WellBelow, finding: None }
+        Self { hazard, level: Level::WellBelow, finding: None, fitted_advice: None }
     }
 
     pub(crate) fn of_connections(connected: u64, limit: u64) -> Self {
         let finding = FindingKind::ClientsNearlyFull { connected, limit };
         Self::new(Hazard::Connections, Level::of_usage(connected, limit), finding)
+    }
+
+    /// Names the server in the warning, for a node that consists of several.
+    pub(crate) fn name_server(&mut self, address: &str) {
+        let Some(finding) = &mut self.finding else { return };
+
+        let what = format!("{address}: {finding}");
+        *finding = FindingKind::Other { severity: finding.severity(), what, advice: finding.advice() };
+    }
+
+    pub(crate) fn advice(&self) -> Option<String> {
+        let finding = self.finding.as_ref()?;
+        self.fitted_advice.map(str::to_owned).or_else(|| finding.advice())
     }
 }
 

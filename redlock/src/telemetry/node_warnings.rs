@@ -78,6 +78,11 @@ impl Warning {
     }
 
     fn update(&mut self, node: &str, forecast: Option<&Forecast>, now: Instant) {
+        // Slow links blur many readings of a clock. Starting over after each one would hide a real offset.
+        if forecast.is_some_and(|forecast| forecast.level == Level::Uncertain) {
+            return;
+        }
+
         let contradiction = forecast.filter(|forecast| forecast.level.is_above() != self.is_active);
         let Some(forecast) = contradiction else {
             self.streak = Streak::default();
@@ -99,7 +104,7 @@ impl Warning {
                 node,
                 reason,
                 &finding.to_string(),
-                &finding.advice().unwrap_or_default(),
+                &forecast.advice().unwrap_or_default(),
             );
         } else {
             self.gauge.decrement(1);
@@ -129,7 +134,7 @@ impl Streak {
         self.since = self.since.or(Some(now));
         self.clear_since = match level {
             Level::WellBelow | Level::WellAbove => self.clear_since.or(Some(now)),
-            Level::JustBelow | Level::JustAbove => None,
+            Level::JustBelow | Level::Uncertain | Level::JustAbove => None,
         };
     }
 

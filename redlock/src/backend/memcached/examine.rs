@@ -16,6 +16,9 @@ type Stats = [(String, String)];
 /// Memory is divided by the size of items. These values fall into the classes of usual locks and counters.
 const ITEM_SIZES: [usize; 3] = [16, 40, 70];
 
+/// Roughly how many descriptors a server needs besides its `reserved_fds`, for example to listen and to log.
+const OTHER_DESCRIPTORS: u64 = 5;
+
 impl Shard {
     pub(super) async fn examine(&self, session: &Session) -> Result<Examination, Failure> {
         let mut round_trips = Vec::new();
@@ -37,6 +40,11 @@ impl Shard {
         examination.round_trips = round_trips;
         examination.expiring = self.dialer.expiring_certificates();
         examination.forecasts = forecasts(stats, settings);
+        if self.config.is_sharded() {
+            for forecast in &mut examination.forecasts {
+                forecast.name_server(&self.server.to_string());
+            }
+        }
 
         // A server that evicts is never full, and could evict a lock for the test.
         if field(settings, "evictions") == Some("off") && self.is_full(session).await? {
@@ -192,13 +200,20 @@ fn forecasts(stats: &Stats, settings: &Stats) -> Vec<Forecast> {
 fn memory_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
     let used = number(stats, "bytes")?;
     let limit = number(settings, "maxbytes")?;
+
+    // `bytes` omits the padding of items to their size class. By default each class is a quarter larger than the
+    // previous one, so the server can refuse writes at 80 %.
+    let usable = if field(settings, "evictions") == Some("off") { limit / 5 * 4 } else { limit };
     let finding = warning(
-        format!("its memory is nearly full ({used} of {limit} bytes)"),
+        format!("its memory is nearly full ({used} of {limit} bytes, not counting the padding of items)"),
         "give it more memory (-m), move other data elsewhere, or lower fencingRetention if you use many lock names",
     );
-    Some(Forecast::new(Hazard::Memory, Level::of_usage(used, limit), finding))
+    Some(Forecast::new(Hazard::Memory, Level::of_usage(used, usable), finding))
 }
 
 fn connection_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
-    Some(Forecast::of_connections(number(stats, "curr_connections")?, number(settings, "maxconns")?))
+    // `maxconns` limits all descriptors, including the server's own.
+    let own = number(stats, "reserved_fds").unwrap_or(0).saturating_add(OTHER_DESCRIPTORS);
+    let limit = number(settings, "maxconns")?.saturating_sub(own);
+    Some(Forecast::of_connections(number(stats, "curr_connections")?, limit))
 }

@@ -80,7 +80,7 @@ fn wrong_own_clock_ends_leases_and_pending_acquisitions() {
         fleet.run(fleet.monitor().inspect());
     });
 
-    assert_fails(&pending, "its clock or this machine's has recently jumped");
+    assert_fails(&pending, "its clock has recently jumped relative to this machine's");
     assert_eq!(guard.state(), LockState::Lost(LostReason::ClockMoved));
     assert_eq!(fleet.monitor().restart_guard.loss_since(0), Some(LostReason::ClockMoved));
 }

@@ -1,4 +1,5 @@
 use super::*;
+use crate::node::FindingKind;
 
 /// Runs a check every 15 s, each with the connections of the node's servers in percent. Returns the seconds at which
 /// the warning has begun or ended.
@@ -49,4 +50,25 @@ fn check_without_a_reply_confirms_nothing() {
 #[test]
 fn fullest_server_of_a_node_counts() {
     assert_eq!(changes([10, 95, 10].repeat(3).chunks(3)), [30]);
+}
+
+#[test]
+fn uncertain_reading_is_no_evidence() {
+    use Level::{Uncertain, WellAbove, WellBelow};
+
+    let warns_after = |levels: &[Level]| {
+        let mut warning = Warning::new("node", Hazard::Clock);
+        for (check, &level) in (0..).zip(levels) {
+            let finding =
+                FindingKind::ClockOff { off: Duration::MAX, ahead: true, allowance: Duration::ZERO };
+            let forecast = Forecast::new(Hazard::Clock, level, finding);
+            warning.update("node", Some(&forecast), Instant::default() + MARGINAL_DELAY * check);
+        }
+        warning.is_active
+    };
+
+    assert!(warns_after(&[WellAbove, Uncertain, WellAbove]));
+    assert!(warns_after(&[WellAbove, WellAbove, Uncertain, Uncertain]));
+    assert!(!warns_after(&[WellAbove, Uncertain, Uncertain]));
+    assert!(!warns_after(&[WellAbove, Uncertain, WellBelow, WellAbove]));
 }

@@ -61,9 +61,10 @@ pub(crate) fn error(
         }
         Rejection::ClockSettling => clock_problem(
             purpose,
-            "or this machine's has recently jumped".to_owned(),
+            "has recently jumped relative to this machine's".to_owned(),
             &format!(
-                "its vote does not count for {window:.1?} after each jump: let NTP slew the clocks instead"
+                "its vote does not count for {window:.1?} after each jump: synchronise the clocks by letting NTP \
+                 slew them"
             ),
         ),
         Rejection::ClockTooFar(by) => clock_problem(

@@ -128,6 +128,8 @@ scenarios! {
         #[ignore = "second tier: needs real time"]
         memcached_nears_its_limits,
         #[ignore = "second tier: needs real time"]
+        warning_names_the_full_server_of_a_node,
+        #[ignore = "second tier: needs real time"]
         clock_drifts_away_and_back,
         #[ignore = "second tier: needs real time"]
         redis_certificates_expire,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity, offsets};
-use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
+use crate::node::{ClockReading, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine};
 
 /// A node counts as slow if its round trip exceeds the node timeout divided by this. That leaves too little headroom
 /// for a latency spike.
@@ -43,9 +43,24 @@ fn with_limit_of_votes(
         _ => return finding,
     };
 
-    match offsets::forecast(node, examined, criteria).and_then(|forecast| forecast.finding) {
-        Some(kind) => Finding { kind, is_tolerated, ..finding },
+    let Some(forecast) = offsets::forecast(node, examined, criteria) else { return finding };
+    if is_tolerated && forecast.level == Level::Uncertain {
+        return Finding::new(finding.node, uncertain_clock());
+    }
+
+    let fitted_advice = forecast.advice();
+    match forecast.finding {
+        Some(kind) => Finding { kind, fitted_advice, is_tolerated, ..finding },
         None => finding,
+    }
+}
+
+/// This is only a note, because a correct clock can look the same over a slow link.
+fn uncertain_clock() -> FindingKind {
+    FindingKind::Other {
+        severity: Severity::Note,
+        what: "its clock may be too far from the others, but the replies were too slow to tell".to_owned(),
+        advice: Some("if this persists, synchronise the clocks: let NTP slew them on all nodes".to_owned()),
     }
 }
 

@@ -11,6 +11,9 @@ use std::time::Duration;
 use super::{Criteria, ExaminedNode};
 use crate::node::{ClockReading, FindingKind, Forecast, Hazard, Level};
 
+const TIE_ADVICE: &str = "the clocks that could be read are evenly split, so either side may be wrong. Keep the \
+    servers running, and synchronise the clocks: let NTP slew them on all nodes";
+
 /// Rates the clock of one of the examined nodes. `None` if votes do not depend on it, or if too few clocks are known.
 pub(super) fn forecast(
     node: &ExaminedNode,
@@ -30,17 +33,27 @@ pub(super) fn forecast(
     // This is the limit of `Clocks::trust`.
     let allowance = criteria.drift.allowance(criteria.ttl) / 2;
     let margin = allowance / 4;
-    let level = if certain > allowance + margin {
+    let level = if certain > allowance && off > allowance + margin {
         Level::WellAbove
     } else if certain > allowance {
         Level::JustAbove
+    } else if off > allowance {
+        Level::Uncertain
     } else if off > allowance - margin {
         Level::JustBelow
     } else {
         Level::WellBelow
     };
 
-    Some(Forecast::new(Hazard::Clock, level, FindingKind::ClockOff { off, ahead: estimate > 0, allowance }))
+    let finding = FindingKind::ClockOff { off, ahead: estimate > 0, allowance };
+    let fitted_advice = is_tie(&clocks, allowance).then_some(TIE_ADVICE);
+    Some(Forecast { fitted_advice, ..Forecast::new(Hazard::Clock, level, finding) })
+}
+
+/// Whether one half of the clocks disagrees with the other, so that no majority shows the correct time.
+fn is_tie(clocks: &[ClockReading], allowance: Duration) -> bool {
+    let [low, high] = medians(clocks, ClockReading::middle);
+    Duration::from_micros(high.abs_diff(low)) > allowance
 }
 
 fn settable_clock(node: &ExaminedNode) -> Option<ClockReading> {

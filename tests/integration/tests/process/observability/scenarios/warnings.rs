@@ -4,10 +4,14 @@ use std::fs;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
+use redlock::backend::memcached::MemcachedConfig;
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisFleet, RedisServer};
 use redlock_testkit::clock_shim;
 use redlock_testkit::moved_env::MovedEnv;
-use redlock_testkit::support::{Certificates, LIMIT, eventually, patient, poll, redis_config};
+use redlock_testkit::support::{
+    CONNECT_TIMEOUT, Certificates, LIMIT, eventually, patient, poll, redis_config,
+};
 
 use super::Stage;
 
@@ -93,21 +97,45 @@ pub(super) fn redis_nears_its_limits(stage: &Stage) {
 }
 
 pub(super) fn memcached_nears_its_limits(stage: &Stage) {
-    let server = MemcachedServer::options().args(["-M", "-m", "64", "-c", "400", "-t", "1"]).start().unwrap();
+    let server = MemcachedServer::options().args(["-M", "-m", "64", "-c", "200", "-t", "4"]).start().unwrap();
     let locks = stage.init(patient().nodes([server.url()]));
 
-    // Two such items fill a page of 1 MiB.
-    let value = "x".repeat(524_000);
+    // Two such items take a page of 1 MiB, although they only fill 80 % of it.
+    let value = "x".repeat(420_000);
     for number in 0..120 {
         server.talk(&format!("set filler{number} 0 0 {}\r\n{value}\r\n", value.len()), "STORED\r\n").unwrap();
     }
-    let others = open_connections(&server.address(), 374);
+    let others = open_connections(&server.address(), 164);
 
     let warnings = [("memory", "more memory"), ("connections", "find the clients")];
     assert_episodes(stage, &[locks.nodes()[0].address()], &warnings, || {
         drop(others);
         server.talk("cache_memlimit 128\r\n", "OK\r\n").unwrap();
     });
+}
+
+pub(super) fn warning_names_the_full_server_of_a_node(stage: &Stage) {
+    let cluster = RedisCluster::start(3).unwrap();
+    let shards = [(); 2].map(|()| MemcachedServer::options().args(["-c", "200", "-t", "4"]).start().unwrap());
+    let sharded = MemcachedConfig::sharded(shards.each_ref().map(MemcachedServer::address)).unwrap();
+    let builders = [
+        patient().redis(RedisConfig::cluster(cluster.addresses()).unwrap().connect_timeout(CONNECT_TIMEOUT)),
+        patient().memcached(sharded.connect_timeout(CONNECT_TIMEOUT)),
+    ];
+    let clients = builders.map(|builder| stage.build(builder));
+
+    set(cluster.master(1), "maxclients", "175");
+    let full = [cluster.master(1).address(), shards[1].address()];
+    let _others = full.each_ref().map(|address| open_connections(address, 164));
+
+    for (locks, address) in clients.iter().zip(full) {
+        let node = locks.nodes()[0].address();
+        await_change(stage, node, "connections", 1.0, BEGINS);
+
+        let events = stage.events(BEGINS, "node", node);
+        let finding = events[0].field("finding");
+        assert!(finding.starts_with(&format!("{address}: has ")), "{finding}");
+    }
 }
 
 pub(super) fn clock_drifts_away_and_back(stage: &Stage) {

@@ -96,3 +96,38 @@ fn strict_client_starts_within_the_whole_drift_allowance() {
         assert_eq!(report.refused(true).is_empty(), starts);
     }
 }
+
+/// A near node with this offset, and two correct ones that take this long in each direction.
+fn with_distant_peers(offset: i64, delay: i64) -> [ExaminedNode; 3] {
+    let now = Instant::default();
+    [node(offset, offset, now), node(-delay, delay, now), node(-delay, delay, now)]
+}
+
+#[test]
+fn slow_links_do_not_make_a_proven_offset_marginal() {
+    assert_eq!(first_level(&with_distant_peers(100_000, 45_000)), Level::WellAbove);
+}
+
+#[test]
+fn uncertain_clock_neither_passes_nor_fails() {
+    let nodes = with_distant_peers(100_000, 50_000);
+    assert_eq!(first_level(&nodes), Level::Uncertain);
+
+    let found = findings::judge(&nodes, criteria(3));
+    let of_clocks = found.iter().filter(|finding| finding.to_string().contains("clock"));
+    let severities: Vec<_> = of_clocks.map(|finding| finding.severity()).collect();
+    assert_eq!(severities, [Severity::Note, Severity::Good, Severity::Good]);
+}
+
+#[test]
+fn evenly_split_clocks_blame_neither_side() {
+    let ties = |offsets: &[i64]| {
+        let found = findings::judge(&exact(offsets), criteria(offsets.len() + 1));
+        found.iter().filter(|finding| finding.advice().as_deref() == Some(TIE_ADVICE)).count()
+    };
+
+    for far in [80_000, 800_000] {
+        assert_eq!([ties(&[0, far]), ties(&[0, 0, far, far])], [2, 4]);
+        assert_eq!([ties(&[0, 0, far]), ties(&[0, 0, 0, far])], [0, 0]);
+    }
+}
