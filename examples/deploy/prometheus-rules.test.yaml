@@ -266,13 +266,13 @@ tests:
   - name: a warning opens one ticket, which outlasts a restart of the client
     interval: 15s
     input_series:
-      - {series: 'redlock_node_warnings{job="a", instance="1", node="n1", reason="memory"}', values: '1x60 0x3 1x15 0x20'}
+      - {series: 'redlock_node_warnings{job="a", instance="1", node="n1", reason="memory"}', values: '1x64 0x23 1x15 0x40'}
     promql_expr_test:
       - expr: 'count by (alertname, node, reason, severity) (ALERTS{alertstate="firing"})'
-        eval_time: 17m
+        eval_time: 23m
         exp_samples:
           - {labels: '{alertname="RedlockNodeNeedsAttention", node="n1", reason="memory", severity="ticket"}', value: 1}
-      - {expr: 'ALERTS', eval_time: 24m, exp_samples: []}
+      - {expr: 'ALERTS', eval_time: 35m, exp_samples: []}
   - name: a quarantine that does not end leaves no node to spare
     interval: 15s
     input_series:

@@ -167,9 +167,9 @@ groups:
           summary: "Lock node {{ $labels.node }} has a setting that can lose held locks, such as eviction"
           description: "Running clients still count its votes, and new ones refuse to start. `redlock doctor` says what to change."
       - alert: RedlockNodeNeedsAttention
-        # A restarted client needs a minute to warn again, which must not resolve the alert.
-        expr: max by (job, node, reason) (max_over_time(redlock_node_warnings[2m])) > 0
-        for: 10m
+        # A restarted client needs over five minutes to warn again near a threshold, which must not resolve the alert.
+        expr: max by (job, node, reason) (max_over_time(redlock_node_warnings[7m])) > 0
+        for: 15m
         labels: {severity: ticket}
         annotations:
           summary: "Lock node {{ $labels.node }} is heading for an outage ({{ $labels.reason }})"

@@ -26,7 +26,7 @@ pub(super) fn certificate_expires_soon(prometheus: &mut Prometheus) {
     let _locks = client(prometheus, patient().nodes(server.tls_url()).tls(files.trusting()));
     prometheus.scrape_healthy();
 
-    scrape_warning(prometheus, "certificate", 1.0, 11);
+    scrape_warning(prometheus, "certificate", 1.0, 16);
 }
 
 /// The step is too small to count as a jump, so the running client keeps the node's vote.
@@ -36,7 +36,7 @@ pub(super) fn clock_is_ahead(prometheus: &mut Prometheus) {
     prometheus.scrape_healthy();
 
     fleet.server(0).step_clock(ClockStep::Forward(Duration::from_millis(800))).unwrap();
-    scrape_warning(prometheus, "clock", 1.0, 11);
+    scrape_warning(prometheus, "clock", 1.0, 16);
 }
 
 pub(super) fn memory_fills(prometheus: &mut Prometheus) {
@@ -45,11 +45,11 @@ pub(super) fn memory_fills(prometheus: &mut Prometheus) {
     prometheus.scrape_healthy();
 
     nearly_fill_memory(fleet.server(0));
-    scrape_warning(prometheus, "memory", 1.0, 11);
+    scrape_warning(prometheus, "memory", 1.0, 16);
 }
 
 pub(super) fn connections_run_out(prometheus: &mut Prometheus) {
-    take_connections_for(prometheus, 11);
+    take_connections_for(prometheus, 16);
 }
 
 pub(super) fn connections_peak_for_five_minutes(prometheus: &mut Prometheus) {
@@ -65,5 +65,5 @@ fn take_connections_for(prometheus: &mut Prometheus, minutes: usize) {
     scrape_warning(prometheus, "connections", 1.0, minutes);
 
     drop(connections);
-    scrape_warning(prometheus, "connections", 0.0, 6);
+    scrape_warning(prometheus, "connections", 0.0, 11);
 }
