@@ -40,7 +40,7 @@ fn scheduled_check_fails_before_each_outage() {
         fs::write(folder.path().join("lock.toml"), format!("[lock.redlock]\n{settings}\n{limits}")).unwrap();
         finish(shell(script, folder.path()).env("REDLOCK_CONFIG", "lock.toml"))
     };
-    let check = page::block("operations.md", "redlock wait &&").replace("wait", "wait --timeout 5");
+    let check = page::block("operations.md", "report=$(");
 
     let urls: Vec<_> = fleet.iter().filter_map(RedisServer::tls_url).collect();
     let encrypted = format!("nodes = {urls:?}\ncaFile = {:?}", files.text("ca.crt"));
@@ -49,7 +49,8 @@ fn scheduled_check_fails_before_each_outage() {
 
     let plain = format!("nodes = {:?}", fleet.urls());
     run("redlock init --yes", &plain).exits(0);
-    run(&check, &plain).exits(0);
+    let healthy = run(&check, &plain).exits(0);
+    assert!(healthy.stdout.is_empty() && healthy.stderr.is_empty(), "cron would send mail: {healthy}");
 
     nearly_fill_memory(server);
     run(&check, &plain).exits(1).prints("(maxmemory)");
@@ -60,6 +61,5 @@ fn scheduled_check_fails_before_each_outage() {
     drop(connections);
 
     server.step_clock(ClockStep::Forward(Duration::from_secs(2))).unwrap();
-    let failed = run(&check, &plain).exits(69);
-    assert!(failed.stderr.contains("synchronise the clocks"), "{failed}");
+    run(&check, &plain).exits(1).prints("synchronise the clocks");
 }
