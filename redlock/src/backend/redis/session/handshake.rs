@@ -18,7 +18,7 @@ use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join
 use super::carry_over::carry_over;
 use super::marker::{self, Marker};
 use super::preflight::{self, Checked, Preview, Readings};
-use super::script_loading::{Bundle, Receipt, ScriptStep, lacks_short_receipts, load_echo};
+use super::script_loading::{Bundle, Receipt, ScriptStep, has_short_receipts, load_echo};
 use super::server_reads::{read_clock, read_server};
 use super::state::{NodeState, Session};
 use super::{aof, roster};
@@ -47,8 +47,8 @@ pub(crate) struct Facts {
     clock: ClockReading,
     /// Known only if the second round trip is to take the readings for preflight.
     permissions: Option<Checked>,
-    /// The receipt to test for. `None` if the server is known to lack it.
-    receipt: Option<Receipt>,
+    /// Whether the server has any short receipt for clients like this one. Only a node's first set-up asks.
+    has_short_receipts: Option<bool>,
 }
 
 /// Each step has its own timeout. Nothing is written before `login` has succeeded.
@@ -78,9 +78,15 @@ pub(crate) fn set_up<'a>(
 
         let bundle = Bundle::new(state, &facts.server, &facts.marker);
         let mut session = None;
-        if !lacks_scripts && let Some(receipt) = facts.receipt {
+        if !lacks_scripts {
+            // Without evidence of a short receipt, an older client may have been the one that loaded the scripts.
+            let receipt = if facts.has_short_receipts == Some(true) { Receipt::Short } else { Receipt::Full };
             let test = open(state, config, connection, &facts, &bundle, bundle.prepare_test(receipt));
             session = state.dialer.step("the test for the scripts", test).await?;
+
+            if session.is_some() && facts.has_short_receipts == Some(false) {
+                bundle.leave_short_receipt(connection);
+            }
         }
         if session.is_none() {
             let load = open(state, config, connection, &facts, &bundle, bundle.prepare_load());
@@ -137,10 +143,10 @@ fn read_facts<'a>(
         // A later session is probed anew before it is examined.
         let is_examined_next = is_first_attempt && state.protections.preflight();
         let permissions = run_if(is_examined_next, || preflight::permissions(connection));
-        let lacks_receipt = run_if(is_first_attempt, || lacks_short_receipts(connection));
+        let receipts = run_if(is_first_attempt, || has_short_receipts(connection, config));
 
-        let (echo, (selected, clock, server), stored, evidence, (permissions, lacks_receipt)) =
-            join5(echo, identify, stored, evidence, join(permissions, lacks_receipt)).await;
+        let (echo, (selected, clock, server), stored, evidence, (permissions, has_short_receipts)) =
+            join5(echo, identify, stored, evidence, join(permissions, receipts)).await;
 
         // The server's identity comes first, since it explains why other commands fail.
         let server = server?;
@@ -168,14 +174,7 @@ fn read_facts<'a>(
         // A shard may refuse the key of the check, which would then be repeated after the handshake's last command.
         let permissions = if server.accepts_batches() { permissions.flatten() } else { None };
 
-        let receipt = match lacks_receipt {
-            Some(true) => None,
-            Some(false) => Some(Receipt::Short),
-            // After a restart or a change of the marker, an older client may have been the first to load the scripts.
-            None => Some(Receipt::Full),
-        };
-
-        Ok(Facts { server, marker, aof, replay, clock, permissions, receipt })
+        Ok(Facts { server, marker, aof, replay, clock, permissions, has_short_receipts })
     })
 }
 
@@ -219,7 +218,19 @@ fn open<'a>(
         }
 
         let clocks = [facts.clock, clock?];
-        let Some(hashes) = hashes? else { return Ok(None) };
+        let mut hashes = hashes?;
+
+        // If the probe's script has run although the short receipt is missing, an older client was the first to load the
+        // scripts for this marker. One more round trip is much cheaper than loading them all again.
+        let has_probe_script = identity.is_some() && *marker != Marker::Unguarded;
+        if hashes.is_none() && facts.has_short_receipts == Some(true) && has_probe_script {
+            hashes = bundle.run(connection, bundle.prepare_test(Receipt::Full)).await?;
+            if hashes.is_some() {
+                bundle.leave_short_receipt(connection);
+            }
+        }
+
+        let Some(hashes) = hashes else { return Ok(None) };
         connection.set_echo_script(Some(hashes.echo.clone()));
 
         // A server or proxy that edits scripts names other hashes than those that were called.

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use fred::bytes_utils::Str;
-use futures::future::{BoxFuture, join};
+use futures::future::{BoxFuture, FutureExt as _, join};
 
 use super::marker::Marker;
 use super::state::NodeState;
@@ -20,9 +20,10 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::scripts::{Hashes, Script, ScriptInputs, hash_of};
 use crate::backend::redis::codec::server_info::Server;
+use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::transport::connection::Connection;
 use crate::compact::try_join_all;
-use crate::node::{Cause, NodeErrorKind};
+use crate::node::NodeErrorKind;
 
 /// The same on every server, because it grants nothing.
 const ECHO: &str = include_str!("../codec/scripts/echo.lua");
@@ -54,6 +55,7 @@ pub(crate) enum ScriptStep {
 pub(crate) struct Bundle {
     inputs: Arc<ScriptInputs>,
     is_guarded: bool,
+    revision_script: String,
     pub(crate) hashes: Hashes,
 }
 
@@ -61,14 +63,15 @@ impl Bundle {
     pub(crate) fn new(state: &NodeState, server: &Server, marker: &Marker) -> Self {
         let inputs =
             ScriptInputs { server: server.clone(), marker: marker.clone(), protections: state.protections };
-        Self::from_inputs(inputs, state.config.restart_guard)
+        Self::from_inputs(inputs, &state.config)
     }
 
-    fn from_inputs(inputs: ScriptInputs, is_guarded: bool) -> Self {
+    fn from_inputs(inputs: ScriptInputs, config: &RedisConfig) -> Self {
+        let is_guarded = config.restart_guard;
         let inputs = Arc::new(inputs);
         let sign = hash_of(&aof::script(&inputs.server));
         let hashes = Hashes::lazy(Arc::clone(&inputs), [sign, hash_of(ECHO)], is_guarded);
-        Self { inputs, is_guarded, hashes }
+        Self { inputs, is_guarded, revision_script: revision_script(config), hashes }
     }
 
     fn full_receipt(&self) -> String {
@@ -98,7 +101,7 @@ impl Bundle {
         let mut texts = vec![ECHO.to_owned()];
         texts.extend(Script::ALL.map(|script| self.inputs.render(script)));
         texts.extend([aof::script(&self.inputs.server), preflight::SCRIPT.to_owned()]);
-        texts.extend([self.full_receipt(), self.short_receipt(), revision_script()]);
+        texts.extend([self.full_receipt(), self.short_receipt(), self.revision_script.clone()]);
         ScriptStep::Load(texts)
     }
 
@@ -121,6 +124,14 @@ impl Bundle {
         }
     }
 
+    /// Adds the short receipt to a server that has only the full one. It is for later clients, so no reply is awaited.
+    pub(crate) fn leave_short_receipt(&self, connection: &Connection) {
+        for text in [self.short_receipt(), self.revision_script.clone()] {
+            // The first poll sends the command.
+            let _ = connection.call("SCRIPT", vec!["LOAD".into(), text.into()]).now_or_never();
+        }
+    }
+
     /// Loads the scripts unless the server has them, and returns their hashes.
     pub(crate) async fn load_if_missing(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
         if let Some(hashes) = self.run(connection, self.prepare_test(Receipt::Full)).await? {
@@ -140,17 +151,16 @@ impl Bundle {
     }
 }
 
-/// An empty script that is loaded with every short receipt. It is the same on all servers, so a client can call it
-/// before it knows the process and the marker.
-fn revision_script() -> String {
-    format!("-- redlock {REVISION}\n")
+/// An empty script that is loaded with every short receipt. A client can call it before it knows the process and the
+/// marker. It names the settings that lead to another marker, and so to other scripts.
+fn revision_script(config: &RedisConfig) -> String {
+    format!("-- redlock {REVISION} {} {}\n", config.database(), config.restart_guard)
 }
 
-/// Whether the server has no short receipt at all, for example because only older clients have used it.
-/// Testing for one would then waste a round trip.
-pub(crate) async fn lacks_short_receipts(connection: &Connection) -> bool {
-    let called = call_empty_script(connection, hash_of(&revision_script())).await;
-    called.is_err_and(|failure| failure.cause == Cause::NoScript)
+/// Whether the server has any short receipt for these settings. If only older clients have used it, testing for one
+/// would waste a round trip.
+pub(crate) async fn has_short_receipts(connection: &Connection, config: &RedisConfig) -> bool {
+    call_empty_script(connection, hash_of(&revision_script(config))).await.is_ok()
 }
 
 async fn call_empty_script(connection: &Connection, hash: Str) -> Result<(), Failure> {
@@ -213,7 +223,10 @@ mod tests {
         let run_id = version.replace('.', "");
         let info = format!("redis_version:{version}\nrun_id:{run_id}\nrole:master\nmaster_replid:repl1\n");
         let server = Server::from_info(&info, &info).unwrap();
-        Bundle::from_inputs(ScriptInputs { server, marker, protections }, true)
+        Bundle::from_inputs(
+            ScriptInputs { server, marker, protections },
+            &RedisConfig::new("localhost").restart_guard(true),
+        )
     }
 
     fn marked(quarantine_end: &str, floor: &str) -> Marker {

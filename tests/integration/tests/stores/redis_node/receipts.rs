@@ -2,8 +2,8 @@
 
 use std::sync::mpsc;
 
-use redlock_testkit::hostile::{HostileServer, Treatment, is};
-use redlock_testkit::support::{eventually, patient};
+use redlock_testkit::hostile::{HostileServer, is};
+use redlock_testkit::support::{LIMIT, eventually, patient};
 
 use super::*;
 
@@ -21,13 +21,16 @@ struct SetUp {
 
 impl Recorded {
     fn start(server: &RedisServer) -> Self {
+        Self::with_guard(server, false)
+    }
+
+    fn with_guard(server: &RedisServer, has_guard: bool) -> Self {
         let (sender, requests) = mpsc::channel();
         let proxy = HostileServer::before(server);
-        proxy.behave(move |request| {
+        proxy.proxy().spy(move |request| {
             sender.send(request.to_vec()).ok();
-            Treatment::Pass
         });
-        Self { node: start(redis_config(&proxy.url())), requests, _proxy: proxy }
+        Self { node: start(redis_config(&proxy.url()).restart_guard(has_guard)), requests, _proxy: proxy }
     }
 
     /// Waits until the node works, and describes the set-up that it needed.
@@ -67,7 +70,7 @@ fn load_like_an_older_client(server: &RedisServer, loaded: &[String]) {
 #[test]
 fn second_client_finds_the_scripts_loaded() {
     let server = RedisServer::start().unwrap();
-    assert_eq!(Recorded::start(&server).next_set_up().round_trips, 2);
+    assert_eq!(Recorded::start(&server).next_set_up().round_trips, 3);
 
     // Every new client loads `echo.lua` and `check.lua`.
     let second = Recorded::start(&server).next_set_up();
@@ -75,14 +78,42 @@ fn second_client_finds_the_scripts_loaded() {
 }
 
 #[test]
-fn scripts_of_an_older_client_cost_no_extra_round_trip() {
+fn scripts_of_an_older_client_cost_no_round_trip_or_upload() {
     let server = RedisServer::start().unwrap();
     let running = Recorded::start(&server);
     load_like_an_older_client(&server, &running.next_set_up().loaded);
 
     say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
     assert_eq!(running.next_set_up().round_trips, 2, "a client that reconnects");
-    assert_eq!(Recorded::start(&server).next_set_up().round_trips, 2, "a new client");
+
+    // The first new client adds the short receipt and the revision, which the next one then finds.
+    for loads in [4, 2] {
+        let set_up = Recorded::start(&server).next_set_up();
+        assert_eq!((set_up.round_trips, set_up.loaded.len()), (2, loads));
+    }
+}
+
+#[test]
+fn scripts_that_an_older_client_loaded_for_a_new_marker_are_not_uploaded() {
+    let server = RedisServer::start().unwrap();
+    let locks = block_on(patient().nodes([server.url()]).init()).unwrap();
+    block_on(locks.shutdown(LIMIT));
+    drop(locks);
+    eventually("the client has left", || say(&server, &["CLIENT", "LIST"]).lines().count() == 1);
+
+    say(&server, &["SCRIPT", "FLUSH"]);
+    let loaded = Recorded::with_guard(&server, true).next_set_up().loaded;
+
+    // Only the short receipt is missing. It is the last but one of the scripts that have a single line.
+    let short_receipt = loaded.iter().filter(|text| text.lines().count() == 1).nth_back(1).unwrap();
+    say(&server, &["SCRIPT", "FLUSH"]);
+    for text in loaded.iter().filter(|&text| text != short_receipt) {
+        say(&server, &["SCRIPT", "LOAD", text]);
+    }
+
+    for loads in [4, 2] {
+        assert_eq!(Recorded::with_guard(&server, true).next_set_up().loaded.len(), loads);
+    }
 }
 
 #[test]

@@ -14,15 +14,11 @@ use super::*;
 #[test]
 fn server_change_during_the_handshake_is_detected() {
     // The id is read again after the test for the scripts, and after their load.
-    // An earlier client with the restart guard leaves other scripts, so the test fails and a load follows.
-    for (has_guard, read) in [(false, 1), (true, 1), (true, 2)] {
+    for (has_scripts, read) in [(true, 1), (false, 1), (false, 2)] {
         let server = RedisServer::start().unwrap();
-        drop(connected(config(&server).restart_guard(has_guard)));
+        drop(has_scripts.then(|| connected(config(&server))));
         assert_takeover_is_noticed(&server, read);
     }
-
-    // A server without any scripts gets them without a test.
-    assert_takeover_is_noticed(&RedisServer::start().unwrap(), 1);
 }
 
 fn assert_takeover_is_noticed(server: &RedisServer, read: u32) {
