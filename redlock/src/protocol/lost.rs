@@ -23,8 +23,8 @@ pub enum LostReason {
     /// then the validity ended.
     #[error("its renewLimit was reached")]
     RenewLimit,
-    /// Somebody has revoked the lock ([`Locks::revoke`](crate::Locks::revoke)). Others get it only when its
-    /// validity would have ended.
+    /// Somebody has revoked the lock ([`Locks::revoke`](crate::Locks::revoke)). Other clients cannot acquire it until
+    /// the time at which its validity would have ended anyway.
     #[error("it was revoked")]
     Revoked,
     /// The lock was acquired before this process was forked, and belongs to the parent.
@@ -42,8 +42,9 @@ pub enum LostReason {
     /// outlived the grace period.
     #[error("its work sent no heartbeat in time, or has outlasted its grace period")]
     Stalled,
-    /// Nodes belong to a different fleet from the one that granted the lock, so somebody else may hold it
-    /// there. `init` has run, the addresses lead to other servers, or the list of nodes mixes two fleets.
+    /// Nodes belong to a different fleet from the one that granted the lock, so somebody else may hold it there. This
+    /// happens when `init` has run, when the addresses now lead to other servers, or when the list of nodes mixes two
+    /// fleets.
     #[error(
         "nodes belong to a different fleet from the one that granted it: `redlock init` has run, addresses \
          have moved, or the list of nodes is wrong"

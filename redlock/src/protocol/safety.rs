@@ -121,8 +121,8 @@
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | | |
 //!
-//! The store must keep the contract in `node.rs`, which `testing::conformance` checks. For Redis these files do that.
-//! Each other store has its contract and limits on its page in `backend`.
+//! Every store must fulfil the contract in `node.rs`, which `testing::conformance` checks. The files below implement
+//! it for Redis. The other stores describe their contracts and limits on their own pages in `backend`.
 //!
 //! | file | check | switch | test |
 //! |---|---|---|---|

@@ -3,9 +3,10 @@
 //! A node can have several addresses: the members of an ensemble, sentinels, or the seeds of a Cluster. A client may
 //! use any of them. If they lead to two stores, each store grants the same lock.
 //!
-//! Two clients with the same list cannot each find a majority of addresses for a different store, so a majority
-//! overrules the other addresses. Without a majority, a store is used only as long as no address leads elsewhere. A
-//! client must be able to start while members are down, so it cannot detect a second store that does not reply.
+//! If a majority of the addresses lead to one store, the client uses that store and ignores the other addresses. This
+//! is safe because two clients with the same list cannot find majorities for different stores. Without a majority, a
+//! store is used only as long as no address leads elsewhere. A client must be able to start while members are down,
+//! so it cannot detect a second store that does not reply.
 //!
 //! The submodules remember which store each address last led to, so that a running client does not switch to the wrong
 //! store when the other addresses fail.
@@ -28,7 +29,7 @@ pub(crate) trait StoreIdentity {
 pub(crate) enum Evidence<T> {
     /// Its reply is outstanding.
     Pending,
-    /// This address has not replied yet, but another one lists it as a member of its store.
+    /// This address has not replied yet, but it appears in the member list that another address returned.
     Listed,
     /// Its query has failed or timed out.
     Missing,
@@ -43,7 +44,8 @@ pub(crate) enum Agreement {
     Undecided,
     /// None of the addresses has identified its store.
     Unknown,
-    /// The node may use the `members`, of which there is at least one. It must not use the `strays`.
+    /// One store was chosen. `members` are the addresses that lead to it, and there is at least one. `strays` lead
+    /// elsewhere and must not be used.
     Agreed { members: Vec<usize>, strays: Vec<usize> },
     /// These two addresses lead to different stores, and no store has a majority. The node must not vote.
     Conflict { first: usize, second: usize },
@@ -66,7 +68,8 @@ impl Agreement {
             return Self::Undecided;
         }
 
-        // A listed member may be dead, so do not wait for it if the replies so far all lead to one store.
+        // If all replies so far lead to one store, decide without waiting for the `Listed` addresses, which may be
+        // dead.
         let awaits_member = evidence.iter().any(|address| matches!(address, Evidence::Listed));
         match &stores[..] {
             [members] => Self::Agreed { members: members.clone(), strays: Vec::new() },

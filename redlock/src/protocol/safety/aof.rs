@@ -24,7 +24,7 @@ use crate::protections::Protections;
 pub(crate) enum AofMode {
     /// The process may reply before it syncs a write, or its settings were not read.
     Unsynced,
-    /// The process syncs each write, but also replies if that has failed.
+    /// The process syncs each write, but confirms the write even if the sync failed.
     IgnoresFailedSync,
     /// The process syncs each write, but drops a damaged end of the AOF when it starts.
     RepairsItself,
@@ -33,8 +33,8 @@ pub(crate) enum AofMode {
 }
 
 impl AofMode {
-    /// The value of the sync flag that is stored in the marker. It must mean the same in all releases, or their clients
-    /// would keep overwriting each other's value.
+    /// The value to store in the marker's sync flag. All releases must compute it in the same way, or clients of
+    /// different releases would keep overwriting the flag.
     pub(crate) fn is_synced(self) -> bool {
         self != Self::Unsynced
     }
@@ -49,12 +49,12 @@ pub(crate) struct AofSignature<'a> {
     pub(crate) signed_at: u64,
 }
 
-/// The evidence about a server whose marker names an earlier process.
+/// What we know about a server that has restarted: its marker still contains the id of an earlier process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AofEvidence<'a> {
     /// The id of the process recorded in the marker, which ran before the restart.
     pub(crate) earlier_process: &'a str,
-    /// Whether that process synced each write, according to the marker.
+    /// Whether the process before the restart synced each write, according to the marker.
     pub(crate) was_synced: bool,
     /// The marker's `maxExpiration`.
     pub(crate) max_ttl: Duration,
@@ -79,11 +79,11 @@ pub(crate) struct AofEvidence<'a> {
 pub(crate) enum AofVerdict {
     /// The server has all its locks, and keeps its marker.
     Trusted,
-    /// The earlier process or the present one is not durable.
+    /// The server is not known to have kept every confirmed write on disk, either before the restart or since.
     NotDurable,
     /// The server holds a copy of the data of another member, which may still be running.
     Copy,
-    /// The server may lose locks that the earlier process has granted.
+    /// The server can evict keys or has already done so, so locks from before the restart may go missing.
     Evicts,
     /// The replay dropped commands, or may have.
     IncompleteReplay,

@@ -5,10 +5,12 @@
 
 use crate::protections::Protections;
 
-/// The most restarts that are plausible during one connection attempt, which opens its connections back to back.
+/// How many server restarts are plausible during one connection attempt. An attempt opens its connections back to
+/// back, so more changes of process than this suggest several servers.
 const MAX_RESTARTS: usize = 2;
-/// After a conflict, this many connections in a row must reach one process. A load balancer that picks one of two
-/// servers at random passes this test only once in 32,768 attempts.
+/// Once an address has been seen to lead to several servers, it is accepted again only after this many connections in
+/// a row reach the same process. A load balancer that picks one of two servers at random passes this test only once
+/// in 32,768 attempts.
 const CONFIRMATIONS: usize = 16;
 
 /// The result of one connection.
@@ -50,7 +52,8 @@ impl<P: Copy + PartialEq> Sightings<P> {
             && previous != process
             && !self.may_be_restart(process)
         {
-            // With the safeguard off, the conflict is not remembered. The attempt still fails, or it would never end.
+            // Remember the conflict, unless a test has switched the safeguard off. Fail the attempt in either case,
+            // because it would otherwise keep opening connections forever.
             self.has_conflict = protections.one_store();
             return Destination::SharedWith(previous);
         }
@@ -64,7 +67,7 @@ impl<P: Copy + PartialEq> Sightings<P> {
         Destination::OneServer
     }
 
-    /// Whether a restart explains a change to this process.
+    /// Whether a restart can explain why the new connection reached `process` instead of the previous process.
     fn may_be_restart(&self, process: P) -> bool {
         let has_returned = self.earlier == Some(process) || self.attempt.contains(&process);
         let restarts = self.attempt.windows(2).filter(|pair| pair[0] != pair[1]).count();

@@ -5,10 +5,11 @@
 //! that is held now was granted or extended within the longest TTL. Within that time, the offset
 //! `node time - our time` must not change by more than the drift allowance of a lock.
 //!
-//! A clock counts as *moved* only if network delay cannot explain the change. Otherwise a slow reply would quarantine a
-//! healthy node. If we cannot tell which clock moved (for example, with only two nodes), the move is forgotten after
-//! the longest TTL, so that the node can vote again. A client whose own clock seems wrong distrusts all clocks for that
-//! long, because all nodes may have been set forward instead.
+//! A clock counts as *moved* only if network delay cannot explain the change. Otherwise a slow reply would quarantine
+//! a healthy node. If we cannot tell which clock moved (for example, with only two nodes), the move is forgotten
+//! after the longest TTL, so that the node can vote again. If the client's own clock seems to be the wrong one, it
+//! distrusts every node's clock for the longest TTL. It cannot tell that case from one in which all nodes were set
+//! forward together.
 
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,8 @@ use std::time::Duration;
 use crate::id::{Instant, Ttl};
 use crate::protocol::{DriftFactor, Quorum};
 
-/// The number of slots into which the readings of one window are grouped.
+/// Readings that are close in time are merged into one [`Slot`]. A window (the longest TTL plus its drift allowance)
+/// is divided into this many slots.
 const SLOTS_PER_WINDOW: u32 = 16;
 
 /// Watches the clocks of all nodes.
@@ -39,7 +41,7 @@ pub(crate) struct Clocks {
 #[derive(Debug, Clone, Copy)]
 struct Median {
     offsets: [i64; 2],
-    /// The time at which its oldest reading leaves the window.
+    /// When this cached median expires, because the oldest reading that it uses becomes older than the window.
     valid_until: Instant,
 }
 
@@ -58,8 +60,8 @@ impl Budget {
         offset_micros(self.drift.share(time)).max(self.min_change)
     }
 
-    /// The largest change that does not endanger a lock granted within this time, in microseconds. `uncertainty` is
-    /// the uncertainty of the measurement.
+    /// How far a clock may gain over `time` without endangering the locks granted during that time. `uncertainty` is
+    /// the possible error of the measurement. It and the result are in microseconds.
     fn safe_change(&self, time: Duration, uncertainty: i64) -> i64 {
         let budget = self.honest_change(time.min(self.window));
 
@@ -85,7 +87,8 @@ struct Watch {
     moved: Option<Moved>,
     /// The result of [`Watch::may_have_jumped`] for the latest reading.
     is_suspect: bool,
-    /// After this clock or ours has jumped, the time from which agreeing with the other clocks makes it trusted again.
+    /// Set after this clock or ours has jumped. Until this time, agreeing with the other clocks is not enough for
+    /// this clock to be trusted.
     agreement_counts_from: Option<Instant>,
 }
 
@@ -96,9 +99,10 @@ struct Slot {
     from: Instant,
     /// When the last reply was received.
     to: Instant,
-    /// A lower bound that held at some moment between `from` and `to`.
+    /// The offset was at least this large at some moment between `from` and `to`.
     min_offset: i64,
-    /// An upper bound that held at some moment between `from` and `to`, possibly a different one.
+    /// The offset was at most this large at some moment between `from` and `to`. That need not be the same moment as
+    /// for `min_offset`.
     max_offset: i64,
 }
 
@@ -125,8 +129,8 @@ pub(crate) enum Trust {
     /// The clock has not been watched for long enough, and is not close to the others. Contains its distance
     /// from their median in microseconds, or `None` if too few clocks are known.
     Unwatched(Option<i64>),
-    /// The clock agrees with the others, but that does not count yet, because this clock or ours has recently moved.
-    /// Contains its distance from their median in microseconds.
+    /// The clock agrees with the others, but is not trusted yet, because it or our own clock has recently moved.
+    /// Contains its distance from the median in microseconds.
     Settling(i64),
 }
 
@@ -137,9 +141,10 @@ pub(crate) enum ClockFault {
     None,
     /// Too few other clocks have been read since the move.
     Undecided,
-    /// The cause was never found, but all locks held at the time have expired. Monitoring of these nodes starts over.
+    /// The clocks of these nodes moved relative to ours, and we never found out which side was wrong. All locks held
+    /// at the time have now expired, so monitoring of these nodes starts over.
     Past(Vec<(usize, Moved)>),
-    /// Our own clock, because a quorum of the others has moved in the same direction.
+    /// Our own clock is wrong, because the clocks of a quorum of nodes appear to have moved in the same direction.
     Own,
     /// The clocks of these nodes.
     Nodes(Vec<(usize, Moved)>),
@@ -148,7 +153,7 @@ pub(crate) enum ClockFault {
 impl Clocks {
     /// Creates a watch for each node's clock. `window` is the longest TTL plus its drift allowance.
     ///
-    /// `ttl` is the default TTL. Jumps within its drift allowance go unnoticed, even though they can exceed the
+    /// `ttl` is the default TTL. A jump within its drift allowance can go unnoticed, even if the jump exceeds the
     /// allowance of a lock with a shorter TTL.
     pub(crate) fn new(quorum: Quorum, window: Duration, ttl: Ttl, drift: DriftFactor) -> Self {
         let budget = Budget { min_change: offset_micros(drift.allowance(ttl)), drift, window };
@@ -205,9 +210,10 @@ impl Clocks {
     /// This is a fallback for the comparison with the median. The median assumes that a node reads its clock halfway
     /// through the round trip, so slow replies from other nodes can pull it away from a correct clock.
     ///
-    /// Older readings are allowed to differ more, because our own clock drifts. Their age is capped at the time for
-    /// which we have watched this clock. An undetected jump must have happened before we started watching. Any lock
-    /// that it shortened is therefore at least that old, and has a matching drift allowance.
+    /// The tolerance grows with the age of the stored reading, because our own clock drifts. But it grows only for as
+    /// long as we have watched this clock. That is safe: a jump that we missed must have happened before we started
+    /// watching. Any lock that the jump shortened has lasted at least as long as our watch, so its drift allowance
+    /// covers that much time.
     fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
         if watch.is_suspect {
             return false;
@@ -228,8 +234,8 @@ impl Clocks {
 
     /// The distance of a node's clock from the median, if it is more than `limit` in either direction.
     ///
-    /// A lost fencing counter restarts from the time. New tokens are guaranteed to exceed the lost ones only if the
-    /// node's clock was close to the others.
+    /// This matters because a node that loses a fencing counter restarts it from the current time. New tokens are
+    /// guaranteed to exceed the lost ones only if the node's clock was close to the others.
     pub(crate) fn distance_if_above(&self, node: usize, now: Instant, limit: Duration) -> Option<i64> {
         let distance = self.distance_from_median(node, now)?;
         if distance == 0 || distance.abs() <= offset_micros(limit) {
@@ -239,9 +245,11 @@ impl Clocks {
         Some(distance)
     }
 
-    /// How far a node's clock is certainly ahead of the median of the known clocks. `None` if fewer than a quorum are
-    /// known. With an even number of clocks, this uses whichever of the two middle clocks is further away. Otherwise a
-    /// wrong clock could be its own median.
+    /// The minimum distance of a node's clock from the median of the known clocks, negative if it is behind. Returns
+    /// `None` if this clock is unknown, or fewer than a quorum are known.
+    ///
+    /// With an even number of clocks, this uses whichever of the two middle clocks is further away. Otherwise a wrong
+    /// clock could end up being compared with itself.
     fn distance_from_median(&self, node: usize, now: Instant) -> Option<i64> {
         let [low, high] = self.median(now)?.offsets;
         let reading = self.watches.get(node)?.latest?;
@@ -312,8 +320,8 @@ impl Clocks {
             return ClockFault::Nodes(moves);
         }
 
-        // Keep only the moves that are at least a window old. Their cause no longer matters, because all locks held at
-        // the time have ended.
+        // We cannot tell which clock is wrong. Report only the moves that are at least a window old. Their cause no
+        // longer matters, because all locks held at the time have ended.
         moves.retain(|(_, moved)| now.saturating_since(moved.at) >= self.window);
         if moves.is_empty() {
             return ClockFault::Undecided;
@@ -322,13 +330,14 @@ impl Clocks {
         ClockFault::Past(moves)
     }
 
-    /// Marks a moved clock as handled. Its agreement with the others does not count until every lock that was
-    /// held at `then` has ended.
+    /// Marks a moved clock as handled. Until every lock that was held at `then` has ended, agreeing with the other
+    /// clocks is not enough for it to be trusted.
     pub(crate) fn forget(&mut self, node: usize, then: Instant) {
         self.median.set(None);
         let Some(watch) = self.watches.get_mut(node) else { return };
 
-        // A watch that detected the move has already dropped its earlier readings. Any other watch must drop them now.
+        // Drop the readings from before the move. If this watch detected the move itself, `observe` has already done
+        // so.
         if watch.moved.is_none() {
             *watch = Watch::default();
         }
@@ -389,7 +398,7 @@ impl Watch {
         }
     }
 
-    /// Whether the clock was read by `before` and again after `after`, and has not moved.
+    /// Whether the clock has not moved, and has readings on both sides of the interval from `before` to `after`.
     fn was_steady_between(&self, before: Instant, after: Instant) -> bool {
         let was_read_before = self.slots.front().is_some_and(|slot| slot.from <= before);
         let was_read_after = self.latest.is_some_and(|latest| latest.from > after);
@@ -398,8 +407,8 @@ impl Watch {
 
     /// The earlier readings that a new one is compared with.
     fn earlier(&self) -> impl Iterator<Item = &Slot> {
-        // A slot merges several readings. `previous` is a single recent one, so comparing with it gives a tighter
-        // bound.
+        // Include `previous` as well as the slots. A slot merges readings over some time, so a single recent reading
+        // can reveal a smaller jump.
         self.slots.iter().chain(&self.previous)
     }
 
@@ -411,8 +420,9 @@ impl Watch {
 
     /// Whether the clock may be so far ahead that locks which are held now are in danger.
     ///
-    /// Only the uncertainty of the earlier reading matters. If the latest reading underestimates the clock by some
-    /// amount, the node must also have replied that much earlier than we assume, and the two errors cancel out.
+    /// This compares the latest reading with each earlier one, and allows only for the earlier reading's uncertainty.
+    /// The latest reading needs no such margin. If it underestimates the clock by 5 ms, for example, the node also
+    /// replied 5 ms earlier than we assume, and the two errors cancel out.
     fn may_have_jumped(&self, budget: &Budget) -> bool {
         let Some(new) = self.latest else { return true };
 
@@ -466,7 +476,8 @@ impl Slot {
         None
     }
 
-    /// Whether the clock has gained more since `old` than is safe, given the uncertainty of `old`.
+    /// Whether the clock has gained enough since the reading `old` to endanger a lock. The less precise `old` is, the
+    /// smaller the gain that is tolerated.
     fn is_unsafely_ahead_of(&self, old: &Self, budget: &Budget) -> bool {
         let ahead = self.lead_over(old);
 

@@ -1,8 +1,9 @@
 //! Keeps fencing tokens rising on a node that has neither a precise clock nor the restart guard.
 //!
-//! A lost counter starts again from the time. memcached shows whole seconds, and each of its processes rounds them
-//! differently. So two estimates of its time can be seconds apart, and a restart or a flush takes less than that.
-//! The clients' wall clocks are more precise. Tokens follow them, and the node's clock only limits their error.
+//! A node that loses a fencing counter restarts it from the current time. But memcached reports its time in whole
+//! seconds, and each process rounds differently. Our estimate of its time can therefore go back by seconds across a
+//! quick restart or flush, and tokens would go back with it. To avoid that, tokens follow the client's wall clock,
+//! which is more precise. The node's time is used only if the two are far apart.
 
 use crate::protections::Protections;
 
@@ -19,10 +20,12 @@ pub(crate) fn token_time(node_time: u64, wall_time: u64, protections: &Protectio
     wall_time
 }
 
-/// How far ahead of [`token_time`] a counter starts, in microseconds. A missing counter is 0.
+/// The microseconds to add to [`token_time`]: one second if the fencing counter is missing (`counter` is 0), and
+/// otherwise none.
 ///
-/// A lost counter may have been set by a client whose clock is up to a second ahead of ours. An existing counter does
-/// not get this lead, which lets the time catch up with it before the next data loss.
+/// The extra second is needed because a client whose clock is up to a second ahead of ours may have set the lost
+/// counter. Nothing is added for an existing counter, so that the clock can catch up with it before the next data
+/// loss.
 #[cfg(feature = "memcached")]
 pub(crate) fn lead(counter: u64, protections: &Protections) -> u64 {
     if counter == 0 && protections.fence_coarse_clock() { 1_000_000 } else { 0 }

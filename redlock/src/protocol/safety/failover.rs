@@ -1,21 +1,23 @@
-//! Sentinel: decides whether a master's grant counts, although a planned failover may be replacing that master.
+//! Sentinel: decides whether a master's grant counts, given that a planned failover may be replacing that master.
 //!
-//! In a planned failover the old master accepts writes for about 10 s more, and most sentinels name it for about 1 s
-//! more. But a promoted replica leaves its master at once. So the master lists its replicas after each grant:
+//! After a planned failover promotes a replica, the old master keeps accepting writes for about 10 s, and most
+//! sentinels keep naming it for about 1 s. But the promoted replica disconnects from it immediately. To detect that,
+//! the client asks the master for its list of replicas after each grant:
 //!
 //! 1. A replica that has left is a [suspect]. Grants wait until it or the sentinels show whether it was
 //!    promoted. After a promotion they fail.
 //! 2. A renewal also waits until each replica has acknowledged it, or has left. Otherwise a renewal at the moment of
 //!    the promotion would move the validity beyond the end of the key on the new master.
 //!
-//! A failing replica must not stop a healthy master, so both waits are limited. If a grant is accepted without that
-//! evidence, the decision reports a [`Gap`] in its protection.
+//! A failing replica must not stop a healthy master, so both waits are limited. If a grant is accepted although the
+//! evidence never arrived, the decision reports the remaining risk as a [`Gap`].
 //!
 //! The type parameter `A` is the address of a server.
 //!
 //! # The cost of a failing replica
-//! Each renewal waits until every replica has it, for up to a sixth of its TTL and at most 1 s. Other calls do not
-//! wait for it. A takeover delay or a minimum hold time counts towards that TTL.
+//! Each renewal waits until every replica has acknowledged it, for up to a sixth of the lock's TTL and at most 1 s.
+//! For this purpose, the TTL includes any takeover delay or minimum hold time. A waiting renewal does not hold up
+//! other calls.
 //!
 //! | the replica | effect |
 //! |---|---|
@@ -78,7 +80,8 @@ pub(crate) struct Position {
     pub(crate) reached_at: Instant,
 }
 
-/// A grant that has not been accepted or refused yet. The master made it before it last listed its replicas.
+/// A grant from the master that this client has not accepted or refused yet. The master's latest list of replicas is
+/// newer than the grant.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingGrant {
     /// The lock's TTL, or zero for a release or a period record.
@@ -94,7 +97,7 @@ pub(crate) struct PendingGrant {
 pub(crate) enum Decision<A> {
     /// The grant counts. Contains the gaps in its failover protection, if there are any.
     Count(Vec<Gap<A>>),
-    /// The evidence is incomplete. A later listing decides.
+    /// The evidence is incomplete. Decide again after the master next lists its replicas.
     Wait,
     /// The master may have been replaced, so the grant fails.
     Refuse(Objection<A>),
@@ -111,7 +114,7 @@ pub(crate) enum Objection<A> {
     Silent(A),
 }
 
-/// A replica whose promotion could give a lock a second holder.
+/// A gap in the protection against failovers: if this replica is promoted, the lock could get a second holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Gap<A> {
     /// It has not acknowledged a renewal in time.
@@ -136,8 +139,8 @@ struct Follower<A> {
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 pub(crate) struct ReplicaSet<A> {
-    /// The replicas that the sentinels have reported since the master last listed its own, each with how long it had
-    /// been silent.
+    /// The replicas that the sentinels have reported since the master's last [`Listing`]. Each comes with the time
+    /// for which it had been silent.
     announced: Vec<(A, Duration)>,
     followers: Vec<Follower<A>>,
     listed_at: Instant,
@@ -175,7 +178,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         let mut all_gaps = Vec::new();
         for decision in by_suspects.chain(by_followers) {
             match decision {
-                // Report a known promotion in preference to silence, because releases must then go to the new master.
+                // Put this objection aside, in case another replica gives evidence of a promotion. That takes
+                // priority, because releases must then go to the new master.
                 Decision::Refuse(objection @ Objection::Silent(_)) => silence = silence.or(Some(objection)),
                 Decision::Refuse(objection) => return Decision::Refuse(objection),
                 Decision::Wait => must_wait = true,
@@ -242,7 +246,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.suspects.push(Suspect::new(address, silence, now));
     }
 
-    /// Records the position of new renewals. Returns whether a replica has yet to acknowledge it.
+    /// Starts waiting for the replicas to acknowledge `position`, the point in the replication stream that includes
+    /// the new renewals. Returns whether there is any replica to wait for.
     pub(crate) fn await_acks(&mut self, position: Position) -> bool {
         let mut is_outstanding = false;
         for follower in &mut self.followers {
@@ -262,8 +267,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.update_suspect(address, |suspect| suspect.record_inquiry(inquiry));
     }
 
-    /// Records each sentinel's report on a suspect, from queries that have run for `waited`. The queries must have been
-    /// sent after the replica left.
+    /// Records what each sentinel reports about a suspect. `waited` is how long the queries have been running. They
+    /// must have been sent after the replica left.
     pub(crate) fn record_sentinels(&mut self, address: &A, reports: &[SentinelReport], waited: Duration) {
         self.update_suspect(address, |suspect| suspect.record_sentinels(reports, waited));
     }
@@ -288,7 +293,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.suspects.iter().any(Suspect::needs_sentinels)
     }
 
-    /// The time since the latest suspect has left, if there is one.
+    /// How long ago the most recent suspect left its master, or `None` if there are no current suspects.
     pub(crate) fn suspected_for(&self, now: Instant) -> Option<Duration> {
         let current = self.suspects.iter().filter(|suspect| !suspect.has_expired(now));
         current.map(|suspect| suspect.age(now)).min()
@@ -296,8 +301,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 }
 
 impl<A: Clone + PartialEq> Follower<A> {
-    /// Creates a follower, carrying over any position from the previous listing that the replica still has not
-    /// acknowledged.
+    /// Creates a follower from an entry of a new listing. If the replica was behind on a renewal and still is, the
+    /// follower keeps that renewal's position.
     fn new(listed: ListedReplica<A>, earlier_followers: &[Self]) -> Self {
         let earlier = earlier_followers.iter().find(|earlier| earlier.listed.address == listed.address);
         let outstanding = earlier.and_then(|earlier| earlier.outstanding);

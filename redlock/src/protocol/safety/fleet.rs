@@ -30,17 +30,18 @@ pub(crate) struct ProbedMarker {
     pub(crate) counter_bound: u64,
     /// The time at which the probe was sent.
     pub(crate) at: Instant,
-    /// The node's own time at that moment, in microseconds.
+    /// The node's own time when the probe was sent, in microseconds.
     pub(crate) time: Option<u64>,
 }
 
 impl ProbedMarker {
-    /// Whether the marker was written after `then`, judging by the end of the quarantine that it stores.
+    /// Whether the marker was written after `then`. The time of the write is estimated from the end of the marker's
+    /// quarantine.
     fn is_younger_than(&self, then: Instant, quarantine: Duration) -> bool {
         let Some(node_time) = self.time else { return false };
 
-        // A marker stores only the end of its quarantine. For an admitted marker, assume that `init` wrote it, with a
-        // quarantine of length zero.
+        // A marker stores when its quarantine ends, so subtract the quarantine's length to find when it was written.
+        // If the node is admitted, assume that `init` wrote the marker, without a quarantine.
         let is_admitted = self.marker.floor.is_some();
         let quarantine_length = if is_admitted { 0 } else { micros(quarantine) };
         let written_at = self.marker.until.saturating_sub(quarantine_length);
@@ -63,11 +64,14 @@ impl ProbedMarker {
 #[derive(Debug)]
 pub(super) struct Candidate {
     pub(super) fleet: u64,
-    /// For each node, its probed marker if it is a distinct server of that fleet.
+    /// For each node, its marker as confirmed by a probe. `None` if the node has not been probed, is not a member of
+    /// this fleet, or is a duplicate address of another node.
     pub(super) nodes: Vec<Option<ProbedMarker>>,
-    /// For each node, its marker if that names the fleet. A probe need not have confirmed it.
+    /// For each node, its marker if it belongs to this fleet. Unlike `nodes`, this includes markers that no probe has
+    /// confirmed yet.
     pub(super) markers: Vec<Option<Marker>>,
-    /// How many nodes with a marker are needed for a quorum. Nodes that do not keep markers count towards every fleet.
+    /// How many nodes must have this fleet's marker for the fleet to have a quorum. This can be less than the quorum,
+    /// because nodes that do not keep markers count towards every fleet.
     pub(super) needed: usize,
     /// The members that this fleet's roster lists for the client's node set.
     pub(super) roster: Option<Members>,
@@ -88,8 +92,8 @@ pub(super) enum Leases {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Home {
     pub(super) fleet: Option<u64>,
-    /// For each address, the last marker probed there that belonged to the fleet in use at the time. Empty until a
-    /// quorum has been seen in one fleet.
+    /// For each address, the marker from the last probe that found a member there. After a switch of fleets, it may
+    /// still be a marker of the previous fleet. Empty until a quorum has been seen in one fleet.
     probed_markers: Vec<Option<ProbedMarker>>,
     roster: Option<Members>,
     /// Locks of a previously used fleet may be valid until this time.
@@ -99,7 +103,7 @@ pub(super) struct Home {
 }
 
 impl Home {
-    /// The fleet, if a quorum was seen in it.
+    /// The client's fleet, or `None` if the client has not yet seen a quorum of nodes in one fleet.
     pub(super) fn established(&self) -> Option<u64> {
         if self.probed_markers.is_empty() {
             return None;
@@ -108,13 +112,14 @@ impl Home {
         self.fleet
     }
 
-    /// The last marker probed at this address that belonged to the fleet in use at the time.
+    /// The marker from the last probe that found a member at this address. It may belong to a fleet that the client
+    /// has since left.
     pub(super) fn probed(&self, node: usize) -> Option<ProbedMarker> {
         *self.probed_markers.get(node)?
     }
 
-    /// Switches to the candidate fleet if it has a quorum or the client has no established fleet yet, and records its
-    /// nodes.
+    /// Makes the candidate the client's fleet, and records its nodes. A client that already has an established fleet
+    /// switches to another only if the candidate has a quorum.
     pub(super) fn follow(&mut self, new: Candidate, guard: &RestartGuard, now: Instant) -> Leases {
         let has_quorum = new.nodes.iter().flatten().count() >= new.needed;
         let is_established = self.established().is_some();
@@ -155,8 +160,8 @@ impl Home {
         }
     }
 
-    /// Whether a node of the new fleet may have granted our locks to others. A node cannot have done so if we already
-    /// knew it in that fleet with the same incarnation, because it still has our keys.
+    /// Whether a node of the new fleet may have granted our locks to others. Any admitted node may have, with one
+    /// exception: a node that we have already seen in that fleet, with the same incarnation, still has our keys.
     fn may_have_granted(&self, new: &Candidate) -> bool {
         for (node, marker) in new.markers.iter().enumerate() {
             let Some(marker) = marker else { continue };
@@ -172,15 +177,18 @@ impl Home {
     }
 
     /// Whether a quorum of nodes went straight from the old fleet to the new one. If so, no extra wait is needed.
-    /// Either their quarantine outlasts the old locks, or the caller of `init` has stated that there are none.
+    /// Each of those nodes has kept its data, or has a quarantine that outlasts the old locks, or was set up by
+    /// `init`, whose caller states that no locks are held.
     fn is_founded_in_place(&self, new: &Candidate, guard: &RestartGuard) -> bool {
-        // Check that the new fleet's roster contains only addresses that we know. Recent markers alone prove nothing,
-        // because `init` may have run on other servers just before our addresses moved there. Nor is it enough that the
-        // roster includes our addresses, because the first client after a move adds them.
+        // Check that the new fleet's roster contains only addresses that we know. Two simpler checks would not work.
+        // A recent marker is not enough, because `init` may have run on other servers just before our addresses were
+        // pointed at them. Finding our addresses in the roster is not enough either, because the first client to
+        // connect after such a move adds them.
         let known_lists = [&new.list, self.roster.as_ref().unwrap_or(&new.list)];
         let has_our_addresses = new.roster.as_ref().is_none_or(|roster| roster.is_within(&known_lists));
 
-        // If the old fleet was never seen at an address, compare with its most recent probe at any address.
+        // The loop below compares each new marker with the old fleet's last probe at the same address. For an address
+        // without one, it uses the latest probe of any address.
         let latest_probe = self.probed_markers.iter().flatten().max_by_key(|old| old.at).copied();
 
         let mut successors = 0;

@@ -65,7 +65,7 @@ pub(crate) enum State {
     /// The lease ended before its holder released it.
     Lost {
         reason: LostReason,
-        /// Whether a caller has received it, and so may still be at work.
+        /// Whether a caller has received the guard. If so, the caller may still be working under the lock.
         is_delivered: bool,
     },
     /// The last hold has ended, or the acquisition was given up.
@@ -129,10 +129,10 @@ pub(crate) struct LeaseMachine {
     token: Option<FencingToken>,
     /// The highest fencing token reserved for this lease. A quorum stores it.
     top: Option<FencingToken>,
-    /// The number of holds that may follow; `None` for no handoff.
+    /// How many more handoffs are allowed, or `None` if handoffs are disabled for this lease.
     handoffs: Option<u32>,
-    /// For each earlier hold, the end of its validity when it was handed off. The length is the index of the current
-    /// hold.
+    /// One entry for each earlier hold: the lease's `valid_until` at the moment when that hold was handed off. The
+    /// number of entries is therefore the index of the current hold.
     former: Vec<Instant>,
 }
 
@@ -161,7 +161,7 @@ impl LeaseMachine {
 
     /// The change to report for a step that began in `old_state`.
     fn change_since(&self, old_state: State, held_since: Instant) -> Option<Change> {
-        // An end is reported once, and only for a lease that was granted.
+        // Report the end of a lease only once, and only if the lease was ever granted.
         if old_state.has_ended() {
             return None;
         }
@@ -237,7 +237,7 @@ impl LeaseMachine {
         Outcome::Done
     }
 
-    /// Gives the hold to its caller, whose minimum hold time counts from now. A lost lease stays lost.
+    /// Records that the caller has received the guard, and restarts the minimum hold time. A lost lease stays lost.
     fn deliver(&mut self, now: Instant) -> Outcome {
         self.state = match self.state {
             State::Undelivered | State::Held => State::Held,
@@ -274,9 +274,10 @@ impl LeaseMachine {
         self.session.close();
     }
 
-    /// Ends the hold for a caller that waits for the replies. `Refused` means that the keys stay on the nodes.
+    /// Handles an explicit release, whose caller waits for the nodes' replies. Returns `Refused` if the hold ends but
+    /// the keys must stay on the nodes.
     fn release(&mut self, now: Instant) -> Outcome {
-        // If the first release had to leave the keys on the nodes, leave them again.
+        // Refuse a repeated release if the hold has already ended with its keys left on the nodes.
         let is_repeated = self.state == State::Released;
         if is_repeated && !self.session.is_closing() {
             return Outcome::Refused;

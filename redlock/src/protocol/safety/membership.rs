@@ -37,7 +37,7 @@ pub(crate) enum RosterCopy {
     Unread,
     /// The node does not keep a roster, or keeps one that this client must not change.
     NotKept,
-    /// The stored text, and its content if it is a roster.
+    /// The raw text that the node stores, and the parsed roster if the text is valid.
     Stored(Vec<u8>, Option<Roster>),
 }
 
@@ -66,8 +66,8 @@ impl RosterCopy {
         self.roster().is_some_and(|roster| roster.fleet == fleet && roster.outside == Some(number))
     }
 
-    /// Whether the latest set in the server's roster has this number and exactly this list. There must be no planned
-    /// change, and the roster must not exclude the server.
+    /// Whether the server's roster describes just this node set: its latest set has this `number` and exactly this
+    /// `list`, no change is planned, and the server itself is not excluded.
     ///
     /// The roster's fleet id is ignored. When several clients create a fleet concurrently, a node keeps the first
     /// client's marker but the last client's roster.
@@ -111,13 +111,13 @@ impl Entry<'_> {
         self.seen.status != MemoryStatus::Unknown
     }
 
-    /// Whether the current server is back at this address after another one has served there.
+    /// Whether the server at this address was here earlier, was replaced by another server, and has now come back.
     fn has_returned(&self, protections: &Protections) -> bool {
         self.history.has_returned(self.seen.status.incarnation(), protections)
     }
 
-    /// Whether the node's incarnation or fleet has changed since its roster was read. Unlike a verdict, a roster stays
-    /// valid when only the node set changes.
+    /// Whether our copy of the node's roster may be outdated, because the node's incarnation or fleet has changed
+    /// since we read it. A change of the node set number alone does not make the copy stale.
     fn has_stale_roster(&self) -> bool {
         let Some(present) = self.seen.status.marker() else { return false };
         let Some(probed) = self.probed else { return true };
@@ -135,7 +135,8 @@ pub(crate) struct Judgement {
     pub(crate) steps: Vec<Step>,
     /// For each node, why its replies must not count.
     pub(crate) exclusions: Vec<Option<ConfigMismatch>>,
-    /// The node, if any, that reveals that the list mixes two fleets. In that case all replies are rejected.
+    /// Set if the client's list mixes two fleets, to the index of the node that revealed it. All replies are then
+    /// rejected.
     pub(crate) mixed: Option<usize>,
 }
 
@@ -159,8 +160,8 @@ pub(crate) fn judge(
     let mixed = find_mixed(&strays, protections);
     hide_strays(&mut seen, &strays);
 
-    // Each fleet has its own roster, so the fleet must be chosen before we know its members. This preliminary choice
-    // may still include non-members.
+    // Make a preliminary choice of fleet, because we need its roster to tell which servers are members. Non-members
+    // can still influence this choice, so it is repeated below.
     let preliminary = restart::agree(wanted, &seen, sets);
     let preliminary_steps = restart::steps(&seen, preliminary, sets);
     let roster = RosterCheck::new(preliminary.ours, &preliminary_steps, list, protections);
@@ -170,7 +171,8 @@ pub(crate) fn judge(
     let mut agreed = restart::agree(wanted, &seen, sets);
     let awaits_roster = roster.is_missing && may_have_unread_roster(agreed.ours.fleet, list);
 
-    // The client must not write markers while its list may be wrong. An unread roster may exclude one of its addresses.
+    // Do not write markers while the client's list may be wrong: either it mixes two fleets, or we have yet to read
+    // the roster, which may exclude one of its addresses.
     if mixed.is_some() || awaits_roster {
         agreed.marks = None;
     }
@@ -182,7 +184,8 @@ pub(crate) fn judge(
     Judgement { seen, agreed, steps, exclusions, mixed }
 }
 
-/// The state of each node. A server that has returned to its address appears as unreachable.
+/// The state of each node. A server that is back at its address after being replaced there is reported as
+/// unreachable.
 fn without_returned_servers(list: &[Entry<'_>], protections: &Protections) -> Vec<ObservedNode> {
     list.iter().map(|entry| if entry.has_returned(protections) { UNREACHABLE } else { entry.seen }).collect()
 }
@@ -223,15 +226,17 @@ fn hide_non_members(
 /// Compares the entries of the client's list with the roster of its fleet.
 struct RosterCheck {
     ours: NodeSetConfig,
-    /// The members of the client's node set. `None` if addresses are not compared.
+    /// The members that the roster lists for the client's node set. `None` if the client's addresses are not checked
+    /// against the roster.
     members: Option<Members>,
-    /// Whether addresses should be compared, but no known copy of the roster has the client's node set.
+    /// Set if the addresses need checking, but none of the rosters read so far contains the client's node set.
     is_missing: bool,
 }
 
 impl RosterCheck {
     fn new(ours: NodeSetConfig, steps: &[Step], list: &[Entry<'_>], protections: &Protections) -> Self {
-        // An admitted server may vote under any address, so addresses only matter if some node needs action.
+        // Skip the check if no node needs action. Addresses do not matter then, because a server that is already
+        // admitted may vote under any address.
         let are_all_at_rest = steps.iter().all(|&step| step == Step::Rest);
         if !protections.roster() || are_all_at_rest {
             return Self { ours, members: None, is_missing: false };
@@ -260,7 +265,8 @@ impl RosterCheck {
     }
 }
 
-/// The members of a set in the roster, if the client's list can be compared with them.
+/// The members that the roster lists for node set `number`. Returns `None` if it lacks that set, or if the set has no
+/// address in common with the client's list.
 fn comparable_members<'r>(roster: &'r Roster, number: u64, list: &[Entry<'_>]) -> Option<&'r Members> {
     let members = roster.set(number)?;
 
@@ -276,7 +282,7 @@ fn comparable_members<'r>(roster: &'r Roster, number: u64, list: &[Entry<'_>]) -
 /// The step for one node, and the reason why its replies must not count.
 type Decision = (Step, Option<ConfigMismatch>);
 
-/// The decision for a node that this client neither counts nor changes.
+/// The decision to exclude a node: this client ignores its replies and leaves its marker alone.
 fn exclude(mismatch: ConfigMismatch) -> Decision {
     (Step::Foreign(mismatch), Some(mismatch))
 }
@@ -295,12 +301,13 @@ struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    /// Decides about one node. The first rule that applies gives its step, and the reason for an exclusion.
+    /// Decides what to do about one node, and whether to exclude its replies. The first rule that applies wins.
     fn decide(&self, node: usize) -> Decision {
         let entry = &self.list[node];
         let stray = self.strays[node];
 
-        // The list still counts as mixed if the node that revealed it becomes unreachable.
+        // Check this before reachability, because a list still counts as mixed after the node that revealed it goes
+        // down.
         if let Some(Stray::Mixed(mismatch)) = stray {
             return exclude(mismatch);
         }
@@ -360,8 +367,9 @@ impl Findings<'_> {
     }
 }
 
-/// Whether a node of a divided fleet may lose its vote. The latest replies must show that its own fleet has no quorum.
-/// A silent node counts for that fleet, because other clients may reach it.
+/// Whether it is safe to move `node` out of its part of a divided fleet. The move costs that part a vote, so the
+/// latest replies must prove that it has no quorum anyway. Silent nodes are assumed to belong to it, because other
+/// clients may still reach them.
 ///
 /// In addition, a quorum must be reachable, and our copy of each admitted node's roster must be up to date.
 fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
@@ -383,11 +391,13 @@ fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     !awaits_probe
 }
 
-/// Whether the latest reply proves that this node does not vote for `fleet`. A duplicate address does not count.
+/// Whether the latest reply proves that this node does not vote for `fleet`. Always false for a second address of the
+/// same server, so that each server is ruled out only once.
 fn is_outside_fleet(node: usize, fleet: Option<u64>, seen: &[ObservedNode]) -> bool {
     let observed = &seen[node];
 
-    // Only a node that has just replied has a counter bound. A node that does not keep markers votes for every fleet.
+    // Two kinds of node cannot be ruled out. A node without a counter bound has not just replied, so its status may
+    // be outdated. A node that does not keep markers votes for every fleet.
     if observed.counter_bound.is_none() || observed.status == MemoryStatus::Unguarded {
         return false;
     }
@@ -404,7 +414,7 @@ fn members_of(list: &[Entry<'_>]) -> Members {
     Members::of(list.iter().map(|entry| entry.address))
 }
 
-/// The roster that this client must copy to its members. `None` if it must write nothing.
+/// The roster that this client should write to the member nodes, or `None` if it must not write one.
 ///
 /// The client adds its own list to the roster in three cases. First, it is creating the fleet. Second, another client
 /// overwrote the roster while creating a fleet from the same list. Third, all its addresses are distinct, admitted
@@ -428,7 +438,8 @@ pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Opt
     has_any_set.then_some(roster)
 }
 
-/// Whether a marked member stores exactly the client's list as its roster, under any fleet.
+/// Whether any member with a marker has a roster that consists of exactly the client's list. The fleet id in that
+/// roster is ignored.
 fn has_member_with_our_list(list: &[Entry<'_>], judgement: &Judgement) -> bool {
     for (entry, member) in list.iter().zip(&judgement.seen) {
         if member.status.marker().is_none() || entry.has_stale_roster() {
@@ -475,7 +486,8 @@ pub(crate) fn pending_plan<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<&'a (u6
     for roster in list.iter().filter_map(|entry| entry.copy.roster()) {
         let Some((number, _)) = &roster.plan else { continue };
 
-        // A node that missed the opening still stores the plan, so compare with the latest set in any roster.
+        // Ignore a plan whose set is already open according to any node's roster. A node that missed the opening
+        // still stores such a plan.
         if roster.fleet == fleet && Some(*number) > latest_open {
             return roster.plan.as_ref();
         }
@@ -503,7 +515,8 @@ pub(super) fn is_same_member(one: &Marker, other: &Marker) -> bool {
     one.incarnation == other.incarnation && one.charter.fleet == other.charter.fleet
 }
 
-/// Whether an earlier node is the same server. An incarnation is the random id of one server's data.
+/// Whether this node is the same server as one that comes earlier in the list. Servers are compared by their
+/// incarnation, the random id of their data.
 fn is_duplicate(node: usize, seen: &[ObservedNode]) -> bool {
     let own = seen[node].status.incarnation();
     own.is_some() && seen[..node].iter().any(|earlier| earlier.status.incarnation() == own)

@@ -28,8 +28,8 @@ pub(crate) fn awaited_nodes(quorum: Quorum, protections: &Protections) -> Vec<us
     (0..quorum.nodes()).collect()
 }
 
-/// Fails if the lock was lost. This is checked after a read and after the last write, because the next holder could
-/// otherwise have missed our record.
+/// Fails if the lock was lost. Callers check this after a read and after the last write. If the lock was lost before
+/// then, the next holder may have read the nodes without seeing our record.
 pub(crate) fn validate_lock(lost: Option<LostReason>, protections: &Protections) -> Result<(), LostReason> {
     if let Some(reason) = lost
         && protections.period_recheck()
@@ -69,7 +69,8 @@ impl Reading {
         self.replies.iter().filter_map(|(_, record)| record.as_ref())
     }
 
-    /// The record that counts: a start, or its cancellation.
+    /// The record with the greatest version, which overrides all others. It is either the start of a period or a
+    /// cancellation.
     fn latest(&self) -> Option<&PeriodRecord> {
         // With the safeguard switched off, pick the oldest record so that tests can observe the failure.
         if !self.protections.period_latest() {
@@ -96,7 +97,8 @@ impl Reading {
         others.map(|(node, _)| *node).collect()
     }
 
-    /// The record to copy, and the nodes that need it. A reset is copied too, or an old record could count again.
+    /// The latest record, and the nodes that replied without it and so need a copy. This includes the record of a
+    /// reset, because an older record could take effect again if the reset were lost.
     pub(crate) fn repair(&self) -> Option<(&PeriodRecord, Vec<usize>)> {
         if !self.protections.period_repair() {
             return None;
@@ -122,17 +124,18 @@ impl Reading {
         PeriodRecord { version, started: self.now, due, expires, holder }
     }
 
-    /// The version of a new start. Starts have even versions, and the next odd version cancels them: 15 cancels 14.
+    /// The version for the record of a new period. Such records have even versions, and the next odd version is
+    /// reserved for cancelling them. For example, version 15 cancels version 14.
     fn next_version(&self, token: Option<FencingToken>) -> u64 {
-        // Derive the version from the fencing token, which also orders holders whose records we did not see. A lock
-        // with `once_per` always has a token, even with fencing turned off.
+        // Derive the version from the fencing token, so that it exceeds the versions of earlier holders even if we
+        // did not see their records. A lock with `once_per` always has a token, even with fencing turned off.
         let by_token = match token {
             Some(token) if self.protections.period_token() => token.get(),
             _ => 0,
         };
 
-        // Also stay above the latest stored version, in case the nodes have lost their counters. Halving maps a start
-        // and its cancellation to the same number, so the result outranks both.
+        // Also stay above the latest stored version, in case the nodes have lost their counters. For example, if that
+        // version is 14 or 15, this gives 8, which is doubled to 16 below.
         let by_latest_record = self.latest().map_or(0, |latest| latest.version / 2 + 1);
 
         by_token.max(by_latest_record).saturating_mul(2)
@@ -144,8 +147,8 @@ impl Reading {
     }
 }
 
-/// The record that overrides this start without affecting later ones. It is used to roll back a failed start, or to end
-/// its period early.
+/// Builds the record that cancels the period begun by `start`, without affecting later periods. It is used to roll
+/// back a failed start, or to end a period early.
 ///
 /// It is derived from the holder's own record rather than from a read, so it does not need the lock and is safe however
 /// late it arrives.

@@ -29,8 +29,8 @@ pub(crate) fn is_checked(
         return passed.incarnation == reply.incarnation;
     }
 
-    // One master of a Cluster can reply alone, so a subset is enough. The incarnation is ignored, because a flush
-    // changes it without changing any setting.
+    // Accept any subset of the checked processes, because a reply from a Cluster may come from just one of its
+    // masters. Ignore the incarnation, because a flush changes it without changing any setting.
     reply.ids.iter().all(|id| passed.ids.contains(id))
 }
 

@@ -54,7 +54,8 @@ impl NodeReply {
         self.keys().iter().copied().find(|key| key.owner.is_same_lease(owner))
     }
 
-    /// Whether the node may have granted the lock to a client whose quorum does not overlap our other nodes.
+    /// Whether the node may have granted the lock to a client with a different list of nodes. Our other nodes might
+    /// know nothing about such a holder.
     fn may_serve_other_list(&self) -> bool {
         match self.rejection {
             // The node serves another fleet. We only assume a holder there if the node has a key.

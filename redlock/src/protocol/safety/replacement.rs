@@ -38,12 +38,14 @@ impl QuarantineTimer {
     }
 }
 
-/// Whether a store has lost the id that it showed earlier. A store without an id has never granted a lock.
+/// Whether a store's id has changed or disappeared, which means that it lost its data. If it had no id earlier, it
+/// had never granted a lock, and so had nothing to lose.
 pub(crate) fn has_lost_id(earlier: Option<&str>, current: Option<&str>) -> bool {
     earlier.is_some() && earlier != current
 }
 
-/// A point in the history of a store that numbers its writes. An emptied etcd can keep its id, but counts from 1 again.
+/// A store's id and its revision, which counts its writes. Both are needed to detect data loss, because an emptied
+/// etcd can keep its id while its revision restarts at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position<S> {
     pub(crate) store: S,

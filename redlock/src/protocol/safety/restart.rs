@@ -29,7 +29,8 @@ use settings::Support;
 /// Whether the numbers of node sets are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeSets {
-    /// A node serves only its own set, and the one before while a change is open.
+    /// A node serves only clients of its own node set. While a change is open, it also serves clients of the previous
+    /// set.
     Compared,
     /// The safeguard `node_set_epoch` is switched off.
     Ignored,
@@ -80,15 +81,19 @@ pub(crate) enum ConfigMismatch {
     LaterNodeSet { theirs: u64, ours: u64 },
     /// The marker names an earlier node set. The node has missed a change, or the change has not begun.
     EarlierNodeSet { theirs: u64, ours: u64 },
-    /// The node is admitted in another fleet, created by a client with the earlier node set `theirs`.
+    /// The node is admitted in another fleet, which was created by a client with an outdated node set. `theirs` is
+    /// the number of that set.
     SecondFleet { fleet: u64, theirs: u64 },
-    /// The address is that of a member, but its server is now in this other fleet. The other nodes still serve.
+    /// The address belongs to one of our members, but its server has joined another fleet. The client can still use
+    /// the other nodes.
     JoinedOtherFleet { fleet: u64 },
-    /// Several fleets were created from the client's list, and this node is not in the one that is kept.
+    /// Several fleets were created from the client's list. Clients keep one of them, and this node belongs to
+    /// another.
     DividedFleet,
     /// The roster excludes the server from the client's node set, which has the number `ours`.
     NotInRoster { ours: u64 },
-    /// The server is back at its address after another one has served there. It lacks the locks of that time.
+    /// The server is back at its address after another server replaced it for a while. It lacks the locks that were
+    /// granted while it was away.
     ReturnedServer,
 }
 
@@ -121,18 +126,22 @@ impl ConfigMismatch {
 /// The configuration that this client and its nodes agree on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Agreed {
-    /// This client's configuration. It names the fleet of the nodes if there is one.
+    /// This client's configuration. If the nodes already belong to a fleet, it has that fleet's id.
     pub(crate) ours: NodeSetConfig,
     /// The configuration for new markers. `None` if this client must not create any, because the nodes belong
     /// to another set or have other settings, or because too few have replied to decide.
     pub(crate) marks: Option<NodeSetConfig>,
 }
 
-/// Determines what a client agrees on with its nodes. `wanted` is the client's own configuration.
+/// Chooses the client's fleet and the configuration for new markers, based on the markers that the nodes already
+/// have. `wanted` is the client's own configuration.
 ///
-/// The admitted nodes determine the fleet. If there are none, clients that start at the same time agree on the smallest
-/// fleet number; nodes in quarantine have enough time to join it. During a change of the node set, new markers get the
-/// furthest stage at which this client may still work.
+/// The admitted nodes determine the fleet. If no node is admitted, the smallest fleet id in the markers wins, so that
+/// clients that start at the same time make the same choice. The other nodes have time to join that fleet during
+/// their quarantine.
+///
+/// While the node set is changing, new markers copy the most advanced stage of the change that still serves this
+/// client.
 pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Agreed {
     let admitted: Vec<_> = seen.iter().filter_map(|node| node.status.admitted()).collect();
     let not_admitted: Vec<_> =
@@ -165,7 +174,8 @@ fn agree_on_new_fleet(wanted: NodeSetConfig, seen: &[ObservedNode]) -> Agreed {
     Agreed { ours: wanted, marks: Some(wanted) }
 }
 
-/// Chooses the configuration for new markers from those that the fleet stores. `None` if the client must write none.
+/// Chooses the configuration for new markers from the ones that are `stored` on the fleet's nodes. Returns `None` if
+/// the client must not write markers.
 fn config_for_new_markers<'a>(
     ours: NodeSetConfig,
     stored: impl Iterator<Item = &'a NodeSetConfig>,
@@ -215,7 +225,8 @@ pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, sets: NodeSets) -> Ve
     seen.iter().map(|node| step_with_support(node.status, support, agreed, sets)).collect()
 }
 
-/// The step for a node. A marker with wrong settings gets a new quarantine if the other markers overrule it.
+/// Chooses the step for a node, taking the other nodes' markers into account. If their settings overrule those in
+/// this node's marker, the node gets a new marker and a quarantine.
 fn step_with_support(status: MemoryStatus, support: Support, agreed: Agreed, sets: NodeSets) -> Step {
     let by_own_marker = step(status, agreed, sets);
     if let Step::Foreign(mismatch) = by_own_marker
@@ -237,7 +248,8 @@ fn step(status: MemoryStatus, agreed: Agreed, sets: NodeSets) -> Step {
     }
 }
 
-/// Begins the quarantine of a node without a valid marker. `earlier` is the configuration in its outdated one.
+/// The step for a node without a valid marker, which is normally to begin a quarantine. If the node still has an
+/// outdated marker, `earlier` is the configuration in it.
 fn step_without_marker(earlier: Option<NodeSetConfig>, agreed: Agreed, sets: NodeSets) -> Step {
     // An outdated marker still records the node's configuration. A client with different settings must not overwrite
     // it.
@@ -265,8 +277,8 @@ fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
         Some(ConfigMismatch::OtherFleet { .. }) if !is_admitted => {
             agreed.marks.map_or(Step::Wait, Step::Join)
         }
-        // Report a second fleet, created by a client with an outdated list. Unlike a missed change, this cannot be
-        // fixed by changing our node set.
+        // A client with an outdated list has created a second fleet on this node. Report that separately from a node
+        // that merely missed a change, because changing our node set would not fix it.
         Some(ConfigMismatch::EarlierNodeSet { theirs, .. }) if is_admitted && fleet != agreed.ours.fleet => {
             Step::Foreign(ConfigMismatch::SecondFleet { fleet, theirs })
         }
@@ -286,8 +298,8 @@ fn mismatch(theirs: &NodeSetConfig, ours: &NodeSetConfig, sets: NodeSets) -> Opt
     None
 }
 
-/// Why a vote that was given under the configuration `theirs` does not count for a client with `ours`,
-/// whatever their fleets are. `None` if it counts.
+/// Compares the configuration in a node's marker (`theirs`) with the client's (`ours`), ignoring the fleet ids.
+/// Returns the mismatch that keeps the node's vote from counting, if there is one.
 ///
 /// A client accepts the configuration of its own node set, and that of the next set while it is open to this
 /// client. That is safe because majorities of sets that differ by one node intersect.
@@ -300,8 +312,8 @@ pub(crate) fn mismatch_except_fleet(
         return Some(ConfigMismatch::MaxTtl { theirs: theirs.max_ttl, ours: ours.max_ttl });
     }
 
-    // If the marker is open for the next set, compare with the size that it records for the previous set, which is
-    // ours.
+    // During a change from our set to the next one, an open marker records the sizes of both sets. Compare with the
+    // size that it records for ours.
     let is_next_set = theirs.epoch == ours.epoch.saturating_add(1);
     if is_next_set && let Stage::Open { nodes, quorum } = theirs.stage {
         return size_mismatch(nodes, quorum, ours);

@@ -1,9 +1,9 @@
 //! Decides whom a revocation stops, which tombstones it writes, and when the lock has ended.
 //!
-//! The owner token on the nodes is replaced by its tombstone. The holder finds the tombstone with its next renewal, and
-//! others find a lock that is taken until the holder's validity has ended (docs/protocol.md, "Revoking"). Each reader
-//! of a shared lock is revoked in this way. The end of the lock is always confirmed by replies, never inferred from
-//! elapsed time.
+//! A revocation replaces the owner token on the nodes with a *tombstone*. The holder finds the tombstone at its next
+//! renewal. To other clients, the lock stays taken until the holder's validity has ended (docs/protocol.md,
+//! "Revoking"). Each reader of a shared lock is revoked in this way. The end of the lock is always confirmed by
+//! replies, never inferred from elapsed time.
 
 #[cfg(test)]
 mod tests;
@@ -71,8 +71,8 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
 
 /// Selects all these readers, or none if a holder could survive the revocation.
 ///
-/// At least one reader must be able to have a quorum in our node set. Otherwise the lock must be revoked with the other
-/// set's list of nodes.
+/// It also selects none unless at least one reader may have a quorum in our node set. Readers that hold the lock in
+/// the previous or next set must be revoked with that set's list of nodes.
 ///
 /// `can_stop` only rules out a quorum in our set. `Revocation::has_ended` later checks the previous and next sets too.
 fn target_readers(snapshot: &Snapshot, readers: Vec<OwnerId>) -> Targets {
@@ -92,7 +92,8 @@ fn target_writer(snapshot: &Snapshot) -> Targets {
     let exclusive = snapshot.nodes.iter().filter(|node| matches!(node.content, Content::Writer(_)));
     let writers = exclusive.flat_map(NodeReply::keys).map(|key| key.owner);
 
-    // An owner and its tombstone tie on votes. Prefer the owner, because a tombstone contains only part of the token.
+    // If an earlier revocation replaced some of a writer's keys, the writer appears both as its owner token and as
+    // its tombstone, with equal counts. Prefer the owner token, because a tombstone contains only part of it.
     let leading = writers.max_by_key(|&writer| {
         let votes = snapshot.count(|node| node.key_of(writer).is_some());
         (votes, !writer.is_tombstone())
@@ -122,7 +123,8 @@ fn accepts_reader(node: &NodeReply) -> bool {
     node.rejection.is_none() && matches!(node.content, Content::Vacant | Content::Readers(_))
 }
 
-/// Whether the owner may have a quorum of our nodes. The holder of another node set is revoked with that set's list.
+/// Whether the owner may have a quorum among our nodes. An owner that holds the lock in another node set must be
+/// revoked with that set's list of nodes instead.
 fn may_hold_in_our_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
     snapshot.possible_votes(Some(owner)) >= snapshot.quorum.size()
 }
@@ -144,8 +146,8 @@ pub(crate) struct Revocation {
     pub(crate) token: OwnerToken,
     /// The latest expiry of the owner's key that was seen. Tombstones last until then.
     pub(crate) expires: Instant,
-    /// For each node, the incarnation in which the owner's key was seen. If the key later disappears from the same
-    /// incarnation, data loss was not the cause, even if the node is in quarantine.
+    /// For each node, the incarnation that it had when we saw the owner's key there. If the key disappears while the
+    /// incarnation stays the same, we know that data loss was not the cause, even if the node is in quarantine.
     had_key: Vec<Option<Incarnation>>,
     confirmations: usize,
 }
@@ -222,8 +224,8 @@ impl Revocation {
             return false;
         }
 
-        // Others need a full quorum of clear nodes. For example, two of four are enough to stop the owner, but not to
-        // acquire the lock.
+        // Also require a full quorum of nodes without the key or its tombstone. For example, two of four nodes are
+        // enough to stop the owner, but another client needs three to acquire the lock.
         let quorum = snapshot.quorum.size();
         if snapshot.count(|node| self.is_clear(node)) < quorum {
             return false;
@@ -241,7 +243,8 @@ impl Revocation {
         !matches!(node.content, Content::Unknown) && self.key_or_tombstone(node).is_none()
     }
 
-    /// Whether the node is clear, and not merely because it has lost the key.
+    /// Whether the node proves that the owner's key and tombstone are gone. A node that may merely have lost its data
+    /// proves nothing.
     fn confirms_end(&self, node: &NodeReply, had_key: Option<Incarnation>) -> bool {
         if !self.is_clear(node) {
             return false;

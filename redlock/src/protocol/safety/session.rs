@@ -35,10 +35,10 @@ pub(crate) struct LockSession {
     /// Whether any extension was allowed to create a key.
     may_be_restored: bool,
     valid_until: Instant,
-    /// The latest validity that any round has requested.
+    /// The furthest end of validity that any round has asked for, whether or not the round succeeded.
     requested_until: Instant,
     release: ReleaseState,
-    /// The replies to releases, once a caller waits for them.
+    /// The tally of the nodes' replies to the release. `None` unless a caller has asked for the outcome.
     releases: Option<Box<Releases>>,
 }
 
@@ -62,7 +62,8 @@ pub(crate) struct RoundRequest {
 pub(crate) enum NextRequest {
     /// Raises the name's fencing counter to at least `to`, before the deadline.
     Raise { node: usize, round: RoundId, to: u64, deadline: Instant },
-    /// Removes the owner's key. Requests that got no reply may run until `unknown_until`.
+    /// Removes the owner's key. If earlier requests to this node got no reply, `unknown_until` is the latest time at
+    /// which they could still run.
     Release { node: usize, unknown_until: Option<Instant> },
 }
 
@@ -73,7 +74,7 @@ pub(crate) enum Conclusion {
     Held { valid_until: Instant, token: Option<u64> },
     /// Too many nodes lack the owner's key for a quorum to remain.
     Lost(LostReason),
-    /// The round has changed nothing.
+    /// The round failed, so the validity is unchanged.
     Failed,
 }
 
@@ -86,9 +87,11 @@ pub(crate) struct VoteEvent {
     pub(crate) vote: Option<Validated<Vote>>,
     /// The name's fencing counter on that node.
     pub(crate) counter: Option<Validated<u64>>,
-    /// For a reader's extension: whether the node knows that a writer has stored that counter.
+    /// Whether the node knows that `counter` was stored by a writer. This only matters when a reader extends its
+    /// lock.
     pub(crate) is_writers_counter: bool,
-    /// `None` if the request could not create a key. A grant leaves a key even if its vote does not count.
+    /// Whether the request left a key on the node, or `None` if it was not allowed to create one. This is separate
+    /// from `vote`, because a grant leaves a key even if its vote is rejected.
     pub(crate) key_effect: Option<KeyEffect>,
 }
 
@@ -187,8 +190,8 @@ impl LockSession {
             self.record_key_effect(node, key_effect);
         }
 
-        // A late reply's round may already be gone, so use the latest validity requested by any round as an upper
-        // bound.
+        // Record how long the lock may depend on this node's grant. A late reply's round may already be gone, so use
+        // the furthest validity that any round has requested as an upper bound.
         let has_key = vote == Vote::Granted || matches!(key_effect, Some(KeyEffect::Key(_)));
         if has_key && let Some(account) = self.nodes.get_mut(node) {
             account.record_grant(self.requested_until);
@@ -204,7 +207,8 @@ impl LockSession {
         }
     }
 
-    /// Decides whether a vote or a raise counts for its round. A round counts each server once.
+    /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to raise a fencing
+    /// counter. A round counts each server once.
     pub(crate) fn validate_vote(
         &mut self,
         round: RoundId,
@@ -240,7 +244,8 @@ impl LockSession {
         self.rounds.iter_mut().find(|round| round.id == id)
     }
 
-    /// The raises and releases to send now. They count as sent.
+    /// Returns the requests that are due, which raise fencing counters or release keys. The session records them as
+    /// sent, so the caller must send them.
     #[inline]
     pub(crate) fn next_requests(&mut self, now: Instant) -> Vec<NextRequest> {
         let mut due = Vec::new();
@@ -270,7 +275,8 @@ impl LockSession {
         round.is_none_or(|round| round.conclusion(now, &self.protections).is_some())
     }
 
-    /// Takes the result of a round; `None` while it is open. The validity moves only here, and only if `may_hold`.
+    /// Ends a round and returns its result, or returns `None` if it is still undecided. This is the only method that
+    /// extends the validity, and it does so only if `may_hold` is true.
     pub(crate) fn conclude(&mut self, id: RoundId, may_hold: bool, now: Instant) -> Option<Conclusion> {
         // A round that was already cancelled or concluded cannot extend the validity.
         let Some(round) = self.rounds.iter().find(|round| round.id == id) else {

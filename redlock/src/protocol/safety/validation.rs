@@ -19,7 +19,8 @@ pub(crate) enum Purpose {
     Vote,
     /// The state of a lock, or a list of locks.
     Query,
-    /// A period record. A record is valid in any incarnation, and does not expire by the clock of one node.
+    /// Reading or writing a period record of `once_per`. Unlike a lock, a record is valid whatever the node's
+    /// incarnation, and its period does not depend on a single node's clock.
     Record,
 }
 
@@ -36,7 +37,7 @@ pub(crate) enum Membership {
     Unguarded,
     /// The server belongs to the client's fleet and node set.
     Member {
-        /// The time for which locks of the client's earlier fleet may still be valid.
+        /// After the client has switched fleets, how much longer the locks of its previous fleet may be valid.
         wait: Duration,
         /// No token of an earlier fleet exceeds this value.
         token_floor: u64,
@@ -83,7 +84,7 @@ pub(crate) struct GrantFacts {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueryFacts {
     pub(crate) membership: Membership,
-    /// The server at the same address before the request was sent.
+    /// The identity of the server that was at this address before the request was sent.
     pub(crate) earlier_server: Option<Incarnation>,
     pub(crate) clock: Trust,
     /// Whether the node may have lost locks that are still valid.
@@ -113,15 +114,15 @@ pub(crate) enum Rejection {
     ClockMoved(i64),
     /// The clock was not watched for long enough. Contains its distance from the others, if that is known.
     ClockUnwatched(Option<i64>),
-    /// This clock or ours has moved, and locks from before that may still be held.
+    /// The node's clock or ours has recently moved, and locks granted before the move may still be held.
     ClockSettling,
     /// The clock is too far from the others for fencing tokens.
     ClockTooFar(i64),
     /// The process has not passed the preflight checks.
     Unchecked,
-    /// The marker has no verdict yet.
+    /// The client has not yet decided whether the server, with its current marker, is a member.
     Unjudged,
-    /// The node with this index belongs to another fleet, and is not a member of ours.
+    /// The client's list mixes two fleets. Contains the index of the node that belongs to the other fleet.
     MixedList(usize),
     /// The client has switched to another fleet. Locks of the old one may be valid for this long.
     NewFleet(Duration),
@@ -152,7 +153,8 @@ impl Rejection {
 pub(crate) struct Servers(SmallVec<[(Incarnation, usize); 5]>);
 
 impl Servers {
-    /// Counts a server for a node. Returns the other node for which it was counted before, if there is one.
+    /// Records that `server` has replied as `node`. If the same server has already replied as a different node,
+    /// returns that node's index.
     fn insert(&mut self, server: Incarnation, node: usize) -> Option<usize> {
         let Some(&(_, first_node)) = self.0.iter().find(|&&(known, _)| known == server) else {
             self.0.push((server, node));
@@ -176,7 +178,7 @@ impl Servers {
 pub(crate) struct Validated<T = ()>(T);
 
 impl<T> Validated<T> {
-    /// Extends the proof to `value`, which must come from the same reply.
+    /// Marks `value` as validated too. It must come from the same reply as `self`.
     pub(crate) fn with<U>(&self, value: U) -> Validated<U> {
         Validated(value)
     }
@@ -219,8 +221,8 @@ pub(crate) fn validate_reply(
         }
     }
 
-    // Run this after the duplicate check. The keys in a reply that is rejected here are still counted, so they must not
-    // come from a duplicate server.
+    // This check must come after the one for duplicate servers. A reply that fails it still has its keys counted, so
+    // a duplicate server's keys would otherwise be counted twice.
     if let Facts::Query(query) = &reply.facts {
         validate_absence(query, protections)?;
     }
@@ -245,7 +247,8 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
     match grant.membership {
         Membership::Excluded(mismatch) => Err(Rejection::Foreign(mismatch)),
         Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
-        // Either rejection makes the engine examine the server. Only the error message differs.
+        // If the server is both unjudged and unchecked, report it as unchecked. That only affects the error message,
+        // because either rejection makes the engine examine the server.
         Membership::Unjudged if !grant.is_checked => Err(Rejection::Unchecked),
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Unjudged | Membership::Unguarded => Ok(()),
@@ -294,7 +297,8 @@ fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Decides whether the content of the reply to a query counts.
+/// Rejects the reply to a query if its server is excluded, if the client's list mixes two fleets, or if the server
+/// changed during the request.
 fn validate_sender(
     query: &QueryFacts,
     server: Option<Incarnation>,
@@ -321,7 +325,8 @@ fn validate_sender(
     Ok(())
 }
 
-/// Decides whether a key that is absent from the reply is evidence that nobody holds the lock.
+/// Decides whether the reply can be trusted about missing keys, so that it counts as evidence that nobody holds the
+/// lock.
 fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(), Rejection> {
     // Only a clock that was set forward expires keys early.
     if let Trust::Moved(moved) = query.clock
@@ -355,7 +360,8 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
 
 /// Whether a node may have lost locks that are still valid. `clock` is its own time in microseconds.
 ///
-/// Those locks have all expired when its quarantine is over, even if no client has admitted the node yet.
+/// Any locks that the node lost have expired by the end of its quarantine. From then on this returns false, even if
+/// no client has admitted the node yet.
 pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bool {
     match status {
         MemoryStatus::Unguarded => false,
@@ -367,8 +373,9 @@ pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bo
 /// How many nodes must lack an owner's key to prove that it does not hold the lock.
 ///
 /// If the node set can change, the holder may be using the previous or the next set, with one node more or less. For
-/// example, a quorum of three out of five may include only two of our four nodes, so we need three witnesses instead of
-/// two. The markers cannot rule this out, because a node can miss a change.
+/// example, suppose that we have four nodes and the holder has five. Its quorum of three may include only two of
+/// ours, so three of our nodes must lack the key instead of two. The markers cannot rule this out, because a node can
+/// miss a change.
 pub(crate) fn witnesses(quorum: Quorum, has_markers: bool, protections: &Protections) -> usize {
     let majority = quorum.nodes() / 2 + 1;
 

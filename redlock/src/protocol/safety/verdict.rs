@@ -1,9 +1,9 @@
-//! Decides whether the server behind each address is a member. This *verdict* applies only to replies that carry the
-//! marker that was judged.
+//! Decides whether the server behind each address is a member. This *verdict* is based on the server's marker, and
+//! applies only to replies that carry the same marker.
 //!
-//! A probe reads a server's marker and roster. [`Verdicts::judge`] then applies `membership` and `fleet` to all nodes.
-//! The path is the same at the start, for a late node and after a reconnect. A server cannot vote until it has been
-//! judged.
+//! A probe reads a server's marker and roster. [`Verdicts::judge`] then applies the rules of the modules `membership`
+//! and `fleet` to all nodes. The same steps run at startup, when a node comes up late, and after a reconnect. A
+//! server cannot vote until it has been judged.
 
 #[cfg(test)]
 mod tests;
@@ -26,15 +26,15 @@ pub(crate) fn marker_id(status: MemoryStatus) -> Option<MarkerId> {
 struct Subject {
     incarnation: Incarnation,
     fleet: u64,
-    /// The node set number, capped at the client's own. Whether a later set is still open to the client is checked for
-    /// each reply.
+    /// The marker's node set number, or the client's if that is lower. A verdict thus survives when the node moves on
+    /// to a later set. `Verdicts::of` checks for each reply whether that set is still open to the client.
     set: u64,
 }
 
 /// The result of the latest judgement for one address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Verdict {
-    /// The server has no vote yet: it awaits a marker or a probe, or must join our fleet.
+    /// The server cannot vote yet. It has no marker, has not been probed, or has yet to join our fleet.
     #[default]
     Unjudged,
     /// The node does not keep a marker, so there is nothing to judge.
@@ -54,7 +54,8 @@ struct Record {
     probed: Option<ProbedMarker>,
     history: ServerHistory,
     verdict: Verdict,
-    /// The latest server that had a vote.
+    /// The last server at this address that was judged to be a member. It is used to notice when a new server takes
+    /// over.
     voter: Option<Subject>,
 }
 
@@ -64,7 +65,8 @@ pub(crate) struct Probe {
     /// The known status of the node before the request, and after the reply.
     pub(crate) status: (MemoryStatus, MemoryStatus),
     pub(crate) roster: RosterCopy,
-    /// `None` if the server's marker differs from the one that the client knows.
+    /// An upper bound on the node's fencing counters. `None` if the server's marker differs from the one that the
+    /// client knows.
     pub(crate) counter_bound: Option<u64>,
     pub(crate) sent: Instant,
     /// The node's own time at `sent`, in microseconds.
@@ -74,9 +76,10 @@ pub(crate) struct Probe {
 /// What the engine must do after the nodes have been judged.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Effects {
-    /// All leases end, including those that are being acquired.
+    /// Whether the engine must end all leases, including those that are being acquired.
     pub(crate) ends_leases: bool,
-    /// A new server may now vote. It lacks the keys of held locks.
+    /// Whether a new server has replaced an earlier member and may now vote. It lacks the keys of the locks that are
+    /// currently held.
     pub(crate) has_new_voter: bool,
     /// Whether any verdict changed, in which case markers may need updating.
     pub(crate) has_changed: bool,
@@ -94,7 +97,7 @@ pub(crate) struct Verdicts {
     home: Home,
     /// The fleet whose roster was used for the latest judgement.
     judged_by: Option<u64>,
-    /// The node that shows that the list is mixed.
+    /// Set if the client's list mixes two fleets, to the index of the node that revealed it.
     mixed: Option<usize>,
 }
 
@@ -152,8 +155,8 @@ impl Verdicts {
         status.marker().is_some() && self.probed(node, status).is_none()
     }
 
-    /// Records a probe. The roster is attributed to the known marker only if the marker did not change during the
-    /// probe.
+    /// Records the reply to a probe. The node's marker counts as probed only if it did not change during the probe,
+    /// because the roster in the reply could otherwise belong to a different marker.
     pub(crate) fn record_probe(&mut self, node: usize, probe: Probe) {
         let (before, after) = probe.status;
 
@@ -162,7 +165,8 @@ impl Verdicts {
             return;
         }
 
-        // A probe that began without a connection has no earlier marker to compare with.
+        // Check that the marker did not change during the probe. A probe that began without a connection passes,
+        // because there is no earlier marker to compare with.
         let is_steady = before == MemoryStatus::Unknown || self.has_same_subject(before, after);
         if is_steady
             && let Some(marker) = after.marker()
@@ -171,7 +175,8 @@ impl Verdicts {
             self.nodes[node].probed =
                 Some(ProbedMarker { marker, counter_bound, at: probe.sent, time: probe.time });
         } else {
-            // This probe did not confirm the marker. Keep the previous probe if it saw the current one.
+            // This probe did not confirm the node's marker. Keep the result of the previous probe if it matches the
+            // marker that the node has now, and discard it otherwise.
             self.nodes[node].probed = self.probed(node, after);
         }
 
@@ -265,7 +270,8 @@ impl Verdicts {
             return Verdict::Unjudged;
         }
 
-        // The other fleet has our list, so both were created from it. Clients resolve this by quarantining the node.
+        // If the node's roster is exactly our list, its fleet and ours were created from the same list. Report a
+        // divided fleet, which clients resolve by quarantining the node.
         let has_our_list = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
         if has_our_list {
             return Verdict::Excluded(Some(subject), ConfigMismatch::DividedFleet);
@@ -287,7 +293,8 @@ impl Verdicts {
             }
             markers[node] = Some(marker);
 
-            // The current marker replaces the probed one, because the node may have been admitted since.
+            // Use the probe's data with the node's current marker, because the node may have been admitted since the
+            // probe.
             nodes[node] = self.probed(node, member.status).map(|probed| ProbedMarker { marker, ..probed });
         }
 
@@ -337,12 +344,14 @@ impl Verdicts {
         if let Verdict::Excluded(_, mismatch) = self.nodes[node].verdict { Some(mismatch) } else { None }
     }
 
-    /// Whether a node is in another fleet of the same list.
+    /// Whether any node is excluded because the fleet is divided, which means that several fleets were created from
+    /// the client's list.
     pub(crate) fn is_divided(&self) -> bool {
         (0..self.nodes.len()).any(|node| self.exclusion(node) == Some(ConfigMismatch::DividedFleet))
     }
 
-    /// The number and the members of the set that a client needs in order to resolve this node's mismatch.
+    /// The node set that a client should be configured with to resolve this node's mismatch, as its number and its
+    /// members.
     pub(crate) fn expected_set(&self, node: usize, mismatch: ConfigMismatch) -> Option<(u64, Members)> {
         let fleet_of_node = self.roster(node).roster().map(|roster| roster.fleet);
 
@@ -359,7 +368,7 @@ impl Verdicts {
         }
     }
 
-    /// The set with this number, from the first of these fleets whose roster has it.
+    /// Looks up node set `number` in the roster of each of the `fleets` in turn, and returns the first match.
     fn find_set(&self, number: u64, fleets: [Option<u64>; 2]) -> Option<(u64, Members)> {
         for fleet in fleets.into_iter().flatten() {
             let copies = self.nodes.iter().filter_map(|node| node.roster.roster());
@@ -376,13 +385,13 @@ impl Verdicts {
         now < self.home.waits_until
     }
 
-    /// The minimum for this node's fencing counters that keeps new tokens above those of the client's previous fleet.
-    /// Zero for a non-member.
+    /// The minimum value for this node's fencing counters. It keeps new tokens above those of the client's previous
+    /// fleet, and is zero for a non-member.
     pub(crate) fn token_floor(&self, node: usize) -> u64 {
         if matches!(self.nodes[node].verdict, Verdict::Member(_)) { self.home.token_floor } else { 0 }
     }
 
-    /// The node's latest probe, if it saw this marker.
+    /// The result of the node's latest probe, or `None` if the probed marker does not match the one in `status`.
     fn probed(&self, node: usize, status: MemoryStatus) -> Option<ProbedMarker> {
         let probed = self.nodes[node].probed?;
         if !self.has_same_subject(MemoryStatus::Marked(probed.marker), status) {

@@ -2,13 +2,14 @@
 
 use super::{Evidence, StoreIdentity, group_by_store};
 
-/// When the last known reply is substituted for an address that fails.
+/// Controls when an address that fails is assumed to still lead to the store from its last reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retention {
-    /// Always, so a client switches to a replacement store only once a majority of the addresses lead to it.
+    /// Always use the last reply. A client then switches to a replacement store only once a majority of the addresses
+    /// lead to it.
     Always,
-    /// Only while the addresses disagree. Otherwise failed addresses are ignored, so a single reply is enough to switch
-    /// to a replacement store.
+    /// Use the last reply only while the addresses disagree. At other times failed addresses are ignored, so a single
+    /// reply is enough to switch to a replacement store.
     WhileDivided,
 }
 
@@ -26,7 +27,8 @@ impl<T: StoreIdentity + Clone> LastSeen<T> {
         Self { stores: vec![None; addresses], retention, is_divided: false }
     }
 
-    /// Records the current evidence of all addresses, and completes it from the earlier replies.
+    /// Remembers the new replies, and returns the evidence to compare. If the [`Retention`] allows it, an address
+    /// that failed is represented by its last reply.
     pub(crate) fn complete(&mut self, mut evidence: Vec<Evidence<T>>) -> Vec<Evidence<T>> {
         let recalls_failed = self.is_divided || self.retention == Retention::Always;
         for (current, last) in evidence.iter_mut().zip(&mut self.stores) {
@@ -36,8 +38,8 @@ impl<T: StoreIdentity + Clone> LastSeen<T> {
                 Evidence::Missing if recalls_failed => {
                     *current = last.clone().map_or(Evidence::Missing, Evidence::Store);
                 }
-                // A server that now belongs to another store may still list its former peers, so wait for their own
-                // replies.
+                // While the addresses disagree, wait for this address's own reply. The server that lists it may have
+                // moved to another store and kept an outdated member list.
                 Evidence::Listed if self.is_divided => *current = Evidence::Pending,
                 _ => {}
             }

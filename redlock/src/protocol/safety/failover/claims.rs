@@ -1,7 +1,7 @@
 //! Decides which master to use if sentinels name different ones.
 //!
-//! Different addresses are harmless if they lead to one server, if one master has replaced the other, or if one is gone.
-//! The [rule for addresses](crate::protocol::safety::addresses) decides on the masters that remain.
+//! The disagreement is harmless if the addresses lead to the same server, if one master has replaced the other, or if
+//! one is gone. Any other disagreement is settled by the [rule for addresses](crate::protocol::safety::addresses).
 
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity};
@@ -122,11 +122,13 @@ impl Choice {
             }
 
             match chosen {
-                // Two replicas of one master were promoted.
+                // Two different masters remain, and neither has replaced the other. This happens when two replicas of
+                // one master were promoted, so report a conflict.
                 Some((first, earlier)) if !earlier.is_same_server(claim) && protections.one_store() => {
                     return Self { agreement: Agreement::Conflict { first, second: sentinel }, chosen: None };
                 }
-                // This client may only be able to reach one of a server's addresses, so keep the one that replied.
+                // Both sentinels name the same server, perhaps under different addresses. Keep the address that
+                // replied, because this client may be unable to reach the other.
                 Some((_, earlier)) if earlier.is_running() => {}
                 _ => chosen = Some((sentinel, claim)),
             }

@@ -12,16 +12,16 @@ use std::time::Duration;
 use super::{Decision, Gap, Objection, PendingGrant, max_wait};
 use crate::id::Instant;
 
-/// If the sentinels have not announced a suspect as the new master within this time, it was detached manually.
-/// Sentinels can pause for 30 s (TILT).
+/// How long a replica stays a suspect. If the sentinels have not announced it as the new master by then, we assume
+/// that it was detached manually. The value allows for Sentinel's TILT mode, a pause of 30 s.
 const MAX_FAILOVER: Duration = Duration::from_secs(60);
 /// A replica that is silent for this long is not being promoted: sentinels never choose one that has been silent for
 /// 5 s.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// How long grants wait for evidence, counted from when the replica left. After that they fail immediately.
 const MAX_EVIDENCE_WAIT: Duration = Duration::from_secs(2);
-/// The TTL is divided by this to limit how long a grant waits for the suspect's reply. The default node timeout uses
-/// the same fraction.
+/// The time allowed for a suspect's own reply is at most the lock's TTL divided by this. The default node timeout is
+/// the same fraction of the TTL.
 const REPLY_PART_OF_TTL: u32 = 20;
 
 /// The result of a query to a suspect.
@@ -29,10 +29,10 @@ const REPLY_PART_OF_TTL: u32 = 20;
 pub(crate) enum Inquiry {
     /// It was promoted to replace its master.
     Promoted,
-    /// It is still a replica, or it is the old master that the current one replaced.
+    /// The suspect is still a replica, or it is a former master that the current master has replaced.
     NotPromoted,
-    /// It is a master with an unrelated replication history. It has probably restarted, which hides an earlier
-    /// promotion.
+    /// The suspect is a master with an unrelated replication history. It has probably restarted, so we cannot tell
+    /// whether it was promoted before that.
     Restarted,
     /// Its address refuses connections. It has probably stopped.
     Stopped,
@@ -45,7 +45,7 @@ pub(crate) enum Inquiry {
 /// The result of a query to one sentinel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum SentinelReport {
-    /// It promotes a replica, or names the suspect as the master.
+    /// The sentinel is promoting a replica, or already names the suspect as the master.
     Failover,
     /// The sentinel reports no promotion, and a follow-up query does not name a different master.
     NoFailover,
@@ -77,7 +77,7 @@ pub(super) enum SentinelEvidence {
     Failover,
     /// A majority of sentinels report that there is no failover, and all others have stopped.
     NoFailover,
-    /// A sentinel without a usable reply may be leading a failover.
+    /// A failover cannot be ruled out, because it may be led by a sentinel that gave no usable reply.
     Inconclusive,
     /// The first queries have not ended.
     Pending,
@@ -125,7 +125,7 @@ pub(super) struct Suspect<A> {
     since: Instant,
     /// How long the replica had already been silent when it left.
     earlier_silence: Duration,
-    /// `Silent` until the first query has ended.
+    /// The result of the latest query to this replica. It is `Silent` until the first query has ended.
     inquiry: Inquiry,
     /// Whether the replica has ever confirmed its promotion. This stays set even if it stops replying.
     was_promoted: bool,
@@ -166,8 +166,8 @@ impl<A: Clone> Suspect<A> {
         }
 
         if sentinels == SentinelEvidence::Pending {
-            // If the replica seems to have stopped, wait only briefly for the sentinels. That is routine, so a hung
-            // sentinel must not block lock holders.
+            // If the replica seems to have stopped, wait only briefly for the sentinels. Stopping a replica is
+            // routine, and must not block lock holders just because a sentinel hangs.
             if self.seems_stopped() && self.report_wait >= max_wait(grant.ttl) {
                 return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
             }
@@ -177,7 +177,8 @@ impl<A: Clone> Suspect<A> {
         let silence = self.earlier_silence.saturating_add(self.age(now));
         let is_unreachable = self.inquiry == Inquiry::Unreachable || self.seems_stopped();
 
-        // The sentinels would not know about a manual promotion, so give the replica time to reply first.
+        // Accept the grant if the sentinels report no failover. They would not know about a manual promotion, though,
+        // so first give a reachable replica time to reply.
         let reply_time = reply_time(grant).min(MAX_SILENCE);
         if sentinels == SentinelEvidence::NoFailover && (is_unreachable || silence >= reply_time) {
             return Decision::Count(Vec::new());

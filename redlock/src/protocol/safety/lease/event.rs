@@ -19,8 +19,8 @@ pub(crate) enum Event {
     ReleaseReply { node: usize, reply: ReleaseReply },
     /// The pause after failed releases is over.
     RetryReleases,
-    /// The caller of a round asks for its result. `may_acquire` is false if the client gave up all its leases after the
-    /// round began, which voids a grant.
+    /// The caller of a round asks for its result. `may_acquire` is false if the client gave up all its leases after
+    /// the round began. An acquisition then fails even if a quorum has granted it.
     Conclude { round: RoundId, may_acquire: bool },
     /// The caller stopped waiting for this round.
     Cancel(RoundId),
@@ -34,10 +34,10 @@ pub(crate) enum Event {
     RestartTimes,
     /// The work of the holder has stalled. The lease keeps its validity, and is not renewed again.
     Stall,
-    /// The holder may keep working after the lease is lost. The keys then stay until the guard ends, or until they
-    /// expire.
+    /// Declares that the holder may keep working after the lease is lost. A loss then leaves the keys on the nodes
+    /// until the guard is released or dropped, or until they expire.
     KeepUntilStopped,
-    /// The current hold needs at least this token.
+    /// Raises the fencing token of the current hold to at least this value.
     RaiseToken(FencingToken),
     /// A holder ends its hold and offers the lease to a waiter in this process.
     Offer { hold: usize },
@@ -66,9 +66,10 @@ pub(crate) enum Outcome {
     Refused,
     /// `Release`: the hold was already released.
     Repeated,
-    /// `Offer`: other processes get their turn first.
+    /// In response to `Offer`: the lease is not handed off, because it is time to give other processes a turn.
     Yield,
-    /// `Begin`, `RestartTimes`, `RaiseToken`: the nodes must extend the lease first.
+    /// In response to `Begin`, `RestartTimes` or `RaiseToken`: the caller must extend the lease on the nodes before
+    /// it continues.
     NeedsExtension,
     /// `Conclude`: the result of the round, or `None` while it is open.
     Concluded(Option<Conclusion>),

@@ -27,8 +27,9 @@ impl Terms {
 }
 
 impl LeaseMachine {
-    /// Gives the first hold the lowest token of the span that ends at `top`. Even that token exceeds all earlier ones,
-    /// because each node advanced its counter by the whole span.
+    /// Records the range of reserved fencing tokens, which ends at `top`, and gives the lowest one to the first hold.
+    /// Even that token exceeds those of all earlier leases, because each node advanced its counter by the size of the
+    /// whole range.
     pub(super) fn take_span(&mut self, top: Option<FencingToken>) {
         self.top = top;
         self.token = top;
@@ -39,13 +40,16 @@ impl LeaseMachine {
 
         match top.get().checked_sub(handoffs.into()).and_then(FencingToken::new) {
             Some(first) => self.token = Some(first),
-            // The counter is too small for a span, so the node ignored the span and issued a single token.
+            // `top` is too small to be the end of a whole span, so the node must have issued a single token. Disable
+            // handoffs, because there are no tokens for them.
             None => self.handoffs = None,
         }
     }
 
-    /// Raises the token of the current hold. If the new token lies beyond the span, an extension must first store it on
-    /// the nodes.
+    /// Raises the fencing token of the current hold to at least `token`.
+    ///
+    /// Returns `NeedsExtension` if `token` is above `top`, the highest token reserved for this lease. The caller must
+    /// then extend the lease, which stores the token on the nodes, before using the token.
     pub(super) fn raise_token(&mut self, token: FencingToken) -> Outcome {
         let is_stored = self.top >= Some(token);
         self.token = self.token.max(Some(token));
@@ -57,8 +61,8 @@ impl LeaseMachine {
         if is_stored { Outcome::Done } else { Outcome::NeedsExtension }
     }
 
-    /// Ends a hold and advances to the next token in one step, so that a loss always belongs to exactly one of the two
-    /// holds.
+    /// Ends a hold, and offers the lease to the next holder with the next fencing token. Both happen in one step, so
+    /// that a loss of the lease always affects exactly one of the two holds.
     pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Outcome {
         let is_held = self.state == State::Held && hold == self.hold() && now < self.lost_at();
         if !is_held {
@@ -79,7 +83,7 @@ impl LeaseMachine {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
 
-        // This holder has stopped working, so its request to keep the keys after a loss does not apply to the next one.
+        // Undo any `KeepUntilStopped` event. It applied only to the outgoing holder, which has stopped working.
         self.removal = Removal::Release;
 
         self.former.push(self.session.valid_until());
@@ -94,14 +98,16 @@ impl LeaseMachine {
         }
     }
 
-    /// Makes the lease wait for a holder. Renewal ends after one TTL, because the next holder may never be polled.
+    /// Puts the lease on offer. It is renewed for only one more TTL, in case the waiter's future is never polled and
+    /// so never takes it.
     pub(super) fn await_holder(&mut self, now: Instant) {
         self.state = State::Offered;
         self.held_since = now;
         self.renewal = Renewal::Until(now.saturating_add(self.terms.ttl.get()));
     }
 
-    /// Whether the keys on the nodes give a holder with these terms all that it asks for, apart from the TTL.
+    /// Whether this lease can be given to a waiter that asks for the `wanted` terms. The TTL need not match, because
+    /// an extension can make up for it.
     fn can_serve(&self, wanted: Terms) -> bool {
         // The first hold is not a handoff, so it is always allowed on the terms that the lease was acquired with.
         if self.former.is_empty() && wanted == self.terms {
@@ -122,8 +128,8 @@ impl LeaseMachine {
         wanted.handoffs().is_some() && wanted.takeover_delay == self.terms.takeover_delay
     }
 
-    /// Begins the next hold on its own terms, with at least half of its TTL left.
-    /// With too little validity, the lease stays offered and needs an extension first.
+    /// Begins the next hold with the new holder's `terms`. The holder must start with at least half of its TTL left.
+    /// If the validity is too short, the lease stays offered and this returns `NeedsExtension`.
     pub(super) fn begin(&mut self, terms: Terms, now: Instant) -> Outcome {
         if self.state != State::Offered || !self.can_serve(terms) {
             return Outcome::Refused;

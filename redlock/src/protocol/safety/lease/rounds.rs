@@ -9,7 +9,8 @@ use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRe
 use crate::protocol::safety::validation::{Evidence, Rejection, Validated};
 use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
 
-/// A lease that is delivered within this time after its grant does not need an extension for `hold_at_least`.
+/// For this long after its grant, a lease counts as fresh: its minimum hold time (`hold_at_least`) can be restarted
+/// without extending the keys on the nodes.
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
 
 /// The number of handoffs if the safeguard `handoff_bound` is switched off.
@@ -21,7 +22,7 @@ pub(crate) struct Acquire {
     pub(crate) round: RoundId,
     pub(crate) ttl: Ttl,
     pub(crate) deadline: Instant,
-    /// The number of fencing tokens.
+    /// How many fencing tokens to reserve: one for the first hold, and one for each possible handoff.
     pub(crate) span: u64,
 }
 
@@ -31,7 +32,7 @@ pub(crate) struct Extension {
     pub(crate) round: RoundId,
     pub(crate) ttl: Ttl,
     pub(crate) deadline: Instant,
-    /// The nodes that may create the key.
+    /// The nodes on which this extension may create the key if it is missing.
     pub(crate) restore: NodeMask,
     /// The minimum value that the node's fencing counter must have.
     pub(crate) raise_to: Option<FencingToken>,
@@ -90,7 +91,8 @@ impl LeaseMachine {
         (lease, Acquire { round, ttl, deadline, span })
     }
 
-    /// Begins a round that must end within the validity. `incarnations` are the current incarnations of the nodes.
+    /// Begins an extension round, which must finish before the current validity ends. `incarnations` are the current
+    /// incarnations of the nodes.
     pub(crate) fn extend(
         &mut self,
         length: Length,
@@ -116,15 +118,15 @@ impl LeaseMachine {
         Extension { round, ttl, deadline, restore, raise_to: self.token_to_store(), shortfall }
     }
 
-    /// The token that an extension carries, for nodes that have lost their counters.
+    /// The fencing token to send with an extension, so that a node that has lost its counter can restore it.
     fn token_to_store(&self) -> Option<FencingToken> {
         let protections = &self.session.protections;
         if !protections.fence_extend() {
             return None;
         }
 
-        // Store the highest reserved token rather than the current one, because later holders of this lease may use all
-        // of them.
+        // Store the highest reserved token rather than the current hold's token, because later holders of this lease
+        // may use every token up to the highest.
         if protections.fence_top() { self.top } else { self.token }
     }
 
@@ -145,15 +147,16 @@ impl LeaseMachine {
         (on_nodes, RoundRequest { deadline, keeps_for, valid_until })
     }
 
-    /// The time for which nodes keep the key: the TTL and the takeover delay, or the rest of the minimum hold time.
+    /// How long the nodes must keep the key: the TTL plus the takeover delay, or the remaining minimum hold time if
+    /// that is longer.
     pub(crate) fn on_nodes(&self, ttl: Ttl, now: Instant) -> Ttl {
         let with_delay = ttl.get().saturating_add(self.takeover_delay());
         let remaining_min_hold = self.kept_until.saturating_since(now);
         Ttl::new(with_delay.max(remaining_min_hold)).unwrap_or(ttl)
     }
 
-    /// Decides whether a vote or a raise counts for its round.
-    /// The session records the sender, so that a server with two addresses counts only once.
+    /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to raise a fencing
+    /// counter. The session records the sender, so that a server with two addresses counts only once.
     pub(crate) fn validate_vote(
         &mut self,
         round: RoundId,
@@ -192,7 +195,8 @@ impl LeaseMachine {
             return false;
         }
 
-        // Compare with the last token of the span rather than the current one, because that is what this lease stores.
+        // Compare with the highest reserved token rather than the current hold's token, because this lease has itself
+        // raised the node's counter that far.
         let Some(top) = self.top else { return false };
         vote.counter.is_some_and(|counter| *counter.get() > top.get())
     }
@@ -240,11 +244,12 @@ impl LeaseMachine {
         }
     }
 
-    /// Lets the renewal limit and the minimum hold time count from now.
-    /// The caller may have waited for other locks since the grant. That wait must not use up these times.
+    /// Restarts the renewal limit and the minimum hold time. Since the grant, the caller may have been waiting for
+    /// other locks, and that wait must not count against either of them.
     ///
-    /// The lease needs an extension if renewal had stopped. It also needs one if it has a minimum hold time and was not
-    /// granted just now, because the nodes count that time from the request.
+    /// Returns `NeedsExtension` in two cases. Either renewal had already stopped, or the lease has a minimum hold
+    /// time and was not granted just now. In the second case the keys could expire too early, because their expiry
+    /// was set for the original minimum hold time.
     pub(super) fn restart_times(&mut self, now: Instant) -> Outcome {
         // A round can only exceed its timeout if the caller was slow to poll it.
         let was_polled_late = self.took() > self.terms.node_timeout;

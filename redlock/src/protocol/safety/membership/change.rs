@@ -41,7 +41,8 @@ pub enum Progress {
 pub(crate) enum Refusal {
     /// This node does not keep a marker, so it cannot refuse clients of another set.
     Unguarded(usize),
-    /// The markers have this `maxExpiration`, and the change has another.
+    /// The change was configured with a different `maxExpiration` from the one in the markers. Contains the markers'
+    /// value.
     MaxTtl(Duration),
     /// None of the old nodes returned a marker.
     NoFleet,
@@ -57,18 +58,18 @@ pub(crate) enum Refusal {
     AlreadyOpen,
     /// These unreachable nodes would go on serving the old set.
     StillServing(Vec<usize>),
-    /// Too few nodes have replied in the state that the step needs.
+    /// The step needs more nodes that are reachable and in the right state.
     TooFew { needed: usize, found: usize },
-    /// Another change has planned this list for the new number.
+    /// Another change has already planned a different list under the new set's number. Contains that list.
     OtherPlan(Members),
-    /// Another change has opened the new number. Contains its list, if that is known.
+    /// Another change has already opened a set with the same number. Contains its list, if that is known.
     OtherChange(Option<Members>),
     /// The nodes store a different list for the old set. Contains that list, if it is known.
     OtherList(Option<Members>),
     /// The previous change is not settled.
     Unfinished,
-    /// The list already contains the node to add, or lacks the node to remove, and this is not a repeat of the last
-    /// change.
+    /// The operator asked to add a node that is already in the list, or to remove one that is not. Repeating the last
+    /// change does not cause this error.
     Mistyped,
 }
 
@@ -91,7 +92,7 @@ pub(crate) enum Role {
 /// The old and the new set of one change. Both quorums are majorities.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Plan {
-    /// The node that belongs to only one of the sets, and its role.
+    /// The index of the node that is being added or removed, and its role.
     pub(crate) changed: (usize, Role),
     pub(crate) before: Quorum,
     /// The settings of the new set, without its fleet.
@@ -121,7 +122,7 @@ pub(crate) struct SeenNode<'a> {
     pub(crate) index: usize,
     pub(crate) address: &'a str,
     pub(crate) role: Role,
-    /// The operator states that the node never comes back with its data.
+    /// Whether the operator has declared that this node will never come back with its data.
     pub(crate) is_given_up: bool,
     pub(crate) status: MemoryStatus,
     /// No fencing counter on the node exceeds this value.
@@ -216,12 +217,12 @@ impl<'a> View<'a> {
         self.config(node).is_some_and(|config| config.epoch == old_number && config.stage == Stage::Settled)
     }
 
-    /// The number of new nodes that are open to the new set.
+    /// How many nodes of the new set already have a marker for that set, at any stage.
     pub(crate) fn opened(&self) -> usize {
         self.new_nodes().filter(|node| self.stage(node).is_some()).count()
     }
 
-    /// The number of new nodes that are settled, with fencing counters above those of the old set.
+    /// How many nodes of the new set are settled and admitted. Their fencing counters are above those of the old set.
     pub(crate) fn settled(&self) -> usize {
         self.new_nodes()
             .filter(|node| self.stage(node) == Some(Stage::Settled) && node.status.may_grant())
@@ -275,11 +276,13 @@ impl<'a> View<'a> {
         Ok(Progress::NotBegun)
     }
 
-    /// Fails unless a quorum is settled in the old set. Until then, clients of the set before it may hold locks.
+    /// Fails unless the previous change has finished, which means that a quorum is settled in the old set. For
+    /// example, a change from set 2 to set 3 must not begin while clients of set 1 may still hold locks.
     fn validate_previous_change(&self) -> Result<(), Refusal> {
         let settled: Vec<_> = self.old_nodes().filter(|node| self.is_settled_in_old_set(node)).collect();
 
-        // A quorum of the new set is also enough, for example when removing the dead node from a set of two.
+        // It is also enough if the settled nodes that stay form a quorum of the new set. This allows removing the
+        // dead node from a set of two, for example.
         let staying = settled.iter().filter(|node| node.role == Role::Stays).count();
         if staying >= self.plan.new.quorum.size() {
             return Ok(());
@@ -305,8 +308,8 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// The request that brings a node to this stage. `None` if nothing needs to or can be done. `fresh` generates a new
-    /// incarnation.
+    /// The marker update that brings a node to `stage`. Returns `None` if no update is needed, or none is possible.
+    /// `fresh` generates a new incarnation.
     pub(crate) fn next_mark(
         &self,
         node: &SeenNode<'_>,
@@ -325,7 +328,8 @@ impl<'a> View<'a> {
         let must_advance = match theirs.epoch.cmp(&ours.epoch) {
             Ordering::Greater => false,
             Ordering::Equal => rank(theirs.stage) < rank(stage),
-            // A node that is removed serves clients of the old set until they are shut out.
+            // Leave the marker of a node that is being removed unchanged until the old set is closed, so that it
+            // keeps serving the old clients.
             Ordering::Less => node.role != Role::Leaves || refuses_old_set(stage),
         };
         if !must_advance {
@@ -338,7 +342,8 @@ impl<'a> View<'a> {
     }
 }
 
-/// Whether a node must enter the new set `ours` with a new incarnation, because it may lack valid locks.
+/// Whether a node needs a quarantine as it enters the new set, because it may lack locks that are still valid. `ours`
+/// is the configuration of the new set.
 fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
     // A node that is being removed needs no quarantine, because it never votes in the new set.
     if node.role == Role::Leaves {
@@ -361,7 +366,8 @@ fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
         return false;
     }
 
-    // An added node lacks the locks granted before it joined, and so may a node that missed a change.
+    // Quarantine an added node, because it lacks the locks granted before it joined. Do the same for a node that
+    // missed an earlier change, which may lack locks too.
     let has_missed_change = theirs.epoch + 1 != ours.epoch;
     node.role == Role::Joins || has_missed_change
 }

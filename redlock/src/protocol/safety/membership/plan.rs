@@ -1,7 +1,8 @@
 //! Ensures that each node set number identifies exactly one list of nodes.
 //!
-//! A change first stores its plan on a quorum of old nodes, so that a second change finds it. Then it adds the
-//! new list to the roster, and opens the nodes. From then on the roster decides, and the plan cannot be abandoned.
+//! A change first stores its *plan* (the new set's number and list) on a quorum of old nodes, where a competing
+//! change will find it. Then it adds the new list to the roster, and opens the nodes to clients of the new set. From
+//! then on the roster is authoritative, and the plan cannot be abandoned.
 
 #[cfg(test)]
 mod tests;
@@ -67,7 +68,7 @@ impl<'a> Proposal<'a> {
         Ok(())
     }
 
-    /// Fails if another change has opened the new number with a different list.
+    /// Fails if another change has already opened a set with the same number but a different list.
     fn validate_new_list(&self) -> Result<(), Refusal> {
         let stored = self.known.set(self.number);
 
@@ -95,7 +96,7 @@ impl<'a> Proposal<'a> {
         Ok(())
     }
 
-    /// Fails if this roster plans a different list for the new number.
+    /// Fails if this roster contains a competing plan: one with the same set number but a different list.
     fn validate_plan_in(&self, stored: &Roster) -> Result<(), Refusal> {
         if let Some(planned) = self.plan_in(stored)
             && *planned != self.new
@@ -112,7 +113,8 @@ impl<'a> Proposal<'a> {
         sizes.any(|size| size as usize != list.nodes)
     }
 
-    /// Whether the operator's old list can name the same servers as these members.
+    /// Whether the old list given by the operator is consistent with the `members` stored in the roster. The same
+    /// server may have a different address in each.
     fn matches_old_list(&self, members: &Members) -> bool {
         if members.nodes != self.old.nodes {
             return false;
@@ -123,8 +125,8 @@ impl<'a> Proposal<'a> {
             return true;
         }
 
-        // An admitted server is a member under any address. That only holds until the new set opens, because a removed
-        // server may still look admitted afterwards.
+        // Accept an address that the roster lacks if its server is admitted. Stop doing so once the new set is open,
+        // because a removed server may still look admitted.
         let admission_counts = !self.is_open();
         self.view
             .old_nodes()
@@ -139,7 +141,7 @@ impl<'a> Proposal<'a> {
             .is_some_and(|config| config.fleet == self.fleet && config.serves(self.old_number))
     }
 
-    /// The list that is planned for the new number.
+    /// The list that this roster plans for the new node set, if it has such a plan for our fleet.
     fn plan_in<'r>(&self, stored: &'r Roster) -> Option<&'r Members> {
         let (number, list) = stored.plan.as_ref()?;
         if stored.fleet != self.fleet || *number != self.number {
@@ -175,7 +177,8 @@ impl<'a> Proposal<'a> {
         }
     }
 
-    /// Returns a node's roster with this plan added. Fails if the new number has a different plan or list.
+    /// Returns a node's roster with this plan added. Fails if the roster already has a different plan or list under
+    /// the new set's number.
     pub(crate) fn with_plan(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = self.before.added_to(stored);
         self.validate_plan_in(&roster)?;
@@ -189,7 +192,8 @@ impl<'a> Proposal<'a> {
         Ok(roster)
     }
 
-    /// Adds both lists to a node's roster. Fails if the new number has a different list already.
+    /// Adds the old and the new list to a node's roster. Fails if the roster already has a different list under the
+    /// new set's number.
     fn with_new_list(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         if self.view.plan.new.protections.node_set_plan()
             && let Some(opened) = self.before.added_to(stored).set(self.number)
@@ -230,15 +234,15 @@ impl<'a> Proposal<'a> {
         roster
     }
 
-    /// The nodes with any plan for the new number. Fails unless every old node confirms that the new set has not been
-    /// opened.
+    /// The nodes whose plan must be removed to abandon the change, whichever operator stored it. Fails unless all old
+    /// nodes, except those that are permanently gone, confirm that the new set has not been opened.
     pub(crate) fn to_abandon(&self) -> Result<Vec<&'a SeenNode<'a>>, Refusal> {
         if self.is_open() {
             return Err(Refusal::AlreadyOpen);
         }
 
-        // Require a reply from every node that is not permanently gone. A silent node may be the only one where the new
-        // set is open.
+        // Require a reply from every old node that is not permanently gone. A silent node may be the only one where
+        // the new set is open.
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| !node.is_gone()).collect();
         let replying = nodes.iter().filter(|node| node.status != MemoryStatus::Unknown).count();
         require(nodes.len(), replying)?;
@@ -249,7 +253,8 @@ impl<'a> Proposal<'a> {
 
     /// Returns a node's roster with the plan for the new number removed. The plan may be that of another operator.
     ///
-    /// Fails if the roster has a list for that number. A change may have opened it since the check in `to_abandon`.
+    /// Fails if the roster already lists the members of the new set. Somebody may have opened that set since the
+    /// check in `to_abandon`.
     pub(crate) fn without_plan(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = Roster::empty(self.fleet).added_to(stored);
         if roster.set(self.number).is_some() {
@@ -263,8 +268,8 @@ impl<'a> Proposal<'a> {
     }
 }
 
-/// Whether every other plan is certain to find this one: a quorum stores it, or every node that is not permanently
-/// gone.
+/// Whether the plan is stored on enough nodes that any competing change will find it. That takes either a quorum, or
+/// all nodes that are not permanently gone.
 ///
 /// Nodes that are gone cannot simply be counted towards the quorum. With one of three nodes gone, two operators could
 /// otherwise each store a plan on one of the other two.

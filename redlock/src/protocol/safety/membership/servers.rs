@@ -1,4 +1,5 @@
-//! Recognises a server that has two addresses, or that returns to one.
+//! Recognises a server that is listed under two addresses, or that comes back to an address after another server
+//! replaced it.
 //!
 //! An incarnation is the random id of a server's data. Each quarantine gives the server a new one.
 
@@ -39,7 +40,7 @@ impl ServerHistory {
         }
     }
 
-    /// Whether another incarnation has served here since this one did.
+    /// Whether `server` was at this address earlier, and was then replaced by another incarnation.
     pub(crate) fn has_returned(&self, server: Option<Incarnation>, protections: &Protections) -> bool {
         protections.returned_server() && server.is_some_and(|server| self.former.contains(&server))
     }
@@ -59,7 +60,8 @@ pub(crate) fn same_server(nodes: &[(Option<&str>, Option<Incarnation>)]) -> Opti
     None
 }
 
-/// Whether two nodes name a common process. A node of several processes joins their ids with `+`.
+/// Whether two nodes have a process id in common. For a node with several processes, the string contains all their
+/// ids, separated by `+`.
 fn share_process(first: Option<&str>, second: Option<&str>) -> bool {
     let Some(first) = first else { return false };
     let Some(second) = second else { return false };

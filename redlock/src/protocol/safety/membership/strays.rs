@@ -1,5 +1,5 @@
-//! Decides whether a node of another fleet is a member, or shows that the client's list is mixed. The first row that
-//! applies decides.
+//! Classifies a node whose marker names another fleet. Our fleet may be divided, one of our members may have strayed
+//! into the other fleet, or the client's list may wrongly mix two fleets. The first row that applies decides.
 //!
 //! | the address of the node | result |
 //! |---|---|
@@ -9,8 +9,9 @@
 //! | is in our fleet's roster | a stray member |
 //! | is not in our roster, or there is no roster | mixed |
 //!
-//! The table does not apply to a marker from a later node set. Such a node is never a stray member. It makes the list
-//! count as mixed, unless this client has seen a member at its address.
+//! The table does not apply if the node's marker names a later node set. In that case the list counts as mixed,
+//! unless this client has previously seen a member at that address. Either way, the node is not classified as a stray
+//! member.
 
 #[cfg(test)]
 mod tests;
@@ -28,11 +29,13 @@ pub(super) enum Stray {
     Divided,
     /// One of our members has joined another fleet. It loses its vote, but the other nodes keep working.
     Member { fleet: u64 },
-    /// Other clients may hold the same locks in that node's fleet, so no node has a vote.
+    /// The client's list mixes two fleets. Other clients may hold the same locks in the other fleet, so this client
+    /// rejects the votes of all nodes.
     Mixed(ConfigMismatch),
 }
 
-/// Classifies each node. `None` means that the rules of `restart` decide.
+/// Finds the nodes that belong to another fleet, and classifies them. A node whose entry is `None` is left to the
+/// ordinary rules in `restart`.
 pub(super) fn find(
     wanted: NodeSetConfig,
     home: Option<u64>,
@@ -56,8 +59,8 @@ pub(super) fn find(
         strays[node] = our_fleet.classify(entry, &known[node], steps[node]);
     }
 
-    // Report stray members only if the other nodes form a quorum. Otherwise our advice to empty the stray server would
-    // be unsafe.
+    // Report stray members only if the remaining nodes form a quorum. The report advises the operator to empty the
+    // stray server, which would be unsafe without that quorum.
     let remaining = strays.iter().filter(|stray| stray.is_none()).count();
     if remaining < wanted.quorum as usize {
         for stray in &mut strays {
@@ -88,7 +91,8 @@ struct OurFleet<'a> {
 }
 
 impl OurFleet<'_> {
-    /// Applies the table of this module to one node. `step` is the result of the rules of `restart` for it.
+    /// Classifies one node by the table at the top of this module. `step` is the action that `restart::steps` chose
+    /// for the node.
     fn classify(&self, entry: &Entry<'_>, known: &ObservedNode, step: Step) -> Option<Stray> {
         let theirs = known.status.stored()?;
         if theirs.fleet == self.config.fleet {
@@ -103,8 +107,9 @@ impl OurFleet<'_> {
             return self.classify_conflict(entry, &theirs, mismatch, members);
         }
 
-        // The node is unmarked, is in quarantine or has an earlier set. Another fleet's marker is harmless only if the
-        // address belongs to one of our members.
+        // At this point the node has no valid marker, is in quarantine, or is in an earlier node set. It makes the
+        // list mixed only if it has a valid marker, we never saw a member at its address, and we have a roster to
+        // compare with that lacks the address.
         if entry.was_member || known.status.marker().is_none() {
             return None;
         }
@@ -152,8 +157,8 @@ impl OurFleet<'_> {
     }
 }
 
-/// Whether startup must wait for this address to reply. The roster does not list it, so its server may reveal that
-/// `list` is mixed.
+/// Whether startup must wait for this address to reply. That is the case if the roster does not list the address,
+/// because its server may then reveal that `list` mixes two fleets.
 ///
 /// A client behind proxies has no address in common with the roster, so none of its addresses count as suspect.
 pub(crate) fn is_suspect(address: &str, list: &[&str], roster: &Roster) -> bool {
@@ -180,7 +185,8 @@ fn prevailing_in_division(
     restart::most_frequent(&replying)
 }
 
-/// Whether the admitted nodes are in several fleets, which all have the client's settings and exactly its list.
+/// Whether the fleet is divided: the admitted nodes belong to several fleets, but all of those fleets have the
+/// client's settings and exactly its list of nodes.
 fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode]) -> bool {
     let mut fleets = known.iter().filter_map(|node| node.status.admitted()).map(|theirs| theirs.fleet);
     let Some(first) = fleets.next() else { return false };
@@ -196,7 +202,8 @@ fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode])
             return false;
         }
 
-        // A stale roster can be ignored. Until its server is probed again, that server cannot vote and markers are left
+        // A roster that differs from our list rules out a divided fleet, unless our copy of it is stale. Ignoring a
+        // stale copy is safe: until its server is probed again, that server cannot vote and markers are left
         // unchanged.
         if entry.copy.is_only(wanted.epoch, &our_list) {
             has_found_our_list = true;
@@ -241,7 +248,8 @@ fn count_servers(fleet: u64, known: &[ObservedNode]) -> usize {
     distinct.filter(|&node| fleet_of(&known[node]) == Some(fleet)).count()
 }
 
-/// Whether the roster of the node's own fleet lists this address together with members that `ours` lacks.
+/// Whether the other fleet also claims this address as part of a different list. That is the case if its roster has
+/// the address, and also has members that `ours` lacks.
 fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> bool {
     let Some(roster) = entry.copy.roster() else { return false };
     if roster.fleet != theirs.fleet {
@@ -249,6 +257,7 @@ fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> 
     }
     let Some(their_members) = roster.set(theirs.epoch) else { return false };
 
-    // A server can have several addresses in a roster, so compare with the number of servers rather than of addresses.
+    // Their list has members that ours lacks if we share fewer addresses with it than it has servers. Its number of
+    // addresses would be misleading, because a roster can list one server under several.
     their_members.has(entry.address) && their_members.shared_addresses(ours) < their_members.nodes
 }

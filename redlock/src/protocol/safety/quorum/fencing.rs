@@ -55,7 +55,8 @@ impl Fencing {
         self.stored.get(node).copied().flatten()
     }
 
-    /// The nodes that have granted but store less than the token, each with the token.
+    /// The nodes that have granted, but whose counter is still below the token. Each item is a node's index and the
+    /// token to raise its counter to.
     pub(crate) fn behind(&self) -> impl Iterator<Item = (usize, u64)> {
         // No node is behind until the token is fixed.
         let top = self.top.unwrap_or(0);

@@ -5,7 +5,8 @@ use crate::protocol::{NodeMask, Quorum};
 /// The reply of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Vote {
-    /// The owner has the lock on this node. For a release: it had the lock until now.
+    /// The owner has the lock on this node. In reply to a release, this means that the owner still had the lock when
+    /// the release arrived.
     Granted,
     /// Another owner has the lock on this node.
     Taken,

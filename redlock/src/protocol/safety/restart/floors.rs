@@ -74,7 +74,8 @@ fn must_wait(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed)
     let witnesses = count_others(node, seen, Knowledge::Witness);
     let needed = quorum.blocking();
 
-    // During a change, the witnesses must also intersect every quorum of the other set.
+    // While the node set is changing, both the old and the new set may have issued tokens. Require enough witnesses
+    // to overlap every quorum of either set.
     if let Some(change) = agreed.marks
         && change.stage != Stage::Settled
     {
@@ -108,8 +109,8 @@ fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedN
     seen.iter().enumerate().filter(move |&(other, _)| other != node).map(|(_, seen)| seen)
 }
 
-/// The floor for the fencing counters of `node` after [`floor`] has waited too long for unreachable nodes. It
-/// is above every known counter and above the current time. `None` if the node must continue to wait.
+/// A fallback floor for `node`, used when [`floor`] has waited too long for unreachable nodes. It covers every known
+/// counter and is above the current time. Returns `None` if the node must continue to wait.
 ///
 /// At least one admitted node that serves this client must reply. Otherwise a client that missed a change of the set
 /// could form a quorum of the old set again, out of nodes that have lost their data.
@@ -120,8 +121,8 @@ pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agre
         return None;
     }
 
-    // A *hint* is the nodes' median time, which a client proposes as the next token. The counter bound already covers
-    // the highest hint that the node would accept, so add the tokens that one acquisition can reserve.
+    // Clients propose the nodes' median time as the next token, and the node's counter bound already covers the
+    // highest proposal that it would accept. An acquisition can reserve further tokens for handoffs, so add those.
     let by_own_time = seen.get(node)?.counter_bound?.saturating_add(MAX_TOKEN_SPAN);
     let by_counters = seen.iter().filter_map(|node| node.counter_bound).max()?;
     Some(by_own_time.max(by_counters))
@@ -134,8 +135,8 @@ fn replies_and_serves(node: &ObservedNode, ours: &NodeSetConfig) -> bool {
     node.counter_bound.is_some() && mismatch(&theirs, ours, NodeSets::Compared).is_none()
 }
 
-/// How many witnesses are needed during a node set change, so that each token issued by the other set is stored on at
-/// least one of them.
+/// How many witnesses are needed while the node set is changing. Each token issued by the *other set* (whichever of
+/// the old and new sets this client does not use) must be stored on at least one witness.
 ///
 /// A quorum of the other set stores the token. That quorum may include the node that lost its data, and one node that
 /// is not in our set (`elsewhere`). This leaves at least `quorum - 1 - elsewhere` copies on our `nodes - 1` other

@@ -16,8 +16,8 @@ use crate::protections::Protections;
 use crate::protocol::safety::membership::Judgement;
 use crate::protocol::{Clocks, DriftFactor, Moved, Quorum};
 
-/// How far a fencing counter can be ahead of its node's clock, in microseconds, unless the node has recorded a higher
-/// bound.
+/// The most by which a fencing counter can be ahead of its node's clock, in microseconds. The exception is a node
+/// that has explicitly recorded a higher counter bound.
 const MAX_COUNTER_LEAD: u64 = 1_000_000;
 
 /// The restart guard's settings, which all clients of a node set share.
@@ -36,14 +36,15 @@ pub(crate) struct RestartGuard {
 pub(crate) struct NodeTiming {
     /// The node's time in microseconds.
     pub(crate) time: Option<u64>,
-    /// Whether the node already [needed a floor](RestartGuard::needs_floor) when the other nodes were probed. Earlier
-    /// probes could miss tokens that this node has lost.
+    /// Whether the node already [needed a floor](RestartGuard::needs_floor) when the other nodes were probed. If not,
+    /// those probes came too early to compute its floor, and could miss tokens that it has lost.
     pub(crate) was_due: bool,
     /// Whether the clock guard trusts this clock.
     pub(crate) is_trusted: bool,
     /// Whether the clock is too far from the others for fencing tokens.
     pub(crate) is_too_far: bool,
-    /// The value that its counters may have reached before its clock was set back.
+    /// The lowest floor that the node may get. If its clock was set back, this covers the values that its fencing
+    /// counters may have reached before then.
     pub(crate) min_floor: u64,
 }
 
@@ -67,7 +68,8 @@ impl RestartGuard {
         Self { quorum, wanted, quarantine, protections }
     }
 
-    /// The state of a node that was probed between two readings of its status.
+    /// Combines the counter bound from a probe with the node's status, which was read both `before` and `after` the
+    /// probe.
     pub(crate) fn observed(
         &self,
         before: MemoryStatus,
@@ -96,7 +98,8 @@ impl RestartGuard {
         }
     }
 
-    /// Whether the quarantine of a node is over by its own `time`, or its floor is only provisional.
+    /// Whether the node is ready for a floor: either its quarantine has ended and it is not admitted yet, or its
+    /// floor is only provisional. `time` is the node's own time.
     pub(crate) fn needs_floor(&self, status: MemoryStatus, time: Option<u64>) -> bool {
         let Some(marker) = self.effective(status).marker() else { return false };
         let Some(time) = time else { return false };
@@ -129,7 +132,8 @@ impl RestartGuard {
         }
     }
 
-    /// Admits a node that waits for its floor, or begins its quarantine again if that would last far too long.
+    /// The marker update for a node that is waiting for its floor. This normally admits the node once it is ready. If
+    /// its quarantine would end implausibly late, the quarantine is restarted instead.
     fn mark_for_waiting_node(
         &self,
         node: usize,
@@ -144,8 +148,9 @@ impl RestartGuard {
             return None;
         }
 
-        // Restart a quarantine that ends implausibly late, which means that the node's clock was set back. No client's
-        // quarantine lasts twice as long as ours, even with the largest drift factor.
+        // Restart a quarantine that ends implausibly late, which means that the node's clock was set back. A client
+        // with the same `max_ttl` never starts a quarantine twice as long as ours, even with the largest drift
+        // factor.
         let latest_plausible_end = timing.time?.saturating_add(micros(2 * self.quarantine));
         if judgement.steps[node] == Step::Wait && marker.until > latest_plausible_end {
             return Some(Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine });
@@ -248,12 +253,12 @@ impl RestartGuard {
             return Some(MarkRequest::new(marker.charter, quarantine));
         }
 
-        // The clock was set back. Its counters may have reached the time that it would show without the move.
-        // `moved.before` is the node's time minus ours, before the move.
+        // The clock was set back, so the node's counters may now be ahead of it. Base the floor on the time that the
+        // clock would show had it not moved: our time plus its earlier offset, `moved.before`.
         let unmoved_time = now.as_micros().saturating_add_signed(moved.before);
         *min_floor = unmoved_time.saturating_add(MAX_COUNTER_LEAD).max(*min_floor);
 
-        // A node in quarantine gets this floor with its admission.
+        // If the node is still in quarantine, write nothing now. `min_floor` is applied when it is admitted.
         let is_admitted = marker.floor.is_some();
         if !is_admitted {
             return None;
@@ -274,12 +279,14 @@ impl RestartGuard {
         true
     }
 
-    /// Whether a clock must be trusted before the replies of its node count.
+    /// Whether the clock guard applies to a node, so that its replies count only while its clock is trusted. It
+    /// applies only to clocks that can be set.
     pub(crate) fn watches(&self, is_settable: bool) -> bool {
         is_settable && self.protections.clock_guard()
     }
 
-    /// The distance of a node's clock from the others, if that is too far for fencing tokens.
+    /// Returns how far a node's clock is from the median, if it is too far for the node to issue fencing tokens
+    /// safely.
     pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
         // A floor derived from a clock keeps tokens in order only while the clocks differ by less than twice `max_ttl`.
         // So each clock may be `max_ttl` from the median.

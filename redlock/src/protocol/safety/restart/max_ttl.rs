@@ -23,14 +23,14 @@ pub(crate) enum MaxTtlSource {
     Client,
     /// The markers of the nodes.
     Nodes,
-    /// The markers, unless their value is below the default. Used by `init`, which must not lower the value unless
-    /// asked to.
+    /// The markers of the nodes, but never less than the default. `init` uses this, because it must not lower
+    /// `maxExpiration` unless asked to.
     NodesIfLonger,
 }
 
 impl MaxTtlSource {
-    /// Reads the longest TTL from the markers: the most common value among admitted nodes, or else the largest. Returns
-    /// `None` if the client configures it.
+    /// Reads the longest TTL from the markers. It takes the most common value among admitted nodes or, if none is
+    /// admitted, the largest in any marker. Returns `None` if the client's own configuration is the source.
     pub(crate) fn read(self, nodes: &[MemoryStatus]) -> Option<Ttl> {
         match self {
             Self::Client => None,
@@ -49,7 +49,8 @@ impl MaxTtlSource {
     }
 }
 
-/// The risk that clients with a smaller `maxExpiration` get a quorum of nodes that have forgotten our locks.
+/// The risk from a quarantine that is too short. A client with a smaller `maxExpiration` can start one, and could
+/// then get a quorum from nodes that have forgotten our locks while we still hold them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Risk {
     /// No short quarantine is known, or enough nodes have a sufficient `maxExpiration`.
@@ -65,8 +66,8 @@ pub(crate) enum Risk {
 /// Watches for quarantines that another client has made too short.
 #[derive(Debug, Default)]
 pub(crate) struct ShortQuarantines {
-    /// For each node, the last incarnation whose `maxExpiration` was at least ours. That incarnation keeps our keys
-    /// even if `init` lowers the value later.
+    /// For each node, the last incarnation that we saw with a `maxExpiration` at least as long as ours. While the
+    /// node has that incarnation, it has not lost our keys, even if `init` lowers its `maxExpiration`.
     safe: Vec<Option<Incarnation>>,
     /// The end of the first short quarantine.
     pub(crate) end: Option<Instant>,
@@ -75,8 +76,8 @@ pub(crate) struct ShortQuarantines {
 impl ShortQuarantines {
     /// Assesses one round of probes. `times` has the time of each node, in microseconds.
     ///
-    /// Seeing a single marker with a smaller `maxExpiration` counts as a risk, even if that marker is replaced later.
-    /// Nodes that do not reply may have the same value.
+    /// A single marker with a smaller `maxExpiration` is enough to raise the risk. Replacing that marker does not by
+    /// itself end the risk, because nodes that do not reply may have such a marker too.
     pub(crate) fn observe(
         &mut self,
         guard: &RestartGuard,
@@ -94,13 +95,14 @@ impl ShortQuarantines {
             if marker.charter.max_ttl >= guard.wanted.max_ttl {
                 self.safe[index] = Some(marker.incarnation);
 
-                // Count the node only if it has just replied, which its counter bound shows. Otherwise its marker may
-                // be outdated.
+                // Count the node only if it has just replied, because its marker may otherwise be outdated. Only a
+                // fresh reply has a counter bound.
                 if node.counter_bound.is_some() {
                     confirmed_safe += 1;
                 }
             } else if self.safe[index] != Some(marker.incarnation) {
-                // This incarnation was never seen with a sufficient value, so the node may have lost our keys.
+                // We never saw this incarnation with a long enough `maxExpiration`. The node may have lost our keys,
+                // so record when its short quarantine ends.
                 short_ends.push(now.saturating_add(remaining_quarantine(marker, time)));
             }
         }
@@ -138,7 +140,8 @@ fn remaining_quarantine(marker: Marker, node_time: Option<u64>) -> Duration {
     Duration::from_micros(marker.until.saturating_sub(node_time))
 }
 
-/// The `maxExpiration` of most admitted nodes, or else the largest in any marker, or else the default.
+/// The most common `maxExpiration` among admitted nodes. If no node is admitted, this is the largest value in any
+/// marker. Without markers, it is the default.
 fn stored_max_ttl(nodes: &[MemoryStatus]) -> Ttl {
     // The longer value wins a tie, because a quarantine that is too long is safe.
     let admitted: Vec<_> = nodes.iter().filter_map(|node| Some(node.admitted()?.max_ttl)).collect();

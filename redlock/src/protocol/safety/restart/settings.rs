@@ -21,8 +21,9 @@ pub(super) enum Support {
 }
 
 impl Support {
-    /// Compares the admitted nodes of our fleet with the client, or all markers if there is no such node. A marker is
-    /// *equal*, has a *shorter* `maxExpiration`, or has *other* settings. The first row that applies decides.
+    /// Compares the client's settings with the markers of our fleet's admitted nodes. If there are no such nodes, all
+    /// markers are used. Each marker has *equal* settings, a *shorter* `maxExpiration`, or *other* settings. The
+    /// first row that applies decides.
     ///
     /// | markers | support |
     /// |---|---|

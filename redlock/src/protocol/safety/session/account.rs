@@ -29,7 +29,7 @@ struct Traces {
     keys: u32,
     /// The number of requests whose reply is missing.
     unknown: u32,
-    /// The latest deadline of the unknown ones.
+    /// The latest deadline among the requests whose reply is missing.
     until: Instant,
 }
 
@@ -51,12 +51,13 @@ enum Release {
     /// A release has not been sent to this node yet.
     #[default]
     NotSent,
-    /// A release is in flight for these traces. Requests that still await a reply are not covered, because the release
-    /// may overtake them on a new connection.
+    /// A release is in flight to clean up after these finished requests. It does not cover requests that still await
+    /// a reply, because it may overtake them on a new connection.
     InFlight(Traces),
     /// Another release is sent as soon as there is something to clean up.
     Ready,
-    /// Another release is held back until the retry timer fires, or a further request may have left a key.
+    /// The next release waits for the retry timer. The pause ends early if another request finishes and may have left
+    /// a key.
     Paused,
     /// A release removed the key, and only one request could have created it. The key cannot reappear, because requests
     /// never run twice and no new ones follow a release.
@@ -84,7 +85,7 @@ pub(super) struct NodeAccount {
     open: Traces,
     release: Release,
     granted: Granted,
-    /// The latest validity that this node's grants may have contributed to.
+    /// The time until which the lock's validity may depend on a grant from this node.
     granted_until: Instant,
     /// Every key of this owner has expired by this time.
     gone_at: Instant,
@@ -136,8 +137,9 @@ impl NodeAccount {
         }
     }
 
-    /// Whether an extension may create the key on a node with this incarnation. It must not if only that key
-    /// disappeared early, for example through `DEL`, because another client may have held the lock there since.
+    /// Whether an extension may create the key on this node, given the node's current incarnation. It must not if the
+    /// node kept its other data but our key disappeared early, for example through `DEL`. Another client may have
+    /// held the lock there since.
     pub(super) fn may_restore(&self, incarnation: Option<Incarnation>) -> bool {
         // Check for outstanding requests, because one of them may have created a key that has since been lost.
         let has_all_replies = self.awaited == 0;
@@ -157,11 +159,12 @@ impl NodeAccount {
         self.needs_release() && now < self.gone_at
     }
 
-    /// Whether the node may have a key that no release covers, and a release is allowed now.
+    /// Whether a release should be sent: the node may still have a key, and no release is in flight or waiting for
+    /// its retry.
     pub(super) fn needs_release(&self) -> bool {
         match self.release {
-            // Send the first release without waiting for outstanding replies, because it usually arrives after their
-            // requests.
+            // Send the first release even if earlier requests still await their replies. It usually reaches the node
+            // after them, and so removes any key that they create.
             Release::NotSent => self.open.count() > 0 || self.awaited > 0,
             Release::Ready => self.open.count() > 0,
             Release::InFlight(_) | Release::Paused | Release::Complete => false,
@@ -185,7 +188,8 @@ impl NodeAccount {
         (covered.unknown > 0).then_some(covered.until)
     }
 
-    /// Records the reply to a release. `settled` means that the requests it was sent to clean up can no longer run.
+    /// Records the reply to a release. `settled` means that the earlier requests that timed out can no longer run,
+    /// and so cannot recreate the key.
     pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
 
@@ -202,12 +206,12 @@ impl NodeAccount {
             self.open.add(Traces { keys: 0, ..covered });
         }
 
-        // Release a newly granted key immediately. For requests with an unknown outcome, pause so that their deadlines
-        // can pass.
+        // If another grant arrived while this release was in flight, release again immediately. Otherwise pause, so
+        // that the deadlines of any unanswered requests can pass.
         self.release = if self.open.keys > 0 { Release::Ready } else { Release::Paused };
     }
 
-    /// Records that a release got no reply. What it was meant to clean up is retried after a pause.
+    /// Records that a release got no reply. The keys may still exist, so the release is retried after a pause.
     pub(super) fn release_failed(&mut self) {
         if let Release::InFlight(covered) = self.release {
             self.open.add(covered);

@@ -1,6 +1,7 @@
 //! Releases a session's keys, retrying until they are known to be gone from every node.
 //!
-//! Only nodes that may hold the token get a release. A node that refused a fresh token holds nothing.
+//! A release is sent only to nodes that may have this owner's key. Each acquire round uses a new owner token, so a
+//! node that refused it cannot have a key left over from an earlier attempt.
 
 use super::LockSession;
 use super::account::NodeAccount;
@@ -24,7 +25,8 @@ pub(crate) enum ReleaseState {
 /// A change of the [`ReleaseState`] that the engine must act on. Each occurs at most once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReleaseEvent {
-    /// No reply is outstanding. Call [`LockSession::retry_releases`] periodically from now on.
+    /// Some nodes may still have a key, and no more replies are expected. Call [`LockSession::retry_releases`]
+    /// periodically from now on.
     Stalled,
     /// The owner's keys are known to be gone from every node, so the session can be dropped.
     Settled,

@@ -25,18 +25,19 @@ pub(super) enum Kind {
     Acquire {
         /// `None` if the lock does not need a fencing token.
         fencing: Option<Fencing>,
-        /// The nodes that were sent a raise of their counters.
+        /// The nodes that have already been asked to raise their fencing counters.
         raised: NodeMask,
     },
     /// A renewal, or an extension that the holder has requested.
     Extend {
-        /// The end of the old validity. A later quorum does not count.
+        /// The end of the validity before this extension. The extension fails unless it reaches a quorum before then.
         before: Instant,
     },
 }
 
 impl Round {
-    /// Records the reply to a vote or a raise, with the node's fencing counter.
+    /// Records that a node has replied, either with its vote or to a request to raise its fencing counter. `counter`
+    /// is the value that it reported.
     pub(super) fn record_reply(&mut self, node: usize, counter: Option<u64>) {
         debug_assert!(self.open > 0, "a round counts more replies than requests");
         self.open = self.open.saturating_sub(1);
@@ -51,7 +52,7 @@ impl Round {
     /// Adds a request to `due` for each granting node whose fencing counter must be raised to the token. A quorum must
     /// store the token, so that the next token is greater.
     pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
-        // Raise counters only if the round has a quorum in time, and just needs its token stored.
+        // Raise counters only if a quorum has granted in time, but too few nodes store the token yet.
         if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {
             return;
         }

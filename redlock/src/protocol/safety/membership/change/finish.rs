@@ -12,16 +12,16 @@ use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 /// Evidence that clients of the old set can no longer reach a quorum.
 #[derive(Debug)]
 pub(crate) struct Closure {
-    /// The old nodes that refuse those clients, each with its incarnation.
+    /// The old nodes that refuse clients of the old set, each with its incarnation.
     closed: Vec<(usize, Option<Incarnation>)>,
-    /// Whether an old node still served those clients when the wait began.
+    /// Whether any old node was still serving clients of the old set when the wait for their locks began.
     was_serving: bool,
-    /// The time by which their locks have ended.
+    /// The time by which all locks of the old set have expired.
     pub(crate) ends: Instant,
 }
 
-/// The quarantines of new nodes, each with its end by our clock. We do not rely on the node's own clock, because it may
-/// have jumped.
+/// Tracks when the quarantine of each node in the new set ends, measured by our clock. We do not rely on the node's
+/// own clock, because it may have jumped.
 #[derive(Debug, Default)]
 pub(crate) struct Quarantines(BTreeMap<(usize, Incarnation), Instant>);
 
@@ -93,9 +93,11 @@ impl View<'_> {
         Ok(Closure { closed, was_serving: self.serves_old_set(), ends })
     }
 
-    /// The floor with which to settle the new set. This view must have been taken after the wait in `closure` ended.
-    /// `None` if the wait must be repeated: too many nodes have lost their data meanwhile, or one has served the old
-    /// set.
+    /// The floor that the nodes get when the new set is settled. This view must have been taken after the wait in
+    /// `closure` ended.
+    ///
+    /// Returns `None` if the wait must be repeated, because too many nodes lost their data during it, or because a
+    /// node was still serving the old set.
     pub(crate) fn floor_after(&self, closure: &Closure) -> Result<Option<u64>, Refusal> {
         let protections = &self.plan.new.protections;
         if protections.node_set_closed() && (closure.was_serving || self.serves_old_set()) {
@@ -108,9 +110,9 @@ impl View<'_> {
             return Ok(None);
         }
 
-        // If any node is silent, require counter bounds from a quorum of witnesses. That quorum overlaps every quorum
-        // of either set, so it covers all tokens. If all nodes replied, fewer are enough, because there is nobody else
-        // to ask.
+        // If a node of the new set is silent, require a quorum of the new set to vouch for past tokens (see
+        // `is_witness`). That quorum overlaps every quorum of either set, so its counter bounds cover all tokens. If
+        // every node of the new set has replied, accept fewer, because there is nobody else to ask.
         if self.new_nodes().any(|node| node.status == MemoryStatus::Unknown) {
             let witnesses = self.new_nodes().filter(|node| is_witness(node)).count();
             require(self.plan.new.quorum.size(), witnesses)?;
@@ -125,8 +127,9 @@ impl View<'_> {
         self.nodes.iter().filter_map(|node| node.counter_bound).max().unwrap_or(0)
     }
 
-    /// The floor of the added node. `None` until a quorum of admitted old nodes has reported its counters. The added
-    /// node has not voted yet, so that quorum shares a node with every quorum that stored a token.
+    /// The floor for the added node, or `None` until a quorum of admitted old nodes has reported its counters. That
+    /// is enough to cover every token: the added node has not voted yet, so any quorum that stored a token overlaps
+    /// the reporting nodes.
     pub(crate) fn floor_of_joining(&self) -> Option<u64> {
         let reporting =
             self.old_nodes().filter(|node| node.counter_bound.is_some() && node.status.may_grant());
