@@ -132,7 +132,7 @@ pub(crate) struct Acquisition<'a> {
     enqueued: Option<Enqueued>,
     /// The watches on each slot, for a waiter that is not in the wait queue.
     watching: Vec<Watching>,
-    /// The watches used while the wait queue is full. They are kept across rounds.
+    /// The watches that tell this caller when a full wait queue has room. They are kept across rounds.
     overflow_watches: Option<Box<Watching>>,
     search: PermitSearch,
     /// The inspection that made the caller give up. It is reused for the error.
@@ -190,7 +190,8 @@ impl<'a> Acquisition<'a> {
     ///
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
     ///
-    /// `signal` is raised before any wait for another caller or for a failed node.
+    /// Raises `signal` before waiting for another caller or for a failed node, so that a call for several locks can
+    /// first give up its later ones.
     #[inline(never)]
     pub(crate) fn run(
         &mut self,
@@ -223,8 +224,8 @@ impl<'a> Acquisition<'a> {
         signal: &'s WaitSignal,
     ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
-            // Signal at once if a round has already failed, or if the caller is about to be turned away and will just
-            // wait out its limit.
+            // Signal immediately in two cases: a round has already failed, or the caller is about to be shed and will
+            // only sleep until its wait limit.
             let has_failed = self.failure.is_some();
             if has_failed || (step == Step::Round && self.should_leave_queue()) {
                 signal.raise();
@@ -345,7 +346,8 @@ impl<'a> Acquisition<'a> {
         if failure.cause == RoundFailure::Queued {
             self.begin_to_keep_slots();
         }
-        // After a failure, the head of the local queue must stop guessing free slots for the waiters behind it.
+        // The head of a semaphore's local queue guesses free slots for its followers only while there is no
+        // contention. Stop that guessing, because a round has failed.
         if self.contention() == Contention::Absent {
             self.set_contention(Contention::Possible);
         }
@@ -378,7 +380,7 @@ impl<'a> Acquisition<'a> {
         self.requeue_reader(failure).unwrap_or(step)
     }
 
-    /// Whether a vote shows another holder or waiter. A key from an earlier round of this call does not.
+    /// Whether a vote shows another holder or waiter. A key left by an earlier round of this call does not count.
     fn shows_other_caller(&self, vote: &AcquireVote<OwnerId>) -> bool {
         match vote {
             AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
@@ -387,7 +389,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Logs the cause once, if nodes have kept the acquisition waiting for a TTL.
+    /// Logs the cause of an outage once, after too few nodes have been able to grant for a whole TTL.
     fn report_outage(&mut self, failure: &RoundError, now: Instant) {
         if failure.cause != RoundFailure::Unreachable {
             self.outage = Outage::None;
@@ -433,8 +435,8 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// The deadline for diagnosing a failure: one node timeout for a running inspection, and one for ours. The diagnosis
-    /// exceeds a wait limit by one node timeout at most.
+    /// The deadline for diagnosing a failure. It allows one node timeout for an inspection that is already running,
+    /// and another for our own. If the call has a wait limit, the diagnosis exceeds it by at most one node timeout.
     pub(crate) fn diagnosis_deadline(&self) -> Instant {
         let now = self.env().now();
         let timeout = self.request.options.terms.node_timeout;

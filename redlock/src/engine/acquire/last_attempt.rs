@@ -17,9 +17,10 @@ use crate::protocol::{Step, Turn, spare};
 
 /// The result of observing the wait queue.
 enum Finding {
-    /// No earlier waiter needs this slot, or none has used it within the grace time.
+    /// The caller may request this slot out of turn. Either no earlier waiter needs it, or none has used it within
+    /// the grace time.
     MayPass(usize),
-    /// The waiter ahead has gone, and this slot had no holder.
+    /// The caller's own turn has come, and the inspection found no holder on this slot.
     OwnTurn(usize),
     /// The inspection did not find any slot that the caller may take.
     InUse(SlotViews),
@@ -85,7 +86,8 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Chooses a random slot that this attempt has not already found held, which ensures that the attempt ends.
+    /// Chooses one of `slots` at random. Slots that this attempt has already found held are skipped, so that the
+    /// attempt cannot go on forever.
     fn choose_untried(&self, mut slots: Vec<usize>) -> Option<usize> {
         slots.retain(|&slot| !self.waiter.has_met_holder_on(slot));
         spare::choose(slots, 1, self.env().jitter()).pop()

@@ -17,7 +17,7 @@ use crate::protocol::{Budget, MIN_WAITERS_TO_SHED, RoundFailure};
 /// that is longer.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A call's waits for capacity on the nodes.
+/// Tracks how long a call has waited for capacity on the nodes.
 #[derive(Default)]
 pub(super) struct Throttled {
     total: Duration,
@@ -37,8 +37,8 @@ impl<'a> Acquisition<'a> {
         let round = self.client.driver.dispatcher.typical_round();
         let now = self.env().now();
 
-        // Use a looser test for a caller that was picked because it had enough time. Otherwise the delay in waking it
-        // could disqualify one such caller after another.
+        // A successor is a caller that was picked to go next because it still had enough time. Shed it only if it has
+        // no time for even one round. Otherwise the delay in waking up could disqualify one successor after another.
         if place.is_successor() {
             return budget.deadline.saturating_since(now) <= round;
         }
@@ -59,7 +59,7 @@ impl<'a> Acquisition<'a> {
         Box::pin(async move {
             self.leave_queues();
 
-            // If no round has failed, blame the other callers in the error.
+            // If no round has failed, make the error say that other callers were in the way.
             if self.failure.is_none() {
                 self.has_met_others = true;
             }
@@ -100,7 +100,8 @@ impl<'a> Acquisition<'a> {
 
     /// The caller's priority while it waits for capacity. Also returns its time budget if it may be turned away early.
     fn rank_at_gate(&self) -> (Rank, Option<Budget>) {
-        // Refused waiters take turns with new calls, so that neither kind starves the other.
+        // Waiters that are retrying after a refusal have a rank of their own. The gate alternates between them and
+        // new calls, so that neither kind starves.
         if self.has_met_others && self.failure.is_some() {
             return (Rank::Refused, self.request.budget());
         }
@@ -113,7 +114,8 @@ impl<'a> Acquisition<'a> {
         (Rank::New, self.request.budget())
     }
 
-    /// Returns the end of the wait for capacity. Records `since` as its start, unless this attempt has waited before.
+    /// Returns when to stop waiting for capacity. Records `since` as the start of the wait, unless this attempt has
+    /// waited before.
     fn give_up_at(&mut self, since: Instant) -> Option<Instant> {
         let since = *self.throttled.since.get_or_insert(since);
         let Some(later_attempts) = self.waiter.attempts_left() else { return self.request.deadline };
@@ -129,8 +131,8 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Decides whether to repeat a round because flow control skipped nodes that it needed. Such a round does not count
-    /// as an attempt. Fails if overload has used up the caller's time.
+    /// Whether to repeat a failed round because flow control dropped some of its requests before they were sent. Such
+    /// a round does not count as an attempt. Fails if overload has used up the caller's time.
     pub(super) fn must_repeat(&mut self, failure: &RoundError) -> Result<bool, NotAcquired> {
         // Overload can explain a failure only if the silent nodes could have completed a quorum.
         if failure.cause != RoundFailure::Unreachable || !had_no_time(&failure.nodes) {

@@ -135,8 +135,8 @@ impl Acquisition<'_> {
         self.watching = names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
     }
 
-    /// Polls with a read-only inspection while the holder stays the same. A round could take a node on which the holder
-    /// needs to restore its key.
+    /// Polls with a read-only inspection while the holder stays the same. A round could put our key on a node that
+    /// lacks the holder's key, which would keep the holder from restoring it there.
     pub(super) fn check_holder(&mut self) -> BoxFuture<'_, Step> {
         Box::pin(async move {
             // If the node set has been replaced, start an attempt, which reports that.
@@ -182,7 +182,8 @@ enum WatchEnd {
     PollDue,
 }
 
-/// Waits for the first reason to act. The slots are checked in a random order, so that waiters choose different ones.
+/// Waits until a slot may be free, a poll is due, or the waiter may rejoin the queue. The check starts at a random
+/// slot, so that waiters choose different ones.
 async fn watch_slots(
     watching: &mut [Watching],
     mut rejoin: Option<RejoinCheck<'_>>,

@@ -4,13 +4,14 @@ use crate::engine::hold::local_queue::Place;
 
 /// The place that a caller keeps between its rounds. Its [kind](crate::protocol::CallerKind) decides the queue.
 pub(super) enum LocalPlace<'a> {
-    /// The caller has no such queue, has left it, or is a writer that still waits for local callers.
+    /// The caller does not use a local queue, or has left it. This is also the state of a writer that is still
+    /// waiting for other local callers.
     None,
-    /// The first of the writers.
+    /// The caller is first in the local queue of writers.
     Head(Place<'a>),
-    /// Any place among the readers.
+    /// The caller is in the local queue of readers, at any position.
     Reader(Place<'a>),
-    /// Any place among the callers with a retry limit, which share a ticket.
+    /// The caller has a retry limit, and shares a ticket with other such callers.
     Retrier(Place<'a>),
 }
 
@@ -27,7 +28,7 @@ impl<'a> LocalPlace<'a> {
         if let Self::Retrier(place) = self { Some(place) } else { None }
     }
 
-    /// The place, if later callers may have to wait until this one leaves it.
+    /// Returns the place of a head or a reader. Later callers may have to wait until such a place is given up.
     pub(super) fn blocking_others(&self) -> Option<&Place<'a>> {
         match self {
             Self::Head(place) | Self::Reader(place) => Some(place),
@@ -35,7 +36,8 @@ impl<'a> LocalPlace<'a> {
         }
     }
 
-    /// Takes out the place that is [blocking others](Self::blocking_others). A retrier keeps its own.
+    /// Removes and returns the place if it may be [blocking others](Self::blocking_others). A retrier's place is left
+    /// as it is.
     pub(super) fn take_blocking(&mut self) -> Option<Place<'a>> {
         match std::mem::replace(self, Self::None) {
             Self::Head(place) | Self::Reader(place) => Some(place),

@@ -32,10 +32,11 @@ impl<'a> RejoinCheck<'a> {
         Self { quorum, votes }
     }
 
-    /// Whether a quorum can give the waiter its turn. Otherwise the task is woken when a missing vote arrives.
+    /// Whether a quorum of nodes has accepted both the waiter's watches and its latest round. If not, the task is
+    /// woken when a missing vote arrives.
     ///
-    /// `watches_all_slots` tells whether a node can notify. One slot is not enough, because a Cluster spreads the slots
-    /// of a semaphore over its masters.
+    /// `watches_all_slots` tells whether a node has accepted the watches for all slots. Checking one slot is not
+    /// enough, because a Cluster spreads the slots of a semaphore over its masters.
     pub(super) fn is_met(
         &mut self,
         context: &mut Context<'_>,
@@ -89,7 +90,8 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Redraws the shared ticket with this caller's arrival time, in case a later caller drew it in the meantime.
+    /// Replaces the shared ticket with one based on this caller's arrival time. A later caller may have drawn the
+    /// existing ticket, which would put this caller too far back in the queue.
     fn restore_shared_rank(&mut self) {
         self.leave_wait_queue();
         self.ticket_for_round(self.client.driver.hint());

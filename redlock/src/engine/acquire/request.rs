@@ -6,12 +6,12 @@ use crate::id::{Instant, LockName};
 use crate::protocol::{Attempts, Budget, CallerKind};
 use crate::telemetry::Purpose;
 
-/// The place of a lock among those of one call.
+/// The position of a lock among all the locks that one call acquires.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Position {
-    /// The locks that the call holds already.
+    /// The number of locks that the call already holds.
     pub(crate) earlier: usize,
-    /// The locks that it acquires after this one.
+    /// The number of locks that the call acquires after this one.
     pub(crate) later: usize,
 }
 

@@ -1,4 +1,5 @@
-//! Lets the callers with a limited number of attempts share a ticket, and the refusals of their rounds.
+//! Lets local callers with a limited number of attempts share one ticket, and reuse the result when another caller's
+//! round is refused.
 //!
 //! A *try* is a single round sent by one of these callers.
 
@@ -16,7 +17,8 @@ use crate::engine::hold::wait_queue::QueueEntries;
 use crate::id::Instant;
 
 impl<'a> Acquisition<'a> {
-    /// Adds a caller with a retry limit to those that share one ticket. It stays there for its whole call.
+    /// Adds this caller to the local callers with a retry limit, which share one ticket. It remains one of them until
+    /// its call ends.
     pub(super) fn join_retriers(&mut self) {
         if self.place.retrier().is_some() {
             return;
@@ -30,8 +32,8 @@ impl<'a> Acquisition<'a> {
     /// The queue entries of the shared ticket. If there is no ticket yet, creates one from `hint`, the nodes' time.
     pub(super) fn shared_ticket(&self, retrier: &Place<'_>, hint: u64) -> Option<Arc<QueueEntries>> {
         if can_draw_ticket(hint) && retrier.shared_entries().is_none() {
-            // After a grant, the process goes to the end of the queue. Readers are exempt, because a grant to one
-            // reader does not use up the turn of the others.
+            // Date the ticket no earlier than the last grant, which sends this process to the end of the queue.
+            // Readers are exempt, because a grant to one reader does not use up the turn of the others.
             let is_reader = self.request.key.kind == LockKind::Shared;
             let served_at = if is_reader { Instant::default() } else { retrier.ticket_used_at() };
             // The 0 means that the shared ticket has no priority.
@@ -68,7 +70,8 @@ impl<'a> Acquisition<'a> {
         Some(self.client.local_queues.join(&self.request.names()[self.slot()], kind))
     }
 
-    /// Waits to share the refusal of a concurrent caller's round. Returns `None` if this one needs its own round.
+    /// Waits for the rounds of concurrent local callers. Returns a refusal that this caller can reuse, or `None` if
+    /// it must send its own round.
     pub(super) fn wait_for_tries<'s>(
         &'s mut self,
         place: &'s Place<'s>,
@@ -80,7 +83,7 @@ impl<'a> Acquisition<'a> {
             let turn = before(self.env(), Some(stalled_at), place.turn());
             let has_stalled = interruptible(self.client, self.request.deadline, turn).await?.is_none();
             if has_stalled {
-                // The futures of the callers ahead may never be polled again.
+                // Stop waiting for the callers ahead, because their futures may never be polled again.
                 place.pass_active();
             }
 

@@ -20,10 +20,10 @@ use crate::protocol::{RoundFailure, Step};
 
 /// How many of its own earlier owner tokens an acquisition remembers, to recognise their leftover keys.
 const MAX_EARLIER_OWNERS: usize = 64;
-/// Once a waiter has seen a lock change hands quickly, how long later callers assume that it still does.
+/// After a waiter has seen a lock change hands quickly, later callers expect the same for this long.
 const HOT_TIME: Duration = Duration::from_secs(1);
-/// How long a lock counts as having many pollers. This is longer than [`HOT_TIME`], because slow polls rarely collide
-/// and refresh the evidence.
+/// How long a lock is assumed to have many pollers. This is longer than [`HOT_TIME`] because the pollers slow down.
+/// They then rarely collide, so new evidence of the crowd is rare.
 const CROWDED_TIME: Duration = Duration::from_secs(10);
 
 /// The owner tokens of a call's recent rounds.
@@ -142,7 +142,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Records a grant for the next callers of this process.
+    /// Records what later callers in this process need to know about this grant.
     fn record_grant(&mut self, open: &OpenLease) {
         if !self.client.has_wait_queue {
             self.remember_rivals();
@@ -163,9 +163,11 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Returns the place in the wait queue if the holder keeps it, and otherwise leaves the queue.
+    /// Returns the caller's place in the wait queue, which the holder of an exclusive lock keeps until it releases.
+    /// Other holders leave the queue now, and get `None`.
     fn take_place_for_holder(&mut self, open: &OpenLease) -> Option<Enqueued> {
-        // The grant uses up the ticket that the callers with a retry limit share.
+        // Callers with a retry limit share one ticket, which is good for only one grant. If this round carried that
+        // ticket, take it over, so that the other callers have to draw a new one.
         if let Some(retrier) = self.place.retrier() {
             self.enqueued = match open.lease.ticket() {
                 Some(ticket) => retrier.take_ticket(ticket, self.env().now()),
@@ -184,7 +186,8 @@ impl<'a> Acquisition<'a> {
         self.enqueued.take()
     }
 
-    /// Records whether the lock changes hands quickly or has many pollers. The next caller then polls at once.
+    /// Records whether the lock changes hands quickly or has many pollers, so that the next caller does not have to
+    /// discover this again.
     fn remember_rivals(&self) {
         let name = &self.request.key.name;
         if self.waiter.has_met_rivals() {

@@ -13,7 +13,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName, nanos};
 use crate::node::{Blocker, LockMode, NodeFuture, QueuePlace, Watch};
 
-/// A waiter with enough watches still polls after this time, or up to twice as long, in case a notification is lost.
+/// How often a waiter polls even though a quorum can notify it, in case a notification is lost. Jitter makes each
+/// wait up to twice this long.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The watches of one waiter, one for each node. Dropping it ends them.
@@ -24,7 +25,8 @@ pub(crate) struct Watching {
     nodes: Vec<WatchState>,
 }
 
-/// The argument of [`watch`](crate::node::Node::watch), or of [`watch_blocker`](crate::node::Node::watch_blocker).
+/// What the waiter is waiting for. It is passed to either [`watch`](crate::node::Node::watch) or
+/// [`watch_blocker`](crate::node::Node::watch_blocker).
 enum Target {
     /// The lock must become free.
     Name(LockName),
@@ -64,8 +66,8 @@ impl Watching {
         }
     }
 
-    /// Returns `true` once a quorum has notified that the name may be free. Returns `false` at `poll_at` if too few
-    /// nodes are watched, and otherwise some seconds later.
+    /// Returns `true` once a quorum has notified that the name may be free, or `false` when it is time to poll. The
+    /// poll is due at `poll_at` if too few nodes can notify, and otherwise after several seconds.
     ///
     /// A new watch also checks the node's current state, so a release since the last round is not missed. We wait for a
     /// quorum because a release reaches the nodes at slightly different times, and a round sent after the first
@@ -121,9 +123,9 @@ pub(super) struct UntilFree<'a> {
 }
 
 struct Timers {
-    /// Ends the wait if a quorum can notify.
+    /// The time for the next poll while a quorum can notify, in case a notification is lost.
     fallback: BoxFuture<'static, ()>,
-    /// Ends the wait if too few nodes can notify.
+    /// The time for the next poll while too few nodes can notify.
     poll: BoxFuture<'static, ()>,
 }
 

@@ -39,7 +39,7 @@ pub use state::LockState;
 use subscription::Subscriber;
 use tokens::Tokens;
 
-/// One owner token on the nodes, from the first request until all its keys are gone.
+/// Tracks the keys that one owner token has on the nodes, from the first request until they are all gone.
 #[derive(Debug)]
 pub(crate) struct Lease {
     pub(crate) driver: Arc<Driver>,
@@ -47,17 +47,18 @@ pub(crate) struct Lease {
     pub(crate) owner: OwnerToken,
     pub(crate) mode: LockMode,
     pub(super) node_timeout: Duration,
-    /// The time that nodes keep the fencing counter beyond the lease.
+    /// How long the nodes keep the fencing counter after the lease has expired.
     retention: Duration,
     /// The TTL of the first request.
     ttl: Duration,
     /// The deadline of the acquisition.
     give_up_at: Option<Instant>,
-    /// How often the client had given up all its leases ([`Driver::total_losses`]) before this lease's first request.
+    /// The value of [`Driver::total_losses`] before this lease's first request. If that count rises, the client has
+    /// given up all its leases, including this one.
     total_losses: u64,
     /// The wait queue entries of the ticket that was sent with the acquire.
     queue: Option<Arc<QueueEntries>>,
-    /// Whether a shutdown must wait for the release, once that has begun.
+    /// Whether a shutdown must wait for this lease's release to finish. It only matters once the release has begun.
     delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
     /// Wakes the tasks that watch this lease. It fires when the state changes or a failed acquire gets a late reply. It
@@ -108,7 +109,7 @@ impl Lease {
         self.driver.is_forked()
     }
 
-    /// Whether a shutdown has returned, and so has ended all renewals.
+    /// Whether all renewals have stopped because a shutdown has returned.
     pub(crate) fn is_renewal_frozen(&self) -> bool {
         self.driver.renewal().is_some_and(|renewal| renewal.is_frozen())
     }
@@ -131,7 +132,8 @@ impl Lease {
 
     /// Steps the machine. `record` runs under the same lock, before any request is sent.
     fn step_with<T>(self: &Arc<Self>, event: Event, record: impl FnOnce(&mut Inner, Outcome) -> T) -> T {
-        // The clock is read under the mutex, because an earlier time could revive a lost lease.
+        // Read the clock after taking the mutex. A time read before that could be stale, and could revive a lost
+        // lease.
         let mut inner = self.inner();
         let now = self.now();
         let actions = inner.machine.step(event, now);
@@ -141,7 +143,8 @@ impl Lease {
         }
         let result = record(&mut inner, actions.outcome);
 
-        // Wakers and the reader's slot run other code, so they are used only after the mutex is released.
+        // Waking a task or dropping the reader's slot runs other code. So only collect them here, and use them after
+        // the mutex is released.
         let wakers = if inner.is_awaited() { Some(inner.take_wakers(now)) } else { None };
         let has_ended = matches!(actions.change, Some(Change::Ended { .. }));
         let reader = if has_ended { inner.reader.take() } else { None };
@@ -160,7 +163,8 @@ impl Lease {
         result
     }
 
-    /// Announces the change of a step, and sends its requests. The mutex must be free.
+    /// Carries out the actions of a step: announces any change of state, and sends the requests. Do not hold the
+    /// mutex when calling this.
     fn carry_out(self: &Arc<Self>, actions: Actions, now: Instant) {
         let Actions { change, requests, begins_release, release, .. } = actions;
         let meters = &self.driver.meters;
@@ -222,8 +226,8 @@ impl Lease {
         self.is_forked() || self.driver.lock_log.allows(event, &self.name, self.now())
     }
 
-    /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped. The slot counts the reader
-    /// in its local queue. If the lease has already ended, the slot is dropped immediately.
+    /// Stores `slot`, which counts this reader in its local queue. The slot is dropped when the lease ends, even if
+    /// the guard is never dropped. If the lease has already ended, the slot is dropped immediately.
     pub(crate) fn keep_slot(&self, slot: ReaderSlot) {
         let mut inner = self.inner();
         if !matches!(inner.machine.state(), State::Lost { .. } | State::Released) {
@@ -231,7 +235,7 @@ impl Lease {
         }
     }
 
-    /// The reason, if the client has given up all its leases since the first request.
+    /// If the client has given up all its leases since this lease's first request, returns why.
     pub(crate) fn voided(&self) -> Option<LostReason> {
         self.driver.restart_guard.as_ref()?.loss_since(self.total_losses)
     }
@@ -277,7 +281,8 @@ impl Lease {
         .await
     }
 
-    /// Calls `check` until it is done: now, after every change, and at the time that it returns.
+    /// Calls `check` until it returns a result. It is called immediately, whenever the lease changes, and at any time
+    /// that it requests with `RepeatAt`.
     async fn until<T>(&self, check: impl Fn() -> Check<T>) -> T {
         loop {
             // Subscribe before checking. The future receives every later `notify_waiters`, even before its first poll.

@@ -1,5 +1,5 @@
-//! The local queues of this process. Callers wait here in order and without requests, while the first few send rounds to
-//! the nodes.
+//! The local queues of this process. Only the first few callers in a queue send rounds to the nodes. The others wait
+//! in order of arrival, without sending anything.
 //!
 //! A name has a queue for each kind of caller, because `try_acquire` must not wait behind a waiter, and a writer must
 //! not be handed a shared lease. The queues differ only in their [`Rule`].
@@ -57,10 +57,11 @@ pub(crate) enum LockKind {
 pub(crate) enum QueueKind {
     /// Callers without a retry limit.
     Waiters(LockKind),
-    /// Individual rounds without a ticket, from callers with a retry limit.
+    /// Callers with a retry limit, for the duration of one round that carries no ticket.
     Tries(LockMode),
-    /// Individual rounds that carry the shared ticket of [`Retries`](Self::Retries). They have their own queue, because
-    /// their refusals do not apply to rounds without a ticket.
+    /// Callers with a retry limit, for the duration of one round that carries the shared ticket of
+    /// [`Retries`](Self::Retries). Such a round can be refused where one without a ticket would succeed, so the two
+    /// kinds must not share results.
     QueuedTries(LockKind),
     /// Callers with a retry limit, for their whole call.
     Retries(LockKind),
@@ -73,9 +74,10 @@ enum Rule {
     Handoff(Handoff),
     /// Readers send concurrently as long as their rounds succeed.
     Readers(ReaderWindow),
-    /// A few send at a time, and the others share their refusals.
+    /// A few callers send rounds at a time. If a round is refused, the callers that were already waiting reuse that
+    /// result.
     Tries(Tries),
-    /// All send their own rounds, and only the first watches for its turn.
+    /// Every caller makes its own attempts, but only the first one watches for a turn in the nodes' wait queue.
     Retries(SharedTicket),
 }
 
@@ -162,11 +164,13 @@ impl State {
         index
     }
 
-    /// Removes a queue, and its name unless that has other queues. Drop the result after the mutex is released.
+    /// Removes a queue, and also the entry in `by_name` if the name has no other queue. Drop the result after the
+    /// mutex is released.
     fn remove(&mut self, index: usize) -> LocalQueue {
         let queue = self.queues.remove(index);
 
-        // Most names have one queue, so removing the name first saves a lookup.
+        // Remove the name, and put it back if it has other queues. Most names have only one, so this usually saves a
+        // lookup.
         let entry = self.by_name.remove_entry(&queue.name);
         if let Some((name, mut indices)) = entry
             && indices.len() > 1
@@ -260,8 +264,8 @@ impl Place<'_> {
         .await;
     }
 
-    /// Waits until `slot` returns `None`. Until then, it returns where to store the task's waker. Wakers are cloned and
-    /// dropped outside of the mutex.
+    /// Waits for a condition on the queue. `slot` returns `None` once the condition is met, and otherwise the place
+    /// to store the task's waker. Wakers are cloned and dropped outside of the mutex.
     async fn wait(&self, slot: impl Fn(&mut LocalQueue) -> Option<&mut Option<Waker>>) {
         poll_fn(|context| {
             let mut waker = Some(context.waker().clone());

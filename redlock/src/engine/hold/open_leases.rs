@@ -51,7 +51,8 @@ impl OpenLeases {
     }
 }
 
-/// A lease that is tracked until this is dropped. Begin its release first, so that a shutdown waits for it.
+/// Keeps a lease registered in `OpenLeases`. Begin the lease's release before dropping this, or a shutdown may not
+/// wait for that release.
 #[derive(Debug)]
 pub(crate) struct OpenLease {
     registry: Arc<OpenLeases>,

@@ -12,12 +12,13 @@ use crate::protocol::own_slots::OwnSlots;
 use crate::protocol::spare::PermitUse;
 use crate::protocol::yielding::{MAX_GAP, Streak};
 
-/// The maximum number of names that a sweep keeps. The table can grow to twice that before the next sweep, which takes
-/// about 3 MB.
+/// The maximum number of names that a sweep keeps. Before the next sweep, the table can grow to twice as many names,
+/// or about 3 MB.
 const MAX_KEPT_NAMES: usize = 5_000;
 /// The table is not swept until it has this many names.
 const MIN_NAMES_TO_SWEEP: usize = 64;
-/// How long the history of an idle semaphore is kept. Callers that come less often can afford the extra inspection.
+/// How long the history of an idle semaphore is kept. Without the history a call may need an extra inspection, which
+/// matters little if calls are this rare.
 const SEMAPHORE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The evidence that earlier callers of this client have left about one name.
@@ -99,7 +100,8 @@ impl RecentNames {
         change(history);
     }
 
-    /// Accesses the history of this name, if there is one. That does not prolong its life.
+    /// Accesses the history of this name, if there is one. Unlike `record`, this does not postpone the history's
+    /// expiry.
     pub(crate) fn with<R>(&self, name: &LockName, access: impl FnOnce(&mut NameHistory) -> R) -> Option<R> {
         lock(&self.0).histories.get_mut(name).map(access)
     }

@@ -38,7 +38,8 @@ const MIN_RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// How much earlier a renewal may start if it must wait for replicas. This covers the 2 s of a planned failover, plus
 /// the pause before a retry.
 const MAX_REPLICA_RESERVE: Duration = Duration::from_secs(3);
-/// How many renewals may run at once while every waiting one has at least half of its TTL left.
+/// The limit on concurrent renewals while none is urgent. A renewal becomes urgent when less than half of its TTL is
+/// left.
 const MAX_EARLY_RENEWALS: usize = 256;
 /// How many renewals are started or finished before other tasks on the I/O thread get their turn.
 const BATCH_SIZE: usize = 128;
@@ -47,7 +48,7 @@ const BATCH_SIZE: usize = 128;
 #[derive(Debug)]
 pub(crate) struct Renewal {
     schedule: Mutex<Schedule>,
-    /// An earlier renewal was added, or the scheduler must end.
+    /// Wakes the scheduler when a renewal is due sooner than it expected, or when it must end.
     wake: Notify,
     /// Notifies when the schedule becomes empty.
     emptied: Notify,
@@ -406,9 +407,9 @@ fn yield_once(has_yielded: &mut bool, context: &Context<'_>) -> Poll<()> {
 impl Schedule {
     /// The time of the renewal that follows a successful round.
     ///
-    /// That is after a third of the TTL, minus a jitter of up to a sixth of that pause, so that locks acquired together
-    /// are not renewed together. For a TTL of 9 s, it is after 2.5 to 3 s. It is earlier if less than half of the TTL
-    /// would be left by then, for example after a slow round.
+    /// The pause is normally a third of the TTL. Jitter shortens it by up to a sixth, so that locks acquired together
+    /// are not renewed together. For a TTL of 9 s, this gives 2.5 to 3 s. The pause is shorter if it would leave less
+    /// than half of the TTL, for example after a slow round.
     fn after_success(&self, left: TimeLeft) -> Instant {
         let pause = renewal_pause(left.end.saturating_since(left.now), left.ttl, left.awaits_replicas);
         let due = left.now.saturating_add(jittered(pause, left.random));

@@ -1,4 +1,4 @@
-//! Keeps a hold while work runs that nobody can cancel.
+//! Keeps a lock held while work that cannot be cancelled is still running.
 //!
 //! All work tokens of a hold share one [`Work`]. If the guard ends first, it moves its lease into the `Work`. The lease
 //! is still renewed, and dropping the last token ends the hold.
@@ -54,7 +54,8 @@ impl Drop for Work {
             return;
         }
 
-        // Count this before the release, because a shutdown may return its report as soon as the release is done.
+        // Count work that outlived its lost lock. Do so before the release, because a shutdown may return its report
+        // as soon as the release is done.
         if matches!(self.hold.state(), LockState::Lost(_))
             && let Some(renewal) = self.hold.lease.driver.renewal()
         {

@@ -14,7 +14,8 @@ const RECONNECT_ROUND_TRIPS: u32 = 6;
 enum Presence {
     /// The time of the node's latest reply.
     RepliedAt(Instant),
-    /// All requests sent from `since` onwards went unanswered. The time to reconnect counts from `awaited_from`.
+    /// All requests sent from `since` onwards went unanswered. The node gets a grace period to reconnect, which
+    /// starts at `awaited_from`.
     Absent { since: Instant, awaited_from: Instant },
 }
 

@@ -48,7 +48,8 @@ pub(crate) enum CallerKind {
     Reader,
     /// Has a priority, so it needs its own entry in the wait queue, even while its client holds the lock.
     Prioritized,
-    /// Has a retry limit. It bypasses the local queue, where it would not use up its attempts and could wait forever.
+    /// Has a retry limit. It does not wait in line behind local callers, because it would make no attempts there, and
+    /// so might never reach its limit.
     Retrier,
     /// Makes a single attempt.
     Try,

@@ -19,7 +19,7 @@ pub(crate) enum AcquireVote<O> {
     Queued,
     /// No reply has arrived yet.
     Pending,
-    /// The node failed, or would not have granted a free name either.
+    /// The node failed, or refused for a reason other than contention, such as a quarantine.
     Unusable,
 }
 
@@ -28,7 +28,8 @@ pub(crate) enum AcquireVote<O> {
 pub(crate) enum RoundFailure {
     /// Another owner has the lock on a quorum.
     Held {
-        /// The time until a quorum of nodes is free without a renewal, if the refusals show it.
+        /// How long until the holder's keys have expired on a quorum, unless they are renewed. `None` if too few
+        /// refusals report an expiry.
         remaining: Option<Duration>,
     },
     /// No owner was seen on a quorum. Contenders have split the votes, or a holder is only partly visible.

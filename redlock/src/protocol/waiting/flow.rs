@@ -6,9 +6,9 @@
 //!
 //! A round that fails because of skipped requests does not count as an attempt.
 //!
-//! **Limit:** within one node timeout, a node must reply to the first window of each busy client. That is 32 requests
-//! for a near node, and up to 200 for one that is 80 ms away. A process that saturates the nodes delays all others by
-//! about an eighth of its node timeout.
+//! **Limit:** a busy client starts by sending a whole window of requests: 32 to a nearby node, and up to 200 to one
+//! that is 80 ms away. The node must answer these requests from all busy clients within one node timeout. A process
+//! that saturates the nodes delays all others by about an eighth of its node timeout.
 
 mod outbox;
 #[cfg(test)]
@@ -38,8 +38,8 @@ const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
 /// Callers that lack the time for a round are shed only if at least this many are waiting.
 pub(crate) const MIN_WAITERS_TO_SHED: usize = 8;
-/// The time that a call must have to spare, as a multiple of the runtime's delay in waking a task. Each caller that is
-/// turned away costs one such delay, so this allows for several in a row.
+/// How many task wake-ups a call must have time for, in addition to its rounds. Shedding a caller costs one wake-up,
+/// so this allows for several callers being shed in a row.
 const WAKEUPS_IN_RESERVE: u32 = 16;
 
 /// How a sent request ended.
@@ -110,10 +110,10 @@ struct NodeFlow<T> {
     replied_at: Instant,
     /// The send time of the first request that timed out after the latest reply.
     unanswered_at: Option<Instant>,
-    /// The end of the latest gap: a period in which the node owed a reply, and sent none for unusually long.
+    /// When the node last replied after an unusually long silence with requests outstanding.
     gap_ended_at: Instant,
-    /// The latest unusually long silence of the node. Empty if it closely followed another one, which suggests load
-    /// instead.
+    /// The latest unusually long silence of the node. The range is empty if that silence closely followed another,
+    /// because repeated silences suggest load rather than a stall.
     stall: Range<Instant>,
     abstains_until: Instant,
     lag: Option<Lag>,
@@ -126,7 +126,7 @@ pub(crate) struct Flow<T> {
     absences: Absences,
     /// A fixed limit for the open calls on a node, for tests.
     pub(crate) max_calls: usize,
-    /// The time of the latest early renewal.
+    /// When all locks were last renewed early, to restore their keys on a node that had skipped requests.
     restored_at: Instant,
 }
 
@@ -146,7 +146,8 @@ impl<T> Flow<T> {
         self.nodes[node].outbox.try_send(envelope, now)
     }
 
-    /// Queues a request. If it is a release whose acquire is still unsent, both are returned as dropped.
+    /// Queues a request. If it is a release and the matching acquire has not been sent yet, neither is needed, so
+    /// both are returned as dropped.
     pub(crate) fn push(
         &mut self,
         node: usize,
@@ -212,8 +213,8 @@ impl<T> Flow<T> {
         self.absences.on_failure(node, sent);
     }
 
-    /// The time from which all these nodes count as dead. `None` if one of them is replying, or if fewer than a quorum
-    /// of all nodes are.
+    /// The time from which all of `nodes` count as dead. Returns `None` if one of them is replying, or if the fleet
+    /// has too few replying nodes for a quorum.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
         if self.has_outage() {
             return None;
@@ -257,8 +258,8 @@ impl<T> Flow<T> {
         true
     }
 
-    /// Whether to renew all locks now, because this node has failed and another one skipped requests and may lack their
-    /// keys.
+    /// Whether to renew all locks now. This is needed if node `failed` has stopped replying, and another node may
+    /// lack some keys because it recently skipped requests. A renewal restores those keys.
     pub(crate) fn must_restore(&mut self, failed: usize, now: Instant) -> bool {
         if self.nodes[failed].is_replying() || now.saturating_since(self.restored_at) < RESTORE_PAUSE {
             return false;
@@ -290,7 +291,7 @@ impl<T> Flow<T> {
         stall.end.saturating_since(stall.start.max(since))
     }
 
-    /// Whether the node owes a reply to a request that was sent by this time.
+    /// Whether the node has yet to answer a request that was sent at or before `sent_by`.
     pub(crate) fn owes_reply(&self, node: usize, sent_by: Instant) -> bool {
         let NodeFlow { outbox, unanswered_at, .. } = &self.nodes[node];
         outbox.in_flight() > 0 && unanswered_at.unwrap_or(outbox.busy_since) <= sent_by
@@ -349,7 +350,8 @@ impl<T> Flow<T> {
         round_trip.map_or(Duration::ZERO, |Reverse(nanos)| Duration::from_nanos(nanos))
     }
 
-    /// The highest value that a quorum of the eligible nodes reaches. `None` if they are too few.
+    /// The highest `value` that at least a quorum of the eligible nodes reaches. For example, the values 9, 5 and 2
+    /// give 5 if the quorum is two. Returns `None` if fewer than a quorum are eligible.
     fn of_quorum<V: Ord + Copy>(
         &self,
         is_eligible: impl Fn(&NodeFlow<T>) -> bool,

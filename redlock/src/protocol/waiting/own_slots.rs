@@ -19,7 +19,7 @@ pub(crate) struct OwnSlot {
     pub(crate) spare_until: Option<Instant>,
 }
 
-/// The slots in the order of their latest grants.
+/// The slots that this client has held, with the most recently granted one last.
 #[derive(Debug, Default)]
 pub(crate) struct OwnSlots(Vec<OwnSlot>);
 

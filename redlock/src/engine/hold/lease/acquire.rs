@@ -69,7 +69,8 @@ pub(crate) struct RoundError {
     /// The replies at the time of the decision.
     pub(crate) nodes: Vec<NodeReport>,
     pub(crate) started: Instant,
-    /// Whether the caller's deadline left the nodes less than their timeout.
+    /// Whether the caller's deadline shortened the round, so that the nodes had less than a full node timeout to
+    /// reply.
     pub(crate) cut_short: bool,
     lease: Arc<Lease>,
 }

@@ -58,7 +58,8 @@ impl Lease {
 
             // Do not record a failed renewal if the only problem is that the caller was polled late.
             let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
-            // A round with a quorum of grants fails if its result is read after the old validity.
+            // Detect a late poll. Even with a quorum of grants, a round fails if its result is read after the
+            // previous validity has ended.
             let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
             if !is_late || self.state().held().is_err() {
                 self.record_failure(nodes);
@@ -67,8 +68,8 @@ impl Lease {
             // If the lease has ended, report that rather than the failed round.
             self.state().held()?;
 
-            // Retry only if the old validity has passed. The lease is still held, so it must have been renewed
-            // meanwhile, and a new round can succeed.
+            // Report the failure unless the previous validity has ended. If it has ended and the lease is still held,
+            // another round must have renewed it meanwhile, so try again.
             if self.now() < deadline {
                 return result;
             }
@@ -161,7 +162,8 @@ impl Lease {
     }
 
     /// The node timeout of a renewal. It is longer after a failure, because the nodes may just be slow, for example
-    /// under load from other clients. The increase is one retry pause for each step of a request.
+    /// under load from other clients. Some stores need several steps for one request, so one retry pause is added for
+    /// each step.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();
         if inner.failed_renewal.is_none() {
@@ -174,7 +176,8 @@ impl Lease {
         self.node_timeout.saturating_add(pause.saturating_mul(max_steps))
     }
 
-    /// Waits for new servers, for one node timeout at most. Returns whether another round is worthwhile.
+    /// Waits up to one node timeout for new servers to be checked, so that their votes can count. Returns whether
+    /// another round is worthwhile.
     async fn await_vetting(&self, round: &[NodeReport]) -> bool {
         let deadline =
             self.inspect(|machine, now| now.saturating_add(self.node_timeout).min(machine.lost_at()));

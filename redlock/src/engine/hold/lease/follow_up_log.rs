@@ -115,7 +115,7 @@ impl Lease {
         }
     }
 
-    /// Records the outcome on one node, and logs the round if it was the last one.
+    /// Records the outcome on one node, and logs the round once no reply is pending.
     #[cold]
     fn record_outcome(&self, operation: Operation, node: usize, outcome: NodeOutcome) {
         let mut inner = self.inner();
@@ -142,7 +142,7 @@ impl FollowUps {
         }
     }
 
-    /// Returns the round if this was its last reply.
+    /// Records the outcome on one node. If no reply is pending any more, removes and returns the round.
     fn record(&mut self, operation: Operation, node: usize, outcome: NodeOutcome) -> Option<FollowUp> {
         let slot = self.slot(operation);
         let round = slot.as_mut()?;

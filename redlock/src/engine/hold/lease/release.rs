@@ -1,4 +1,4 @@
-//! Releases a lease for a caller that waits, and repeats failed releases.
+//! Releases a lease and waits for the nodes to confirm. Also retries failed releases in the background.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,7 +18,7 @@ use crate::telemetry::{LockEvent, events};
 
 /// The first pause before a failed release is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// How many retries use the lease's own backoff before switching to a shared tick.
+/// How many retries use exponential backoff. Later retries happen on a tick that all leases share.
 const EARLY_RETRIES: u32 = 4;
 /// Later retries happen at multiples of this interval. The many releases left by an outage then share a timer, and are
 /// sent together.
@@ -158,8 +158,8 @@ impl Lease {
         self.now().next_tick(tick)
     }
 
-    /// The time from which every node that may still have the key counts as dead. Such nodes are a minority, so their
-    /// keys cannot block other clients.
+    /// The time from which all nodes that may still have the key count as dead. A shutdown need not wait for them
+    /// after that: they are a minority, so their keys cannot block other clients.
     ///
     /// Returns `None` if one of them is replying, or if too few nodes are replying for a quorum.
     fn dead_at(&self) -> Option<Instant> {

@@ -32,7 +32,8 @@ pub(super) struct VoteRequest {
 }
 
 impl Lease {
-    /// Dispatches a request. Its node timeout begins when it is sent, and ends by `deadline`.
+    /// Dispatches a request. The node timeout starts only when the request is actually sent, but never runs past
+    /// `deadline`.
     pub(super) fn request<T: 'static>(
         self: &Arc<Self>,
         node: usize,
@@ -104,7 +105,7 @@ impl Lease {
         submit(self.env(), target, request, give_up_at);
     }
 
-    /// A callback that frees the capacity of a request, once.
+    /// Creates a callback that frees the capacity used by a request. Only its first call has an effect.
     fn reply_notice(&self, node: usize, sent: Sent) -> ReplyNotice {
         let dispatcher = Arc::clone(&self.driver.dispatcher);
         ReplyNotice::new(move |error| dispatcher.finish(node, sent, error))
@@ -176,7 +177,8 @@ impl Lease {
         let reply = reply.map(Validated::into_inner);
         self.log_raise_reply(node, &reply);
         self.step_with(Event::Raised { round, node, counter }, |inner, _| {
-            // Overwrite the node's earlier grant, which is useless unless the node stores the token.
+            // Report this reply in place of the node's earlier grant, because that grant is useless unless the node
+            // also stores the fencing token.
             inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
         });
     }
@@ -210,7 +212,8 @@ impl Lease {
         });
     }
 
-    /// Fails if the reply to a release must not count for its outcome. A server with two addresses counts only once.
+    /// Checks that this reply may count towards the outcome of the release. A server with two addresses counts only
+    /// once.
     fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
         let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::NoValidity };
 
@@ -266,7 +269,8 @@ impl Lease {
         );
     }
 
-    /// Removes the key from one node. A request with an unknown effect may still create it until `unknown_until`.
+    /// Removes the key from one node. `unknown_until` is set if an earlier request has an unknown effect, and may
+    /// still create the key until that time.
     fn send_release(self: &Arc<Self>, node: usize, unknown_until: Option<Instant>, now: Instant) {
         let mut request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
         request.mode = self.mode;
@@ -313,7 +317,8 @@ fn is_revocation(reply: &Validated<Reply>, owner: &OwnerToken) -> bool {
     refusal.owner.is_some_and(|holder| holder.token() == Some(owner.tombstone()))
 }
 
-/// The effect of a request that may create a key until this deadline.
+/// Tells from `reply` whether the request left a key on the node. If that is unknown, a key may still appear up to
+/// the deadline `until`.
 fn key_effect_of(reply: &Result<Reply, NodeError>, until: Instant) -> KeyEffect {
     match reply {
         Ok(Reply::Granted(grant)) => KeyEffect::Key(grant.incarnation),
@@ -329,7 +334,7 @@ fn counter_of(reply: &Validated<Reply>) -> Option<Validated<u64>> {
     Some(reply.with(grant.counter?))
 }
 
-/// Whether a grant reports a counter that a writer has stored.
+/// Whether the reply is a grant, and the node knows that a writer stored the fencing counter that it reports.
 fn has_writers_counter(reply: &Validated<Reply>) -> bool {
     matches!(reply.get(), Reply::Granted(grant) if grant.is_writers_counter)
 }

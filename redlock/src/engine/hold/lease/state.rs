@@ -31,7 +31,7 @@ impl LockState {
         }
     }
 
-    /// The state of a lock that needs both leases: the worse of the two.
+    /// Combines the states of two leases that must both be held, by returning the worse one.
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Lost(reason), _) | (_, Self::Lost(reason)) => Self::Lost(reason),

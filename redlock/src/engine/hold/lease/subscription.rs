@@ -23,7 +23,7 @@ pub(super) enum Topic {
     Release,
 }
 
-/// The lease's record of a caller that waits for a topic.
+/// A caller that is waiting for a round or a release, with the replies collected for it so far.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     topic: Topic,
@@ -110,7 +110,7 @@ impl Inner {
         wakers
     }
 
-    /// A vote of the failed acquire, even if it came after its decision.
+    /// This node's vote in the failed acquire, even if it arrived after the round was decided.
     pub(super) fn late_vote(&self, node: usize) -> NodeVote {
         let subscriber =
             self.subscribers.iter().find(|subscriber| matches!(subscriber.topic, Topic::Acquire(_)));
@@ -140,7 +140,8 @@ impl Inner {
     }
 }
 
-/// The waiting side of a [`Subscriber`]. Dropping it early cancels an acquire or an extension, but not a release.
+/// The handle with which a caller waits for the result of its [`Subscriber`]. Dropping it early cancels an acquire or
+/// an extension, but not a release.
 pub(super) struct Subscription<'a> {
     lease: &'a Arc<Lease>,
     /// `None` once the result is taken.

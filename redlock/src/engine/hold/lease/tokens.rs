@@ -12,7 +12,8 @@ pub(super) struct Tokens {
     work: Weak<Work>,
     /// The number of holds whose guard has ended.
     ended_guards: usize,
-    /// The latest hold whose guard ended while work tokens remained, and when that happened.
+    /// Set when a guard ends while work tokens still exist. Contains the number of that hold, and the time when its
+    /// guard ended.
     left_to_tokens: Option<(usize, Instant)>,
 }
 
@@ -97,8 +98,8 @@ impl Hold {
         self.lease.until_true(|| self.is_left_to_tokens()).await;
     }
 
-    /// The time at which work tokens will have outlived the guard by one TTL. `None` unless the guard ended before
-    /// them.
+    /// One TTL after the guard ended, when any remaining work tokens count as overdue. `None` unless the guard ended
+    /// while work tokens existed.
     pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
         let left_at = self.lease.inner().tokens.left_at(self.number)?;
         Some(left_at.saturating_add(self.ttl.get()))

@@ -21,7 +21,7 @@ pub(super) struct Handoff {
     /// Leases that were handed off and not taken yet. Only a semaphore has more than one.
     #[allow(clippy::vec_box, reason = "they come and go in boxes")]
     offered: Vec<Box<LeaseGuard>>,
-    /// The latest period in which other processes could start a round first.
+    /// The latest period in which this process left the lock free for other processes.
     gap: Option<Gap>,
     /// Since when the tasks of this process have been passing the lock among themselves without leaving a gap.
     busy_since: Option<Instant>,
@@ -32,7 +32,7 @@ pub(super) struct Handoff {
     contention: Contention,
 }
 
-/// The latest evidence of other users of a semaphore. It passes from one head to the next.
+/// What is known about other users of a semaphore. Each head of the local queue leaves this for the next one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Contention {
     /// A recent head of the queue got a slot without being refused.
@@ -51,7 +51,7 @@ pub(crate) enum HeadView {
     Offered(Box<LeaseGuard>),
     /// Somebody in this process holds each slot, or is releasing it.
     Held(Vec<Arc<Lease>>),
-    /// Other processes get their turn until then.
+    /// The head must leave the lock to other processes until this time.
     Yield(Instant),
     /// A round is needed.
     Free,
@@ -125,8 +125,8 @@ impl LocalQueues {
         Some(self.state().handoff_of(key)?.gap?.end)
     }
 
-    /// Stores `since` for the next head of the queue. That caller copies it to its guard, because the queue is removed
-    /// with its last waiter.
+    /// Tells the next head of the queue since when this process has kept the lock. The head copies the time to its
+    /// guard, because the queue is removed when its last waiter leaves.
     pub(crate) fn set_busy_since(&self, key: &LockKey, since: Instant) {
         if let Some(handoff) = self.state().handoff_of(key) {
             handoff.busy_since = Some(since);
@@ -152,7 +152,8 @@ impl LocalQueues {
         drop(forgotten);
     }
 
-    /// Offers a lease to the head. Returns it if nobody waits, or if each waiter has an offer already.
+    /// Offers a lease to the head of its queue. Gives the lease back as the error if nobody is waiting, or if every
+    /// waiter already has an offer.
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let state = self.state();
         let Some(queue) = state.queue_of(&guard.key) else { return Err(guard) };

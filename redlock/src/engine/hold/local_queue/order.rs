@@ -12,18 +12,19 @@ use crate::protocol::Budget;
 pub(super) struct Waiting {
     /// `None` while the caller is busy with a round.
     pub(super) waker: Option<Waker>,
-    /// The wait limit of a caller that may be [passed](Order::pass_late).
+    /// The caller's wait limit. Later callers may [overtake](Order::pass_late) it when little of that time is left.
     pub(super) budget: Option<Budget>,
 }
 
-/// Callers are identified by rising numbers.
+/// The callers of one local queue. Each has an id, and ids increase in order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct Order {
     /// The callers that may start a round, in order.
     active: SmallVec<[u64; 2]>,
     /// The callers behind the active ones, in order of arrival.
     waiting: BTreeMap<u64, Waiting>,
-    /// The callers that were too close to their wait limits. They become active only if nobody else is waiting.
+    /// The callers that were overtaken because they were about to time out. They become active only if nobody else is
+    /// waiting.
     passed: BTreeMap<u64, Waiting>,
     /// The callers to wake after the mutex is released.
     pub(super) woken: SmallVec<[Waker; 1]>,

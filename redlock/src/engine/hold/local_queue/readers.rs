@@ -1,5 +1,6 @@
-//! The local queue of readers. They send rounds concurrently as long as those succeed. After a refusal only the first
-//! reader sends, and none does while this process alone is at the reader limit.
+//! The local queue of readers. They send rounds concurrently as long as those succeed. After a refusal, only the
+//! first reader sends. If this process already has as many readers as the lock allows, none of the waiting ones
+//! sends.
 
 use std::sync::Arc;
 
@@ -51,7 +52,8 @@ impl Place<'_> {
     pub(crate) fn reader_failed(&self, record: impl FnOnce(&mut ReaderWindow)) -> bool {
         self.change(|queue| {
             queue.change_window(record);
-            // The width is 0 while this process alone is at the reader limit. Even the first reader then waits here.
+            // The width is 0 if this process already has as many readers as the lock allows. Even the first reader
+            // must then wait in the local queue.
             queue.order.is_first(self.id) && queue.rule.width() > 0
         })
     }

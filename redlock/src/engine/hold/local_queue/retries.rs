@@ -25,8 +25,8 @@ impl LocalQueue {
         Some(Arc::clone(shared.enqueued.as_ref()?.entries()))
     }
 
-    /// Removes the shared ticket if the departing caller drew it. Otherwise overlapping calls could keep its early
-    /// position forever.
+    /// Removes the shared ticket if it was drawn by `caller`, which is leaving. Otherwise a series of overlapping
+    /// calls could keep one old ticket, and stay at the front of the wait queue forever.
     pub(super) fn take_ticket_of(&mut self, caller: u64) -> Option<Enqueued> {
         let Rule::Retries(shared) = &mut self.rule else { return None };
         if shared.drawn_by != caller {
@@ -42,7 +42,7 @@ impl Place<'_> {
         self.with_queue(|queue| queue.shared_entries())
     }
 
-    /// Makes this the shared ticket, unless another caller was faster.
+    /// Makes `drawn` the shared ticket, unless another caller has already set one.
     pub(crate) fn share_ticket(&self, drawn: Enqueued) {
         // An unused ticket is dropped outside of the mutex.
         let mut drawn = Some(drawn);
@@ -56,7 +56,7 @@ impl Place<'_> {
         });
     }
 
-    /// Records that this ticket won the lock, and removes and returns it if it is still the shared one.
+    /// Records that a round with `ticket` won the lock. If that is still the shared ticket, removes and returns it.
     pub(crate) fn take_ticket(&self, ticket: Ticket, now: Instant) -> Option<Enqueued> {
         self.with_queue(|queue| {
             let Rule::Retries(shared) = &mut queue.rule else { return None };
@@ -70,7 +70,8 @@ impl Place<'_> {
         })
     }
 
-    /// Takes the shared ticket without using it up, so that the process does not lose its rank.
+    /// Removes and returns the shared ticket without recording a grant, so that the next ticket does not send this
+    /// process to the back of the wait queue.
     pub(crate) fn take_unused_ticket(&self) -> Option<Enqueued> {
         self.with_queue(|queue| match &mut queue.rule {
             Rule::Retries(shared) => shared.enqueued.take(),

@@ -13,7 +13,7 @@ use crate::env::Env;
 use crate::id::Instant;
 use crate::protocol::Budget;
 
-/// What a caller that is shed leaves behind for the next callers in the queue.
+/// Records which caller was picked to follow the latest shed one, and how long such a caller takes to wake up.
 #[derive(Debug, Default)]
 pub(super) struct Shedding {
     successor: Option<u64>,
@@ -24,7 +24,7 @@ pub(super) struct Shedding {
 }
 
 impl Place<'_> {
-    /// Like [`turn`](Self::turn). Later callers may pass this one once little of its `budget` is left.
+    /// Like [`turn`](Self::turn), but later callers may overtake this one once little of its `budget` is left.
     pub(crate) fn turn_within<'a>(&'a self, budget: Option<Budget>, env: &'a dyn Env) -> BoxFuture<'a, ()> {
         // Box this wait, so that it does not enlarge the future on the uncontended path.
         Box::pin(self.wait(move |queue| {
@@ -52,7 +52,7 @@ impl Place<'_> {
         });
     }
 
-    /// Whether this caller was picked by the last one that was shed.
+    /// Whether the most recently shed caller passed its turn to this one.
     pub(crate) fn is_successor(&self) -> bool {
         self.with_queue(|queue| queue.shedding.successor == Some(self.id))
     }

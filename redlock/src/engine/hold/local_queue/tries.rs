@@ -1,8 +1,9 @@
 //! The local queue of `try_acquire`, and of callers with a retry limit. A caller stays in this queue for just one
 //! round.
 //!
-//! A few callers send at a time, or only one after a refusal. The others reuse a refusal if its round was sent after
-//! they arrived, so a result is never older than the call that gets it. Grants are never shared.
+//! A few callers send rounds at a time, or only one after a refusal. The waiting callers reuse the refusal of a
+//! round, but only if they arrived before it was sent. A caller thus never gets a result from before its call. Grants
+//! are never shared.
 
 use std::sync::Arc;
 
@@ -66,7 +67,7 @@ impl<'a> Place<'a> {
 /// A round whose refusal others may share.
 pub(crate) struct Try<'a> {
     place: Place<'a>,
-    /// The id of the first caller that arrives too late to share it.
+    /// Callers with a lower id arrived before the round was sent, so they may reuse its refusal.
     sent_before: u64,
 }
 

@@ -35,7 +35,8 @@ impl OutageWatch {
             until = outage.until;
         }
 
-        // Restart the watch, because it may have counted a reply from before this node failed.
+        // Restart the watch with this node included. The old watch may have counted a reply that the node sent before
+        // it failed.
         absent.insert(node);
         let reconnected = Box::pin(Arc::clone(driver).await_return(absent));
         self.0 = Some(Outage { absent, until, reconnected });

@@ -47,10 +47,12 @@ pub(super) struct Plan<T> {
 #[derive(Debug)]
 struct Slot<T> {
     serial: u64,
-    /// Its position among the entries that are due at the same time. `None` in the backlog and during a renewal.
+    /// The entry's index in the list that `Plan::times` keeps for its due time. `None` while the entry is in the
+    /// backlog or being renewed.
     at: Option<usize>,
     times: Times,
-    /// Set by `hasten`. If a renewal was already running, the next one is due by this time.
+    /// The time of a call to `hasten` that no renewal has served yet. If the entry was being renewed during that
+    /// call, its next renewal is due by this time.
     hastened: Option<Instant>,
     early_retry: EarlyRetry,
     value: T,
@@ -113,7 +115,8 @@ impl<T> Plan<T> {
         self.slots.try_remove(ticket.index).map(|slot| slot.value)
     }
 
-    /// Sets the next renewal, and replaces an earlier one. `false` if the entry was removed.
+    /// Schedules the entry's next renewal, replacing any that was already scheduled. Returns `false` if the entry was
+    /// removed.
     pub(super) fn schedule(&mut self, ticket: RenewalTicket, mut times: Times) -> bool {
         if self.get(ticket).is_none() {
             return false;
@@ -132,7 +135,7 @@ impl<T> Plan<T> {
         true
     }
 
-    /// Makes every entry due. One that is being renewed is due again right after that.
+    /// Makes every entry due now. An entry that is currently being renewed is due again as soon as that renewal ends.
     pub(super) fn hasten(&mut self, now: Instant) {
         for (_, slot) in &mut self.slots {
             slot.hastened = Some(now);
@@ -142,7 +145,8 @@ impl<T> Plan<T> {
         self.fall_due(end_of_time);
     }
 
-    /// Records a failed renewal for [`hasten_retries`](Self::hasten_retries), unless it was an early retry itself.
+    /// Allows [`hasten_retries`](Self::hasten_retries) to retry this entry's failed renewal early. Does nothing if
+    /// that renewal was itself an early retry.
     pub(super) fn allow_early_retry(&mut self, ticket: RenewalTicket) {
         if self.get(ticket).is_none() {
             return;
@@ -206,8 +210,8 @@ impl<T> Plan<T> {
         }
     }
 
-    /// Takes the entry that expires first from the backlog, unless `must_wait` returns true. Its argument says whether
-    /// the entry is urgent.
+    /// Takes the entry that expires first from the backlog. `must_wait` is told whether that entry is urgent, and can
+    /// return `true` to leave it there.
     pub(super) fn take_due(
         &mut self,
         now: Instant,

@@ -1,7 +1,8 @@
 //! The requests that wait for capacity in one node's [`Window`].
 //!
-//! Requests are sent in order of their class, and within a class in order of expiry. Each class also has a reserve, so
-//! none is starved. Requests for one name keep their order, except that a query may be overtaken.
+//! Requests are sent in order of their priority class, and within a class in order of expiry. Each class is also
+//! guaranteed a few requests in flight, so that none is starved. Requests for one name keep their order, except that
+//! a query may be overtaken.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,7 +22,7 @@ pub(crate) enum RequestKind {
     Release(OwnerToken),
     /// Any other request for a lock that is held or being acquired, such as a raise.
     FollowUp,
-    /// The first round of this owner.
+    /// A request to acquire a lock with this owner token.
     Acquire(OwnerToken),
     /// A request that does not change any lock.
     Query,
@@ -56,7 +57,7 @@ impl RequestKind {
 pub(crate) struct Envelope {
     pub(crate) kind: RequestKind,
     node_timeout: Nanos,
-    /// This lock's share of the caller's wait limit.
+    /// The caller's wait limit, divided by the number of locks that it still needs, including this one.
     wait_limit: Option<Nanos>,
     /// The request is dropped if it is still unsent at this time.
     pub(crate) expires_at: Instant,
@@ -81,9 +82,9 @@ impl Envelope {
 pub(crate) struct Sent {
     pub(crate) at: Instant,
     pub(super) node_timeout: Nanos,
-    /// The requests in flight at that time, including this one.
+    /// The number of requests in flight when this one was sent, including itself.
     pub(super) position: usize,
-    /// The number of releases and raises among those requests.
+    /// How many of the requests counted in `position` were follow-ups, such as releases and raises.
     pub(super) follow_ups: usize,
     /// Whether the window had been well below its limit for a while when the request was sent.
     pub(super) had_capacity: bool,
@@ -111,7 +112,7 @@ pub(super) struct Outbox<T> {
     /// The number of requests in flight for each class.
     in_flight: [usize; 3],
     unsent: [BTreeMap<Key, Unsent<T>>; 3],
-    /// The unsent requests without the queries, by name and serial number.
+    /// An index of all unsent requests except queries, by name and serial number.
     by_name: BTreeMap<(LockName, u64), (RequestKind, Instant)>,
     serial: u64,
 }
@@ -192,7 +193,8 @@ impl<T> Outbox<T> {
         self.in_flight[sent.class as usize] -= 1;
     }
 
-    /// Stores a request. A release and its unsent acquire cancel each other, and are returned.
+    /// Queues a request. If it is a release and the matching acquire has not been sent yet, neither is needed, so
+    /// both are returned as dropped.
     pub(super) fn push(&mut self, name: &LockName, envelope: Envelope, request: T) -> Departures<T> {
         self.serial += 1;
 
@@ -284,7 +286,8 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Sends a request after the earlier ones for its name. Those go out even if their own classes have no capacity.
+    /// Sends a request, preceded by any earlier requests for the same name that it must not overtake. The earlier
+    /// requests are sent even if their own classes have no capacity.
     fn send_in_order(&mut self, class: Class, key: Key, now: Instant, out: &mut Departures<T>) {
         let Some(next) = self.remove(class, key) else { return };
 

@@ -5,16 +5,17 @@
 //! node timeout. Each reply updates the estimate: if n requests took half of the target, 2n fit. So the window shrinks
 //! under load from other processes, but never because of distance alone.
 //!
-//! A route that has become slower looks like a queue. So a window whose replies stay slow *drains*, as in BBR: it
-//! admits fewer requests with each round trip. If the cause is a queue, it shrinks, because all busy processes see it
-//! and do the same. The first fast reply ends the drain. If even a single request is slow, its round trip is the new
-//! distance.
+//! Slow replies can mean either a queue on the node or a slower network route. To tell them apart, a window whose
+//! replies stay slow *drains*, as in BBR: it admits fewer requests with each round trip. A queue then shrinks,
+//! because all busy processes see the slow replies and drain too. The first fast reply ends the drain. If replies are
+//! still slow with only one request in flight, that round trip becomes the new distance.
 //!
-//! With a varying delay, every fast reply would lead to another drain. So the target also allows for the recent *peak*
-//! round trip, which fast replies do not lower. Queueing delay grows gradually, whereas jitter and route changes make
-//! the delay jump, so only a jump while the window has spare capacity counts as a peak. Starting a drain resets the
-//! peak, because the node is saturated. The trade-off is that a real overload is noticed later while a peak is in
-//! effect.
+//! If the network delay varies, each fast reply would make the following ones look slow, and cause another drain. So
+//! the target also allows for the recent *peak* round trip, which fast replies do not lower.
+//!
+//! Queueing delay grows gradually, whereas jitter and route changes make the delay jump. A round trip therefore
+//! counts as a peak only if it jumped while the window had spare capacity. Starting a drain resets the peak, because
+//! the node is saturated. The trade-off is that a real overload is noticed later while a peak is in effect.
 
 use super::Sent;
 use crate::id::Instant;
@@ -42,7 +43,8 @@ const MAX_SIZE: usize = 4_096;
 const MAX_GROWTH: u64 = 4;
 /// Delays up to this long are treated as noise from disks and schedulers.
 const MAX_NOISE: Nanos = 20 * MILLISECOND;
-/// A wait limit counts as at least this long, so that one hasty caller does not slow down all others.
+/// Shorter wait limits are rounded up to this when sizing the window, so that one impatient caller does not slow down
+/// all others.
 const MIN_WAIT_LIMIT: Nanos = 50 * MILLISECOND;
 /// How long a recent timeout or peak delay is remembered, as a multiple of the timeout. By default this equals the TTL,
 /// so the value survives until the next renewal.
@@ -51,15 +53,15 @@ const RETENTION_IN_TIMEOUTS: u64 = 20;
 #[derive(Debug)]
 pub(super) struct Window {
     size: usize,
-    /// The time of the latest reply that has confirmed the size.
+    /// When `size` was last set or confirmed by a measurement.
     measured_at: Instant,
     /// The latest time at which the window was nearly full.
     full_at: Instant,
-    /// The shortest round trip without a queue.
+    /// The estimated round trip to the node when no request is queued there.
     distance: Option<Nanos>,
     /// The longest recent round trip that was not caused by a queue, or zero.
     peak: Nanos,
-    /// The latest time at which a reply has confirmed the peak.
+    /// When a reply was last slow enough to show that `peak` still applies.
     peak_at: Instant,
     /// The latest round trip.
     latest: Nanos,
@@ -89,7 +91,8 @@ struct RecentTimeout {
 }
 
 impl RecentTimeout {
-    /// Replaces the timeout if the new one is at least as extreme, or if the old one has not been used for a long time.
+    /// Replaces the stored timeout with `length` if it is now the shortest or longest one (`is_extreme`), or if no
+    /// request has used the stored timeout for a long time.
     fn record(&mut self, length: Nanos, is_extreme: bool, now: Instant) {
         if is_extreme || now.nanos_since(self.used_at) / RETENTION_IN_TIMEOUTS >= self.length {
             *self = Self { length, used_at: now };
@@ -131,8 +134,9 @@ impl Window {
 
     /// The timeout that the window is sized for.
     pub(super) fn timeout(&self) -> Nanos {
-        // Use at least three times the delay. Otherwise one short timeout would shrink the window too far for other
-        // locks' renewals.
+        // Size the window for the shortest recent timeout, but for at least three times the network delay if the
+        // longest timeout allows. Otherwise one short timeout would shrink the window too far for other locks'
+        // renewals.
         let least = self.delay().saturating_mul(3);
         self.shortest.length.max(least).min(self.longest.length)
     }
@@ -193,8 +197,8 @@ impl Window {
             self.full_at = now;
         }
 
-        // A reply counts as slow if it used more than two thirds of the queueing allowance, because the window barely
-        // grows beyond that point.
+        // The target is the network delay plus an allowance for queueing. A reply counts as slow if it used more than
+        // two thirds of that allowance, because the window barely grows beyond that point.
         let mut target = self.target();
         let is_fast = took <= target - (target - self.delay()) / 3;
         if is_fast {
@@ -279,7 +283,7 @@ impl Window {
                 }
             }
 
-            // This request was sent before the current limit took effect.
+            // Ignore this reply, because its request was sent before the current limit took effect.
             Drain::Running { since, .. } if sent.at < since => {}
 
             // Even a single request is slow, so the route is the cause.
@@ -296,13 +300,13 @@ impl Window {
         }
     }
 
-    /// Starts a drain. Assuming that queueing made `load` requests take this long, picks a limit that should make
-    /// replies fast again.
+    /// Starts a drain. `took` is the round trip that was measured with `load` requests in flight. Picks a limit that
+    /// should make replies fast again if queueing was the cause.
     fn begin_drain(&mut self, took: Nanos, load: usize, now: Instant) {
         self.peak = 0;
 
-        // Choose the round trip to aim for. Half of the target keeps the node busy. A goal just below the distance also
-        // reveals whether the route has become faster.
+        // Choose the round trip that the drain aims for, as the larger of two values. Half of the target is enough to
+        // keep the node busy. A value just below the known distance also reveals whether the route has become faster.
         let distance = self.distance.unwrap_or_default();
         let goal = (self.target() / 2).max(distance - distance / 8);
 
@@ -315,7 +319,7 @@ impl Window {
         self.drain = Drain::Off;
     }
 
-    /// Fits the size to a request that has timed out, or whose reply has missed the target.
+    /// Resizes the window after a request has timed out, or has taken longer than the target.
     pub(super) fn on_timeout(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
         let took = now.nanos_since(sent.at);
         let target = self.target();
@@ -361,7 +365,8 @@ impl Window {
     }
 }
 
-/// The number of requests that fit into `target`, if `requests` took this long.
+/// Estimates how many requests the node can answer within `target`, given that it answered `requests` of them in the
+/// time `took`.
 fn fits(requests: usize, took: Nanos, target: Nanos) -> usize {
     let requests = requests as u64;
     let fits = (requests.saturating_mul(target) / took.max(1)).min(requests * MAX_GROWTH);

@@ -6,8 +6,9 @@
 //!
 //! The callers with `retries(n)` of one process share a ticket, and have no order among themselves.
 //!
-//! The entry of a dead waiter can outlast all retries. The lock counts as unused after two of the caller's round
-//! trips, and at least 20 ms. So the last attempt can pass a live waiter too, in two cases:
+//! A dead waiter's queue entry can outlast all retries, which is why the last attempt may bypass the queue. The lock
+//! counts as unused once it has looked free for two of the caller's round trips, and for at least 20 ms. This test
+//! can also mistake a live waiter for a dead one, in two cases:
 //!
 //! * The waiter is much further from the nodes, such as 80 ms against the caller's 2 ms.
 //! * Fencing is off, and a whole hold fits between the two inspections. Only the fencing counter would reveal it.
@@ -20,9 +21,10 @@ use crate::id::Instant;
 use crate::protocol::waiting::backoff::pause_after_split;
 use crate::protocol::{AcquireVote, Attempts, RoundFailure, classify_failure};
 
-/// The maximum number of split rounds that the last attempt repeats.
+/// How many times the last attempt may retry after a split vote.
 const MAX_SPLIT_RETRIES: u32 = 16;
-/// The maximum number of turns that a caller with a retry limit takes in one attempt.
+/// A caller with a retry limit sends an extra round when its turn in the wait queue comes. This limits how often it
+/// does so in one attempt.
 const MAX_TURNS_PER_ATTEMPT: u32 = 3;
 /// How many callers in one process may poll the same lock at the full rate. More would use up the CPU that the holder
 /// needs.
@@ -36,7 +38,7 @@ const MIN_TIME_FOR_TURN: Duration = Duration::from_millis(20);
 pub(super) struct Retries<O> {
     retry_at: Option<Instant>,
     turns_in_attempt: u32,
-    /// The split rounds that the last attempt has repeated.
+    /// How many times the last attempt has retried after a split vote.
     split_retries: u32,
     seen_owners: SeenOwners<O>,
     /// Whether the last attempt has waited for nodes that were connecting.
@@ -59,7 +61,7 @@ impl<O: Copy + Eq> Retries<O> {
         self.turns_in_attempt = 0;
     }
 
-    /// The time of the next attempt of a queued caller with a retry limit, once its pause has begun.
+    /// When the next attempt is due. It is set once a queued caller with a retry limit has begun its pause.
     pub(super) fn next_attempt_at(&self) -> Option<Instant> {
         self.retry_at
     }
@@ -75,7 +77,8 @@ impl<O: Copy + Eq> Waiter<O> {
         self.attempts_left() == Some(0)
     }
 
-    /// Begins or continues the pause of a queued caller with a retry limit.
+    /// Makes a queued caller with a retry limit wait for its next attempt. If an extra round interrupted the pause,
+    /// the attempt is still due at the original time.
     pub(super) fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
         let retry_at = match self.retries.retry_at {
             Some(retry_at) => retry_at,
@@ -126,8 +129,8 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
-    /// Makes a pause about as long as `wanted`. A caller with a retry limit skips attempts, so that the total wait
-    /// stays the same.
+    /// Lengthens `pause` to about `wanted`. A caller with a retry limit skips the attempts that it would have made in
+    /// the added time, so that its total wait stays the same.
     pub(super) fn lengthen(&mut self, pause: Duration, wanted: Duration) -> Duration {
         if self.policy.attempts == Attempts::Unlimited {
             return pause.max(wanted);
@@ -139,8 +142,8 @@ impl<O: Copy + Eq> Waiter<O> {
         pause.saturating_add(per_attempt.saturating_mul(skipped))
     }
 
-    /// Skips attempts if many `others` in this process poll the same name. Returns the time that they would have taken,
-    /// to be added to [`Step::Sleep`].
+    /// Skips attempts if many `others` in this process poll the same name. Returns the time that the skipped attempts
+    /// would have taken, which the engine adds to [`Step::Sleep`].
     pub(crate) fn slow_down_among(&mut self, others: usize) -> Duration {
         if !matches!(self.prospect, Prospect::Blocked(RoundFailure::Held { .. } | RoundFailure::Queued)) {
             return Duration::ZERO;
@@ -150,7 +153,8 @@ impl<O: Copy + Eq> Waiter<O> {
         (self.policy.poll_interval / 2).saturating_mul(skipped)
     }
 
-    /// Counts up to `wanted` attempts as made, but never the last one. Returns their number.
+    /// Skips up to `wanted` attempts by counting them as made, and returns how many it skipped. The call's last
+    /// attempt is never skipped.
     fn skip_attempts(&mut self, wanted: u32) -> u32 {
         let left = self.attempts_left().unwrap_or(0);
         let skipped = wanted.min(left.saturating_sub(1));

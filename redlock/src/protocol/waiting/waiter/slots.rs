@@ -10,8 +10,8 @@ use crate::id::Instant;
 use crate::protocol::RoundFailure;
 
 /// After this many consecutive split votes on spare slots, each attempt tries for a spare slot only once. Contention
-/// rarely causes that many. The likely cause is a node that reports a slot as free but cannot grant it, so that every
-/// inspection would trigger another round.
+/// rarely causes that many split votes. More likely, a node reports a slot as free but cannot grant it. Without this
+/// limit, every inspection would then trigger another useless round.
 const MAX_SPARE_SPLITS: u8 = 3;
 
 /// The result of inspecting one slot.
@@ -108,7 +108,8 @@ impl<O: Copy + Eq> Waiter<O> {
         self.slots.is_taken(slot)
     }
 
-    /// Moves on from a slot that has a holder: to the other slots, or to the end of the attempt.
+    /// Handles a slot that turned out to be held. Inspects the slots if this attempt has any left to try, and
+    /// otherwise ends the attempt.
     pub(super) fn on_holder(&mut self, now: Instant, random: u64) -> Step {
         self.slots.mark_taken();
         if self.slots.has_untried() { Step::InspectSlots } else { self.end_attempt(now, random) }
