@@ -113,7 +113,7 @@ impl ClientState {
         })
     }
 
-    /// Whether a shutdown is waiting: it has neither returned nor been cancelled.
+    /// Whether a call to [`drain`](Self::drain) is in progress.
     pub(crate) fn is_draining(&self) -> bool {
         Arc::strong_count(&self.drains) > 1
     }

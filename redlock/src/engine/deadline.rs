@@ -3,7 +3,7 @@
 use crate::env::Env;
 use crate::id::Instant;
 
-/// Completes at `at`, or never.
+/// Completes at `at`, or never if that is `None`.
 pub(crate) async fn reached(env: &dyn Env, at: Option<Instant>) {
     match at {
         Some(at) => env.sleep_until(at).await,
@@ -11,7 +11,7 @@ pub(crate) async fn reached(env: &dyn Env, at: Option<Instant>) {
     }
 }
 
-/// Returns the output of `future`, or `None` at the deadline. An output that is ready beats the timer.
+/// Returns the output of `future`, or `None` if the deadline comes first. If both are ready, returns the output.
 pub(crate) async fn before<T>(
     env: &dyn Env,
     deadline: Option<Instant>,

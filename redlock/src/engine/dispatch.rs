@@ -26,14 +26,15 @@ use gate::Gate;
 pub(crate) use gate::{Rank, Reservation};
 pub(crate) use submit::{reply_within, submit};
 
-/// The longest pause of the background task.
-/// Some capacity returns without a wake-up, for example when a reservation expires.
+/// The longest time that the background task sleeps. It has to poll, because capacity can become free without anything
+/// waking the task, for example when a reservation expires.
 const TICK: Duration = Duration::from_millis(20);
 
 /// The detail of an error with [`Cause::Skipped`].
 const SKIPPED: &str = "not asked: it cannot keep up with the requests of this client";
 
-/// Sends a request, or reports that it was dropped. Must be called without holding a mutex.
+/// The callback of a queued request. Given `Ok`, it sends the request. Given `Err`, it reports that the request was
+/// dropped. It must be called without holding a mutex.
 type Job = Box<dyn FnOnce(Result<Sent, NodeError>) + Send>;
 
 /// Limits the requests in flight on each node, and queues the others.
@@ -95,8 +96,9 @@ impl Dispatcher {
         lock(&self.state)
     }
 
-    /// Takes the capacity for a request that is sent now. Pass the result to [`finish`](Self::finish). Without capacity,
-    /// [`enqueue`](Self::enqueue) the request.
+    /// Claims capacity on `node` for a request that the caller is about to send. Pass the result to
+    /// [`finish`](Self::finish) when the request ends. If this returns `None`, [`enqueue`](Self::enqueue) the request
+    /// instead.
     pub(crate) fn try_send(&self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         let mut state = self.state();
         if state.sending.contains(node) {
@@ -118,7 +120,7 @@ impl Dispatcher {
         job: Job,
     ) {
         let mut state = self.state();
-        // A release can find its own acquire still in the queue. Both are then dropped, and their jobs get errors.
+        // If this is a release and the matching acquire is still queued, neither is sent. The jobs of both get errors.
         let cancelled = state.flow.push(node, name, envelope, job);
         self.start_task(state);
         self.run_jobs(node, cancelled, now);
@@ -160,23 +162,27 @@ impl Dispatcher {
         self.state().flow.on_failed_probe(node, sent);
     }
 
-    /// Records a reply whose vote does not count. For a short time, new calls do not rely on that node's capacity.
+    /// Records that a reply from `node` did not count as a vote. For a short time, flow control then ignores that
+    /// node's capacity when it decides whether new calls may start.
     pub(crate) fn note_abstention(&self, node: usize) {
         self.state().flow.on_abstention(node, self.env.now());
     }
 
-    /// Whether all locks need a renewal now, because this node has failed and another one has skipped requests.
-    /// The caller must act on `true`, because the next calls return `false`.
+    /// Whether to renew all locks now. That is needed when node `failed` is down, and another node may lack the locks'
+    /// keys because requests to it were skipped. The caller must act on `true`, because it is returned only once for
+    /// the same skipped requests.
     pub(crate) fn must_restore(&self, failed: usize) -> bool {
         self.state().flow.must_restore(failed, self.env.now())
     }
 
-    /// The number of renewals that may start now. An outage lifts the limit, so that every holder learns of it.
+    /// The number of renewals that may start now. There is no limit during an outage, so that every holder tries to
+    /// renew and finds out about the outage.
     pub(crate) fn capacity_for_renewals(&self, now: Instant) -> usize {
         self.state().flow.capacity_for_renewals(now)
     }
 
-    /// Runs the jobs that have left a node's outbox. A job that was dropped from it gets an error.
+    /// Runs the jobs that were taken from a node's queue. Each one either sends its request, or gets an error if flow
+    /// control dropped the request.
     fn run_jobs(&self, node: usize, departures: Departures<Job>, now: Instant) {
         for (job, sent) in departures {
             job(sent.ok_or_else(|| self.skip(node, now)));

@@ -3,8 +3,8 @@
 //! An operator runs it with a `Driver` for the nodes of both sets, and without a `Locks`. It writes markers and rosters
 //! through `fleet`, and copies records through `period`. It does not touch any lease.
 //!
-//! Each node's marker goes through three stages. An open node serves clients of both sets. A closed one refuses the old
-//! set. A settled one shows that all locks of the old set have ended.
+//! Each node's marker goes through three stages. While it is *open*, the node serves clients of both sets. Once it is
+//! *closed*, the node refuses clients of the old set. It becomes *settled* after all locks of the old set have ended.
 
 mod admission;
 mod diagnosis;
@@ -29,7 +29,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// How often an inspection is repeated while markers keep changing.
 const MAX_REPEATS: usize = 20;
 
-/// A change, with the nodes of both sets.
+/// A change of the node set. Its driver has the nodes of both the old and the new set.
 pub(crate) struct Change {
     pub(crate) driver: Arc<Driver>,
     pub(crate) plan: Plan,
@@ -67,15 +67,17 @@ impl Change {
             return copied;
         }
 
-        // Try again without that node. A majority of the remaining nodes intersects every old quorum, even if it is too
-        // small to be one.
+        // The node being removed is unreachable, so try again without it. That is safe because a majority of the
+        // remaining nodes overlaps every quorum of the old set. For example, when going from 4 nodes to 3, each record
+        // was written to at least 2 of the remaining 3, so reading any 2 finds it.
         let others = self.driver_without(node);
         let required: Vec<_> =
             required.iter().map(|&other| if other > node { other - 1 } else { other }).collect();
         period::copy_all(&others, |_| true, plan.before, &required, timeout).await
     }
 
-    /// A driver for the other nodes, with the new set's quorum. The indexes above `removed` are one lower in it.
+    /// A driver for all nodes except `removed`, with the new set's quorum. The nodes after `removed` move down by one
+    /// index.
     fn driver_without(&self, removed: usize) -> Arc<Driver> {
         let driver = &self.driver;
         let mut nodes = driver.nodes().to_vec();
@@ -110,7 +112,7 @@ impl<'a> Call<'a> {
             return Ok(());
         }
 
-        // If the new set has no quorum without the added node, that node passes its quarantine first.
+        // If the new set needs the added node for a quorum, wait out that node's quarantine before opening the others.
         view.validate_joining()?;
         if admission::needs_joining(&view) {
             self.open_joining(&view).await?;
@@ -120,8 +122,8 @@ impl<'a> Call<'a> {
             self.progress_of(&view)?;
         }
 
-        // Store the plan before the markers, so that a concurrent change cannot open the same number with a different
-        // list.
+        // Store the plan before writing the markers. It reserves the new set's number, so that a concurrent change
+        // cannot use that number for a different list of nodes.
         self.store_plan(&view).await?;
         self.write_stage(&view, plan.open(), 0).await?;
 
@@ -138,7 +140,8 @@ impl<'a> Call<'a> {
     /// Shuts out the clients of the old set, waits for their locks, and settles the new set.
     pub(crate) async fn finish(&mut self) -> Result<(), Refusal> {
         let env = &*self.change.driver.env;
-        // A quarantine is timed from when we first see it, so observe it early to overlap it with the wait below.
+        // We time each node's quarantine from when we first see it. Start tracking quarantines now, so that they run
+        // during the wait for the old set's locks rather than after it.
         let mut quarantines = Quarantines::default();
         loop {
             let view = self.inspect().await?;
@@ -158,8 +161,9 @@ impl<'a> Call<'a> {
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
 
-            // Settle the new set with a floor that keeps its fencing tokens above those of the old set. Repeat the wait
-            // instead if too many closed nodes have lost their data, or if one has served the old set.
+            // Settle the new set, with a floor that keeps its fencing tokens above those of the old set. There is no
+            // such floor if, during the wait, too many closed nodes lost their data or a node served the old set. The
+            // loop then closes the nodes and waits again.
             let view = self.inspect().await?;
             if let Some(floor) = view.floor_after(&closure)? {
                 self.write_stage(&view, Stage::Settled, floor).await?;
@@ -206,8 +210,8 @@ impl<'a> Call<'a> {
 
             match reply {
                 Ok(identity) => {
-                    // The counter bound is valid only if the marker has not changed meanwhile. A node whose marker
-                    // differs from the known one does not report a bound.
+                    // Use the status and the counter bound only if the marker did not change during the probe. If a
+                    // node has a marker but reports no bound, our cached copy of that marker is out of date.
                     let status = driver.nodes()[index].standing();
                     let is_confirmed = identity.ceiling.is_some() || status.marker().is_none();
                     if status == before[index] && is_confirmed {
@@ -229,8 +233,8 @@ impl<'a> Call<'a> {
         (nodes, is_stable)
     }
 
-    /// Writes the new list and this stage to every node that can be reached, one after the other, so that clients
-    /// always find a quorum of the other nodes.
+    /// Writes the new list of nodes and `stage` to every reachable node. The nodes are updated one at a time, so that
+    /// clients can still reach a quorum on the others.
     ///
     /// `floor` raises the nodes' fencing counters. Only the settled stage needs that, so the others pass 0.
     /// A node's failure is only logged. So `Ok` does not show that any marker was written.

@@ -26,7 +26,7 @@ pub use query::{Period, PeriodError};
 pub(crate) use query::{inspect, inspect_each, list};
 pub(crate) use register::{NoQuorum, Register};
 
-/// A held lock in one group of nodes, with access to its record.
+/// A held lock in one group of nodes, together with the [`Register`] that reads and writes its period record.
 #[derive(Debug, Clone)]
 pub(crate) struct LockedRegister {
     pub(crate) register: Register,
@@ -64,10 +64,11 @@ pub(crate) fn ensure_held(hold: &Hold, protections: &Protections) -> Result<(), 
     validate_lock(lost, protections).map_err(|reason| PeriodFailure::Lost(hold.lease.name.clone(), reason))
 }
 
-/// Starts all periods or none. `deliver` is the last step, and must [ensure](ensure_held) that all locks are held.
-/// Returns the guards, and a start for each period.
+/// Starts all of the periods, or none. `deliver` is called after the records are written, and must
+/// [ensure](ensure_held) that all locks are still held. Returns the guards, and a [`Start`] for each period.
 ///
-/// Cancel safe: records are cancelled in the background, and `guards` is dropped after that.
+/// Cancel safe: if the future is dropped, the records written so far are cancelled in the background, and `guards` is
+/// dropped after that.
 pub(crate) async fn start<G: Default + Send + 'static>(
     periods: Vec<(LockedRegister, Duration)>,
     guards: G,
@@ -89,14 +90,16 @@ pub(crate) async fn start<G: Default + Send + 'static>(
     Ok((guards, starts))
 }
 
-/// Writes a start for each period, if all of them are due. Adds each record that was sent to `written`.
+/// Writes a start record for each period, unless one of the previous periods is still running. Adds each record to
+/// `written` before sending it, so that the caller can roll it back.
 async fn write_starts(
     periods: &[(LockedRegister, Duration)],
     written: &mut Vec<PendingStart>,
 ) -> Result<(), PeriodFailure> {
     let mut starts = Vec::new();
     for (LockedRegister { register, hold, holder }, length) in periods {
-        // Read the record, and then check that we still hold the lock. Otherwise another client could have changed it.
+        // Check that we still hold the lock after reading the record. If we had lost the lock, another client could
+        // have changed the record in the meantime.
         let reading = register.read().await?;
         ensure_held(hold, &register.driver.protections)?;
 
@@ -107,7 +110,8 @@ async fn write_starts(
         }
 
         let record = reading.start(hold.token, *length, holder.clone());
-        // No node has the new record yet, so `lacking` returns all that have replied.
+        // Remember which nodes replied to the read. `lacking` returns exactly those, because no node has the new record
+        // yet.
         starts.push((register, reading.lacking(&record), record));
     }
 
@@ -141,8 +145,8 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
     Ok(ended)
 }
 
-/// Ends the periods that this holder started, one in each group. Tries all, and returns the first failure. The lock
-/// need not be held any more, because a cancellation ranks below the record of any later holder.
+/// Cancels the periods that this holder started, one in each group. Tries all of them, and returns the first failure.
+/// This is safe even without the lock, because a cancellation cannot overwrite the record of a later holder.
 pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodError>> {
     Box::pin(async move {
         for result in join_all(starts.iter().map(Start::cancel)).await {
@@ -185,8 +189,8 @@ impl Drop for PendingStart {
     }
 }
 
-/// Drop guard: cancels the records of a start that failed. The locks are kept meanwhile, or the next holder
-/// would skip a job that never ran.
+/// A drop guard that cancels the period records if starting fails. It keeps the locks until that is done. Otherwise the
+/// next holder could see a record, and skip a job that never ran.
 struct Rollback<G: Default + Send + 'static> {
     guards: G,
     written: Vec<PendingStart>,
@@ -202,13 +206,14 @@ impl<G: Default + Send + 'static> Rollback<G> {
         // Dropping `done` completes the receiver, including on an early return.
         let Some(PendingStart(first)) = written.first() else { return ended };
         let driver = Arc::clone(&first.register.driver);
-        // After a fork the starts belong to the parent. Only tests turn the rollback off.
+        // Do not roll back in a forked child, because the records belong to the parent. `period_rollback` is false only
+        // in tests.
         if driver.is_forked() || !driver.protections.period_rollback() {
             return ended;
         }
 
         driver.env.spawn(Box::pin(async move {
-            // If this fails, the period may be used up, as after a crash.
+            // Ignore failures. At worst the record stays and the job is skipped for this period, as after a crash.
             join_all(written.iter().map(|start| start.0.cancel())).await;
             drop(written);
             drop(guards);

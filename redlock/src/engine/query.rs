@@ -22,7 +22,8 @@ use inspect::{ListError, LockView};
 use sharing::Shared;
 pub(crate) use slots::SlotView;
 
-/// How many callers may run the same cheap query themselves before further callers share a run.
+/// How many callers may send their own requests for the same cheap query at a time. Further callers share one
+/// background query.
 const MAX_DIRECT_RUNS: usize = 16;
 
 /// Runs the queries of one client. Concurrent callers of an equal query can share its requests.
@@ -81,7 +82,8 @@ impl Queries {
         })
     }
 
-    /// Inspects `names` for an acquisition. Many waiters may ask at once, so every run is shared.
+    /// Inspects `names` for an acquisition. Many waiters may ask at once, so they always share a background query
+    /// instead of sending their own requests.
     ///
     /// `names` must be the slots of `key`, because callers with the same key and timeout can get the same result.
     pub(crate) fn inspect_slots(

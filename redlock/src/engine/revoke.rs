@@ -25,7 +25,8 @@ const MAX_STALLS: usize = 8;
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// The longest pause between two inspections.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A revocation does not wait for tombstones that outlast both this time and three TTLs.
+/// A revocation fails instead of waiting if its tombstones would block the lock for too long. The limit is this
+/// duration or three TTLs, whichever is longer.
 const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// The cause of a [`RevokeError`](crate::RevokeError).
@@ -59,7 +60,8 @@ pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Optio
         view = inspect_all_nodes(driver, view.name, timeout).await;
     }
 
-    // `holder` returns `None` for a target whose quorum is possible but unproven, so each case needs a fallback.
+    // Describe the holder for the result. An owner is revoked even if it only might have a quorum. `view.holder()` can
+    // then be `None`, so fall back to the replies that name the owner.
     let (holding, mode, owners) = match select_targets(&view) {
         Targets::Nobody => return Ok(None),
         Targets::TooFewNodes => {
@@ -94,7 +96,7 @@ fn select_targets(view: &LockView) -> Targets {
     revoke::targets(&view.snapshot(), has_writer)
 }
 
-/// The parameters that all owners of one lock share.
+/// The parameters of one revocation. They apply to every owner being revoked, of which a shared lock can have several.
 struct Revoker<'a> {
     client: &'a ClientState,
     mode: LockMode,
@@ -125,7 +127,7 @@ impl Revoker<'_> {
                 return Ok(());
             }
 
-            // If an owner's lock appears to have ended, it only needs another inspection to confirm that.
+            // Skip owners whose lock appears to have ended. They only need the next inspection to confirm that.
             let mut steps = Vec::new();
             for (target, state) in open.iter_mut().zip(states) {
                 if state == RevocationState::Open {
@@ -154,7 +156,8 @@ impl Revoker<'_> {
         }
     }
 
-    /// Records an inspection, and removes the owners whose end it confirms. Returns the state of each remaining one.
+    /// Updates each target with a new inspection, and removes those whose lock is now confirmed to have ended. Returns
+    /// the states of the remaining targets.
     fn remove_ended(&self, targets: &mut Vec<Target>, snapshot: &Snapshot) -> Vec<RevocationState> {
         let max_ttl = self.client.settings.max_ttl.get();
         let mut states = Vec::new();
@@ -197,7 +200,8 @@ impl Revoker<'_> {
 
         let until_expiry = target.revocation.expires.saturating_since(env.now());
         let left = blocked_for.unwrap_or(until_expiry);
-        // The inspections go on during the wait, so that a forgotten tombstone is written again.
+        // Keep inspecting while waiting for the tombstones to expire, so that a node that loses its tombstone gets a
+        // new one.
         let pause = if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE };
         Ok(pause)
     }
@@ -266,7 +270,8 @@ impl Target {
         Ok(Self { revocation, effect: Effect::None, stalls: 0 })
     }
 
-    /// The time for which the tombstones prevent a quorum. `None` if the replies show too few of them for that.
+    /// How much longer the tombstones will keep other clients from reaching a quorum. `None` if the replies show too
+    /// few tombstones to block one.
     fn blocked_for(&self, seen: &Snapshot) -> Option<Duration> {
         let mut left: Vec<_> =
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();

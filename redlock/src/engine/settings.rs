@@ -11,7 +11,7 @@ pub(crate) const DEFAULT_TTL: Ttl = Ttl::from_const(Duration::from_secs(10));
 
 /// The lower bound of the default timeout for one step of a request.
 const MIN_STEP_TIMEOUT: Duration = Duration::from_millis(50);
-/// The upper bound of that timeout.
+/// The upper bound of the default timeout for one step of a request.
 const MAX_STEP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// How locks are acquired, renewed and released. A single lock can override some of these settings.
@@ -108,7 +108,8 @@ impl Settings {
         Self { ttl: self.ttl.min(max_ttl), max_ttl, ..self }
     }
 
-    /// Splits a TTL into the part that a holder may rely on, and the rest, which only keeps others out.
+    /// Splits a TTL into two parts. The holder may rely on the lock during the first. During the second, the key only
+    /// stays on the nodes to keep other clients out.
     pub(crate) fn split_ttl(&self, ttl: Ttl) -> (Ttl, Duration) {
         let valid = self.max_ttl_source.reliable_part(ttl);
         (valid, ttl.get().saturating_sub(valid.get()))
@@ -120,7 +121,8 @@ impl Settings {
         timeout.min(ttl.get())
     }
 
-    /// A twentieth of the TTL, within bounds, for each step that the nodes need.
+    /// Allows a twentieth of the TTL for each step of a request, clamped between [`MIN_STEP_TIMEOUT`] and
+    /// [`MAX_STEP_TIMEOUT`].
     fn default_node_timeout(&self, ttl: Ttl) -> Duration {
         let one_step = (ttl.get() / 20).clamp(MIN_STEP_TIMEOUT, MAX_STEP_TIMEOUT);
 
@@ -139,8 +141,9 @@ impl Settings {
 /// exceed the difference between clocks. A longer time costs memory for each name.
 pub(crate) const DEFAULT_FENCING_RETENTION: Duration = Duration::from_secs(600);
 
-/// The default number of handoffs of one lease within a process. With 64, a hundred waiters take about 1.3 times as
-/// long (benchmark `one-key`). A higher number is less fair to other processes.
+/// The default limit on handoffs of one lease within a process. A higher limit is faster, but less fair to other
+/// processes. In the `one-key` benchmark, a hundred waiters take about 1.3 times as long with a limit of 64 as with
+/// 128.
 pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 
 #[cfg(test)]

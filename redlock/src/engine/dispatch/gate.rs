@@ -1,4 +1,5 @@
-//! Holds acquisitions and queries back until a quorum of nodes has capacity. Their timeouts and validities begin after that.
+//! Holds acquisitions and queries back until a quorum of nodes has capacity. This wait does not count towards a
+//! request's timeout or a lock's validity.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -31,7 +32,8 @@ pub(crate) enum Rank {
     Query,
 }
 
-/// A waiting caller's time budget, and the sender that wakes it. Dropping the sender sheds the caller.
+/// A waiting caller's time budget, and the sender that wakes it. Dropping the sender without sending turns the caller
+/// away.
 type Caller = (Option<Budget>, oneshot::Sender<()>);
 
 /// The queue of the callers that wait for capacity.
@@ -54,7 +56,8 @@ impl Gate {
         self.waiting.is_empty() && self.woken.is_empty()
     }
 
-    /// Removes the caller whose turn is next: a call that has begun, or else the oldest one of the next rank.
+    /// Removes and returns the caller to serve next. [`Rank::Begun`] always goes first. The other ranks take turns, and
+    /// callers of the same rank are served in order of arrival.
     fn take_next(&mut self) -> Option<((Rank, u64), Caller)> {
         let (&(first_rank, _), _) = self.waiting.first_key_value()?;
         if first_rank == Rank::Begun {
@@ -114,11 +117,12 @@ impl Dispatcher {
         let now = self.env.now();
         let state = self.state();
 
-        // Require more capacity than the woken callers have reserved, which is one call each.
+        // Each woken caller has reserved capacity for one call, so a new call needs capacity beyond that.
         state.gate.waiting.is_empty() && state.flow.capacity_for_calls(now) > state.gate.woken.len()
     }
 
-    /// Waits for capacity. Returns `None` if too little of the budget is left by then, and many others wait.
+    /// Waits for capacity. Returns `None` if the caller is turned away, which happens if many others are waiting and
+    /// too little of its time `budget` is left when its turn comes.
     ///
     /// Cancel safe: a dropped future passes its capacity on.
     pub(crate) fn enter(
@@ -143,8 +147,8 @@ impl Dispatcher {
                     return None;
                 }
 
-                // After a long delay, later callers may have taken the capacity. In that case, queue again at the
-                // original position.
+                // If this task was slow to run, its reservation may have expired and later callers may have taken the
+                // capacity. In that case, queue again at the original position.
                 let is_reserved = state.gate.woken.contains_key(&arrival);
                 if is_reserved || state.flow.capacity_for_calls(now) > 0 {
                     return Some(reservation);
@@ -167,7 +171,8 @@ impl Dispatcher {
         self.start_task(state);
     }
 
-    /// Runs a query when there is capacity, or in an outage. Its first poll must dispatch its requests.
+    /// Waits until there is capacity or an outage is detected, and then runs `query`. The query must dispatch its
+    /// requests when it is first polled, because the capacity is only reserved until then.
     pub(crate) async fn when_open<T>(self: &Arc<Self>, rank: Rank, query: impl Future<Output = T>) -> T {
         let mut reservation = None;
         if !self.is_open()
@@ -226,7 +231,7 @@ impl Dispatcher {
         self.state().flow.typical_round()
     }
 
-    /// Whether any caller has had to wait since then.
+    /// Whether any caller was waiting for capacity at or after `since`.
     pub(crate) fn was_crowded_since(&self, since: Instant) -> bool {
         self.state().gate.crowded_at >= Some(since)
     }

@@ -43,7 +43,8 @@ impl Dispatcher {
             return Some(self.silence_error(node, stalled));
         }
 
-        // Do not blame a node that has replied, or any further node if those known to be down already prevent a quorum.
+        // Do not blame this node if it replied during the wait. Nor if the nodes known to be down already prevent a
+        // quorum, because they explain the failure.
         if state.flow.has_replied_since(node, since) || state.flow.has_outage() {
             return None;
         }
@@ -60,8 +61,8 @@ impl Dispatcher {
         NodeError::not_applied(&self.addresses[node], NodeErrorKind::Timeout, detail)
     }
 
-    /// The time from which all these nodes count as dead. Until then they may only be reconnecting. Returns `None` if
-    /// one of them replies, or if fewer than a quorum of all nodes do.
+    /// The time at which to give up on all of `nodes` as dead. Before that, they may just be reconnecting. Returns
+    /// `None` if one of them is replying, or if too few of the client's nodes are replying for a quorum.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
         self.state().flow.dead_at(nodes)
     }

@@ -16,7 +16,7 @@ use crate::protocol::{Envelope, RequestKind, Sent};
 /// How many times a request's timeout may be restarted because the waiting task was not running.
 const MAX_RESTARTS: usize = 2;
 
-/// Sends a request of a lease now. Without a reply it times out at `give_up_at`.
+/// Sends an acquire, extend, raise or release request right away. It times out at `give_up_at` if there is no reply.
 #[inline]
 pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
     // A node that does not support callbacks returns the request. Its future is polled instead.
@@ -55,7 +55,8 @@ fn poll<T: Send + 'static>(
     }));
 }
 
-/// Sends a request by polling it without a waker. The caller must poll a pending one again.
+/// Sends a request by polling its future once with a no-op waker. If the result is `Pending`, the caller must poll the
+/// future again to register a real waker.
 fn first_poll<T>(reply: &mut NodeFuture<T>) -> Poll<Result<T, NodeError>> {
     reply.as_mut().poll(&mut Context::from_waker(Waker::noop()))
 }
@@ -91,8 +92,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends a request for which capacity has been taken. Frees that capacity before the callback runs. The callback
-    /// may wake a caller, whose next request can then use that capacity.
+    /// Sends a request that has already claimed capacity. The capacity is freed before `callback` runs, so that a
+    /// caller woken by the callback can use it for its next request.
     fn send_now<T: Send + 'static>(
         self: Arc<Self>,
         node: usize,
@@ -116,7 +117,7 @@ impl Dispatcher {
         }
     }
 
-    /// Like [`request`](Self::request), for a caller that waits.
+    /// Like [`request`](Self::request), but returns the reply as a future instead of taking a callback.
     pub(crate) fn request_reply<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,
@@ -136,9 +137,9 @@ impl Dispatcher {
 /// Waits for the reply to one request. The timeout begins with the first poll of this future.
 /// That poll sends the request, unless the caller has sent it already.
 ///
-/// A reply that has arrived beats the timer. If the caller was blocked or the process stood still, the timeout begins
-/// again: the reply may still be in the socket, or the next step of the request may not have been sent.
-/// That happens at most `MAX_RESTARTS` times.
+/// If both the reply and the timer are ready, the reply wins. If the calling task was blocked or the process was
+/// paused, the timeout starts over, at most `MAX_RESTARTS` times. The node may not be at fault then: its reply may be
+/// waiting in the socket, or we may not have sent the next step of the request.
 pub(crate) async fn reply_within<T>(
     env: &dyn Env,
     address: &Arc<str>,

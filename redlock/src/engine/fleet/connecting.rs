@@ -17,8 +17,8 @@ use crate::protocol::{NodeMask, Quorum};
 
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-/// The wait for a node whose last connection was refused. If the server has come back since, an early reconnect
-/// succeeds within this time. The wait is also capped at an eighth of the lock's TTL.
+/// How long to wait for a node that refused the last connection attempt. This is enough time to reconnect if the server
+/// is back. The wait is also capped at an eighth of the lock's TTL.
 const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
 /// The first pause between two probes of a node. Each further one is twice as long.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
@@ -26,7 +26,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(2);
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// How often a node is probed while failed renewals are waiting for it to return.
 const RETURN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
-/// The minimum timeout of a probe for a node's return.
+/// The minimum timeout of each probe that checks whether a node is back.
 const RETURN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this long without a reply from a node, assume that this process was frozen. Backends ping idle connections
 /// more often than that.
@@ -54,7 +54,7 @@ impl Outages {
     }
 }
 
-/// The end of the wait for one node.
+/// The outcome of waiting for one node.
 enum Awaited {
     /// The node replies, and is vetted.
     Usable(usize),
@@ -64,7 +64,8 @@ enum Awaited {
     Abandoned,
 }
 
-/// A snapshot of the disconnected nodes, limited to those that can report when they reconnect.
+/// The nodes that were disconnected when this value was created. Nodes whose backend cannot report a reconnect are left
+/// out.
 pub(crate) struct Disconnected {
     quorum: Quorum,
     attempts: FuturesUnordered<NodeFuture<()>>,
@@ -76,8 +77,8 @@ impl Disconnected {
         self.quorum.blocked_by(self.attempts.len())
     }
 
-    /// Waits until enough nodes have reconnected for a quorum, and at least one. Requests early reconnects meanwhile.
-    /// Never completes if no node was disconnected.
+    /// Waits until at least one node has reconnected, and those still disconnected no longer prevent a quorum. Requests
+    /// early reconnects meanwhile. Never completes if no node was disconnected.
     pub(crate) async fn until_reconnected(mut self) {
         while let Some(outcome) = self.attempts.next().await {
             if outcome.is_ok() && !self.block_quorum() {
@@ -169,7 +170,7 @@ impl Driver {
             let started = self.env.now();
             self.hasten_connections();
 
-            // Nodes that have voted are probed too, because the loop below counts a whole quorum.
+            // Also probe the nodes that did vote, because the loop below needs successful probes from a full quorum.
             let mut waits = FuturesUnordered::new();
             for (node, report) in round.iter().enumerate() {
                 if self.may_vote(node, &report.vote, ttl) {
@@ -191,8 +192,8 @@ impl Driver {
                 }
             }
 
-            // Record an outage only if the quorum failed. Doing so earlier would stop the next caller from waiting for
-            // a node that is just restarting.
+            // Mark the nodes that timed out as down, so that later callers do not wait for them. This is only done when
+            // no quorum was reached. Otherwise the next caller would not wait for a node that is just restarting.
             for node in absent {
                 self.outages.begin(node);
             }
@@ -215,14 +216,14 @@ impl Driver {
         match error.kind {
             // Wait after a timeout only if the connection was idle, because a firewall may have silently dropped it.
             NodeErrorKind::Timeout => self.was_idle(node),
-            // A clock error may clear soon. After a pause, the first clock to be read has no others to be compared
-            // with.
+            // Wait, because a clock error may clear soon. For example, after this process was paused, the first node to
+            // reply is distrusted until other nodes have reported their time too.
             NodeErrorKind::Clock => true,
             _ => self.max_wait_after(node, error, ttl).is_some(),
         }
     }
 
-    /// Whether the latest reply with the node's time is older than [`MAX_IDLE`].
+    /// Whether the node last reported its time more than [`MAX_IDLE`] ago, which suggests an idle connection.
     fn was_idle(&self, node: usize) -> bool {
         let Some(reading) = self.nodes[node].clock() else { return false };
         self.env.now().saturating_since(reading.taken) > MAX_IDLE
@@ -275,8 +276,9 @@ impl Driver {
         if self.env.now() >= limit { Awaited::TimedOut(node) } else { Awaited::Abandoned }
     }
 
-    /// Whether the probe confirmed the marker that we know. A node reports its counter bound (`ceiling`) only if the
-    /// marker is unchanged. An unguarded node has no marker to confirm.
+    /// Whether the probe confirmed that our cached copy of the node's marker is up to date. A probe includes the
+    /// counter bound (`ceiling`) only in that case. Always true for a node without the restart guard, which has no
+    /// marker.
     pub(crate) fn is_current(&self, node: usize, probed: &Identity) -> bool {
         match self.nodes[node].standing() {
             MemoryStatus::Unguarded => true,

@@ -28,7 +28,8 @@ pub(crate) struct Driver {
     /// The process that has built this driver, to detect a fork.
     process: Process,
     pub(crate) env: Arc<dyn Env>,
-    /// The supervisor behind `env`. Only set if this driver belongs to a `Locks`.
+    /// The [`Supervisor`] of the background tasks that are spawned through `env`. Only set if this driver belongs to a
+    /// `Locks`.
     pub(crate) supervisor: OnceLock<Arc<Supervisor>>,
     pub(crate) ensembles: OnceLock<Vec<Arc<dyn EnsembleNode>>>,
     pub(crate) quorum: Quorum,
@@ -119,7 +120,8 @@ impl Driver {
         self.process.is_forked()
     }
 
-    /// Runs a task in the background that lasts as long as its owner.
+    /// Spawns a long-running background task, such as the monitor or the renewal scheduler. The driver does not cancel
+    /// it, so the task must return by itself when the client is dropped.
     pub(crate) fn spawn_service(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.env.spawn(Box::pin(task));
     }
@@ -224,7 +226,7 @@ impl Driver {
         self.renewal.get()?.upgrade()
     }
 
-    /// The reply of each node, for an error.
+    /// Builds the per-node reports for an error. `votes` has one entry for each node, in order.
     pub(crate) fn report(&self, votes: impl IntoIterator<Item = NodeVote>) -> Vec<NodeReport> {
         self.report_votes(votes.into_iter().collect())
     }
@@ -266,8 +268,8 @@ impl Driver {
         reports
     }
 
-    /// Adds a pending DNS lookup to a timeout error. The node cannot add it itself, because the engine creates these
-    /// errors.
+    /// If a request timed out while a DNS lookup for the node is still pending, adds that fact to the error's text. The
+    /// backend cannot do so itself, because the engine creates these timeout errors.
     fn explain_silence(&self, error: &mut NodeError) {
         if error.cause != Cause::Silent || self.is_forked() {
             return;

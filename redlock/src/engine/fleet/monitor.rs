@@ -38,7 +38,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE_WITH_PROBLEM: Duration = Duration::from_millis(250);
 /// The delay after a wake-up, so that one inspection handles the problems of many rounds.
 const WAKE_DELAY: Duration = Duration::from_millis(1);
-/// The timeout of a request to nodes that are near.
+/// The timeout of the monitor's requests when round trips are short. `NodeMonitor::timeout` adjusts it for distant
+/// nodes and short quarantines.
 const BASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Inspects the nodes of a driver, repairs their markers, and records their health.
@@ -63,7 +64,7 @@ impl<'a> NodeMonitor<'a> {
         });
     }
 
-    /// Inspects the nodes until it is closed.
+    /// Inspects the nodes repeatedly, until the client is dropped.
     async fn run(&self) {
         let env = &self.driver.env;
         loop {
@@ -150,8 +151,9 @@ impl<'a> NodeMonitor<'a> {
             let timeout = self.timeout();
             let now = self.driver.env.now();
 
-            // Decide which quarantines are over before sending the probes. Only probes sent after a quarantine has
-            // ended cover every token that its node may have lost.
+            // Decide which quarantines are over before sending the probes. A node's floor is computed from the probed
+            // fencing counters. It is only sure to cover every token that the node has forgotten if those counters were
+            // read after the quarantine ended.
             let mut quarantine_over = Vec::with_capacity(before.len());
             for (node, &status) in before.iter().enumerate() {
                 quarantine_over.push(self.restart_guard.rules.needs_floor(status, self.time_of(node, now)));
@@ -170,7 +172,8 @@ impl<'a> NodeMonitor<'a> {
             let has_max_ttl_problem = self.inspect_max_ttls(&seen);
             let has_clock_problem = self.inspect_clocks(&seen, timeout).await;
 
-            // Read the states again, so that a verdict on an outdated marker does not overwrite a newer one.
+            // Markers may have changed while the clocks were handled, so read the states again. Otherwise a verdict
+            // based on an old marker could overwrite a newer verdict.
             let seen = self.observe(&before, &counter_bounds);
             let has_marker_problem = self.inspect_markers(&seen, &quarantine_over, timeout).await;
 
@@ -197,9 +200,10 @@ impl<'a> NodeMonitor<'a> {
             || quarantine_over.contains(&true)
     }
 
-    /// Selects the nodes to probe now, and records this time for them.
+    /// Returns the nodes that are due for a probe, and records `now` as the time of their last probe.
     fn take_due_probes(&self, must_probe_all: bool, now: Instant) -> Vec<usize> {
-        // A node that has never passed its checks is left to `vetting`, so that it does not delay startup.
+        // Skip nodes that have never passed the preflight checks, so that waiting for them does not delay startup. The
+        // `vetting` tasks probe those.
         let nodes = self.driver.nodes();
         let known: Vec<usize> =
             (0..nodes.len()).filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
@@ -223,7 +227,8 @@ impl<'a> NodeMonitor<'a> {
         due
     }
 
-    /// The current state of each node. A probed counter bound counts only if the status is the same as `before` the probe.
+    /// Combines each node's current status with the counter bound from its probe. The bound is discarded if the status
+    /// differs from `before`, which was read before the probe was sent.
     fn observe(&self, before: &[MemoryStatus], counter_bounds: &[Option<u64>]) -> Vec<ObservedNode> {
         let mut seen = Vec::with_capacity(before.len());
         for (index, node) in self.driver.nodes().iter().enumerate() {
@@ -236,8 +241,9 @@ impl<'a> NodeMonitor<'a> {
         seen
     }
 
-    /// Gives up all locks if clients with a smaller `maxExpiration` may soon get them. Returns whether there is
-    /// such a risk.
+    /// Checks whether a client with a smaller `maxExpiration` has started quarantines that are too short to protect our
+    /// locks. Gives up all locks if the nodes may soon grant them to others. Returns whether there is any such risk,
+    /// even if it is not imminent.
     fn inspect_max_ttls(&self, seen: &[ObservedNode]) -> bool {
         let now = self.driver.env.now();
         let times: Vec<_> = (0..seen.len()).map(|node| self.time_of(node, now)).collect();

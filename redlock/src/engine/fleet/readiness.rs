@@ -35,7 +35,8 @@ pub struct Readiness {
     /// [`LocksBuilder::view`](crate::LocksBuilder::view) and [`LocksBuilder::preflight`](crate::LocksBuilder::preflight)
     /// check that.
     pub start_error: Option<String>,
-    /// `None` without the restart guard, or if no quarantine is involved.
+    /// The nodes' markers and clocks, for predicting when quarantines end. `None` without the restart guard, or if no
+    /// quarantine is involved.
     pub(crate) snapshot: Option<Arc<FleetSnapshot>>,
 }
 
@@ -59,8 +60,8 @@ pub enum ObstacleKind {
     Quarantined {
         /// The remaining quarantine time. Zero if it is over, and the node only waits for other nodes to reply.
         left: Duration,
-        /// How long it takes until the node grants even if too few other nodes reply. Their replies are
-        /// needed to find the highest fencing token. `None` if it waits for them without limit.
+        /// The time until the node grants again if too few other nodes reply. A node normally needs their replies to
+        /// learn the highest fencing token before it leaves quarantine. `None` if it waits for them indefinitely.
         alone: Option<Duration>,
     },
     /// The node is new or has lost its data, and has no marker. Its quarantine begins with the next client.
@@ -71,7 +72,7 @@ pub enum ObstacleKind {
 }
 
 impl Readiness {
-    /// Built from what is known of the nodes. If there are several reasons for a node, the first one counts.
+    /// Creates a `Readiness` from the `known` obstacles. If a node has several, only the first is kept.
     pub(crate) fn new(quorum: Quorum, known: impl IntoIterator<Item = Obstacle>) -> Self {
         let mut obstacles: Vec<Obstacle> = Vec::new();
         for obstacle in known {
@@ -141,7 +142,8 @@ impl Readiness {
     }
 
     /// An upper bound on the time until a quorum can grant, assuming that nothing changes except that quarantines end.
-    /// Zero if it can grant now, and `None` if waiting will not help.
+    /// Zero if it can grant now. `None` if the end of the quarantines is not enough, for example because too many nodes
+    /// are down. Waiting may still help in that case, since nodes can come back.
     ///
     /// It takes a client to end a quarantine. A running client does so promptly, and otherwise the next one does at
     /// startup. So the result is also zero if the nodes are only waiting for a client.
@@ -161,8 +163,8 @@ impl Readiness {
         waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 
-    /// The known waits of the nodes without an obstacle. Such a node can still be in quarantine, if its reply has not
-    /// arrived yet.
+    /// The time until each node without a listed obstacle can grant, where that can be predicted. It is not always
+    /// zero: a node whose reply has not arrived has no obstacle listed, but may be in quarantine.
     fn waits_of_unhindered(&self) -> Vec<Duration> {
         let Some(snapshot) = &self.snapshot else { return vec![Duration::ZERO; self.unhindered()] };
 
@@ -210,8 +212,8 @@ impl Readiness {
         self.start_error.is_some() || self.quorum.blocked_by(permanent)
     }
 
-    /// Whether a quorum of these nodes replies, and all that reply are unused. A client only has to begin
-    /// using them. `false` if they store locks or periods, or if this client has seen them in use.
+    /// Whether the nodes look brand new: a quorum replies, and none of those that reply has been used by a client yet.
+    /// `false` if they store locks or periods, or if this client has seen them in use.
     pub fn is_new(&self) -> bool {
         if self.start_error.is_some() || self.usage() == Usage::Used {
             return false;
@@ -264,7 +266,7 @@ impl Obstacle {
         Some(Self::failed(&NodeError::not_applied(node, kind, detail)))
     }
 
-    /// Whether it stays until somebody changes a setting or a key.
+    /// Whether this obstacle lasts until somebody changes a setting or a key.
     fn needs_people(&self) -> bool {
         match &self.kind {
             // `Foreign` and `Protocol` errors may be temporary: an operator may be running `redlock nodes` or
@@ -291,9 +293,10 @@ impl ObstacleKind {
     /// The obstacle that follows from the marker of a node. `clock` is the node's own time in microseconds.
     pub(crate) fn of_marker(status: MemoryStatus, clock: Option<u64>) -> Option<Self> {
         match status {
-            // A quarantine lasts until a client sets the floor of the fencing counters, even after `until`.
+            // A marker without a floor is still in quarantine, even if its end time (`until`) has passed. A client has
+            // to admit the node by setting the floor.
             MemoryStatus::Marked(marker) if marker.floor.is_none() => {
-                // Without the node's time, the quarantine counts as just over.
+                // If the node's time is unknown, assume that the quarantine has just run out.
                 let now = clock.unwrap_or(marker.until);
                 let left = Duration::from_micros(marker.until.saturating_sub(now));
                 let alone = marker.latest_admission().map(|at| Duration::from_micros(at.saturating_sub(now)));

@@ -1,5 +1,5 @@
-//! Delays a shutdown while a node may still have to repeat a write on a new master after a failover. This applies to
-//! releases and period records.
+//! Delays a shutdown while a release or a period record could still be lost in a failover. The client has to keep
+//! running, so that the backend can repeat the write on the new master.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock, Weak};

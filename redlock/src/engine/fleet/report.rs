@@ -19,7 +19,7 @@ pub struct NodeReport {
     pub vote: NodeVote,
     /// The quorum of the round.
     pub(crate) quorum: Quorum,
-    /// If it refused because of its quarantine: how long that lasts.
+    /// The details of the node's quarantine, if that is why it refused.
     pub(crate) quarantine: Option<ObstacleKind>,
     /// The state of all nodes, if a quarantine is involved.
     pub(crate) snapshot: Option<Arc<FleetSnapshot>>,
@@ -118,7 +118,8 @@ impl NodeReport {
         }
     }
 
-    /// Whether the node had no time to reply: no reply came, or the request reached it too late or never.
+    /// Whether the node's vote is missing only because of timing: no reply has arrived, the request reached the node
+    /// after its deadline, or flow control skipped the request.
     pub(crate) fn is_silent(&self) -> bool {
         match &self.vote {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::Timeout || is_skipped(error),
@@ -128,7 +129,8 @@ impl NodeReport {
         }
     }
 
-    /// Why the node would have failed to grant even a free lock.
+    /// The problem that keeps this node from granting, such as an error or a quarantine. Contention for the lock does
+    /// not count as one.
     fn obstacle(&self) -> Option<Obstacle> {
         let refusal = match &self.vote {
             NodeVote::Failed(error) => return Some(Obstacle::failed(error)),

@@ -22,11 +22,11 @@ use crate::protocol::RequestKind;
 const MAX_PAGES: usize = 1_000_000;
 /// The minimum time that a node gets for one page of a list.
 const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The minimum time that a node gets for a request of an operator.
+/// The minimum timeout for the requests of administrative operations, such as `init`.
 const MIN_ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Driver {
-    /// The timeout of each request of an operator, such as those of `init`.
+    /// The timeout for each request of an administrative operation, such as `init`.
     pub(crate) fn admin_timeout(&self) -> Duration {
         self.node_timeout.max(MIN_ADMIN_TIMEOUT)
     }
@@ -34,7 +34,7 @@ impl Driver {
     /// The timeout of a background check: four times the slowest round trip, capped at the node timeout but at least
     /// `min`. It is kept short because a hung node delays the other checks, and a failed check is repeated anyway.
     pub(crate) fn check_timeout(&self, min: Duration) -> Duration {
-        // Derive each round trip from the node's clock reading, whose error is half a round trip.
+        // A clock reading is uncertain by half a round trip, so doubling its `error` gives the round trip.
         let round_trips = self.nodes.iter().filter_map(|node| Some(node.clock()?.error().saturating_mul(2)));
         let slowest = round_trips.max().unwrap_or_default();
 
@@ -85,7 +85,7 @@ impl Driver {
         self.collect_pages(node, Arc::clone(&self.nodes[node]).list_pages()).await
     }
 
-    /// Collects the names of a node's page, and of all that follow.
+    /// Collects all names of a paged listing from one node. `request` fetches the first page.
     pub(crate) fn collect_pages(
         &self,
         node: usize,
@@ -135,14 +135,14 @@ impl Driver {
         self.request_each(marks, timeout).await.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
-    /// The error of each request of a forked child.
+    /// The error that every request fails with in a forked child process.
     pub(crate) fn fork_error(&self, node: usize) -> NodeError {
         let detail =
             "its connection belongs to the parent of this forked process: build Locks after the fork";
         NodeError::not_applied(&self.addresses[node], NodeErrorKind::Unreachable, detail)
     }
 
-    /// Returns every reply, in order of arrival. Late ones are errors.
+    /// Sends the calls and returns all results in order of arrival. A call that exceeds `timeout` yields an error.
     async fn request_each<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,

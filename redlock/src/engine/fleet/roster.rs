@@ -15,9 +15,9 @@ const MAX_ATTEMPTS: usize = 8;
 /// Why a roster was not changed.
 #[derive(Debug)]
 pub(crate) enum RosterError<E> {
-    /// The caller's function has refused the stored roster.
+    /// The `change` callback returned this error when it was given the node's roster.
     Refused(E),
-    /// The node has failed, the roster is too long, or other clients have won every attempt.
+    /// The node failed, the roster is too long, or every attempt conflicted with another client's write.
     Node(NodeError),
 }
 

@@ -6,15 +6,15 @@ use crate::protocol::safety::validation::Validated;
 use crate::telemetry::log::Route;
 use crate::telemetry::rounds;
 
-/// The outcome on a node that got no request.
+/// The text logged for a node that was not sent a request.
 pub(crate) const NOT_SENT: &str = "not asked";
-/// The outcome on a node whose reply the round has not waited for.
+/// The text logged for a node that had not replied when the round ended.
 pub(crate) const NO_REPLY_YET: &str = "no reply yet";
 
 /// The fields of a round's event, apart from its nodes.
 #[derive(Clone, Copy)]
 pub(crate) struct RoundSummary<'a> {
-    /// `None` for a list.
+    /// The lock that the round is about, or `None` if the round lists names.
     pub(crate) lock: Option<&'a LockName>,
     pub(crate) operation: &'a str,
     pub(crate) verdict: &'a str,
@@ -40,7 +40,7 @@ impl Driver {
         });
     }
 
-    /// Logs a round that has requested the names of every node.
+    /// Logs a round that asked every node to list its locks or periods.
     pub(crate) fn log_list(
         &self,
         operation: &str,

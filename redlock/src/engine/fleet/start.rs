@@ -19,13 +19,13 @@ use crate::protocol::Quorum;
 use crate::protocol::safety::membership;
 pub(crate) use held::{held_locks, warn_of_held_locks};
 
-/// The minimum extra wait for the remaining nodes once a quorum has replied. They normally get as long again as the
-/// quorum took, because healthy nodes reply at about the same time.
+/// The minimum extra wait for the remaining nodes once a quorum has replied. The extra wait normally equals the time
+/// that the quorum took, because healthy nodes reply at about the same time.
 const MIN_GRACE: Duration = Duration::from_millis(5);
 /// How long startup waits for nodes if it does not need a quorum, or if the remaining nodes cannot complete one.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
-/// How long startup waits for nodes that could complete a quorum of admitted nodes, or reveal that the list mixes two
-/// fleets. Their connect timeouts usually expire first.
+/// How long startup waits for a slow node whose reply matters. Such a node could complete a quorum of admitted nodes,
+/// or reveal that the list mixes two fleets. Its connect timeout usually expires first.
 const QUORUM_WAIT: Duration = Duration::from_secs(15);
 
 /// The reply of each node.
@@ -41,7 +41,8 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Probes {
 /// `needs_no_quorum`, the limit is two seconds. In every case it also waits for [suspect](membership::is_suspect)
 /// addresses.
 ///
-/// Also returns the status of each node at its reply, because a server may be replaced while startup waits for others.
+/// Also returns the status that each node had when it replied, because its server may be replaced while startup waits
+/// for the other nodes.
 pub(crate) fn probe_quorum<'a>(
     env: &'a dyn Env,
     nodes: &'a [Arc<dyn Node>],
@@ -72,7 +73,7 @@ pub(crate) fn probe_quorum<'a>(
             };
             let Some((index, reply)) = next else { break };
 
-            // Replies after an admitted quorum must not extend the deadline.
+            // Once a quorum of admitted nodes has replied, the deadline is final. Later replies must not extend it.
             if reply.is_ok() && !wait.has_admitted_quorum() {
                 wait.replied.push(nodes[index].standing());
                 if let Some(deadline) = wait.new_deadline(probes.len(), env.now()) {
@@ -112,8 +113,8 @@ impl StartWait {
         admitted_together(&self.replied) >= self.quorum.size()
     }
 
-    /// A new deadline for the `pending` probes. It is set when a quorum has replied, and again when a quorum of
-    /// admitted nodes has.
+    /// Returns a new deadline for the `pending` probes, or `None` to leave the deadline as it is. It can change twice:
+    /// when any quorum has replied, and when a quorum of admitted nodes has replied.
     fn new_deadline(&self, pending: usize, now: Instant) -> Option<Instant> {
         let grace = now.saturating_since(self.started).max(MIN_GRACE);
         if self.has_admitted_quorum() {

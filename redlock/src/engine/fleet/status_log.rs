@@ -80,7 +80,8 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
 
     let is_refusal = match error.kind {
         NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls => true,
-        // `Unknown` means that the client has no usable connection. The server may be at its client limit, for example.
+        // Treat "not ready" as a refusal only if there is no usable connection, which the status `Unknown` indicates.
+        // For example, the server may have reached its client limit.
         NodeErrorKind::NotReady => node.standing() == MemoryStatus::Unknown,
         // The connection and the monitor log the other faults when they happen.
         _ => false,
@@ -91,8 +92,8 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
     status.set(Some(NodeFault::of(error.kind)));
 }
 
-/// Flags a node as unsafe if it has a problem that would keep a new client from starting, but does not stop it from
-/// voting. A node that did not reply keeps its previous state.
+/// Updates the node's "unsafe" flag. A node is unsafe if it still votes, but has a problem that would keep a new client
+/// from starting, such as eviction. The flag is left unchanged if the node could not be examined.
 fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
     let mut findings = report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
     let is_unexamined = findings

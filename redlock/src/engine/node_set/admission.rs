@@ -1,4 +1,5 @@
-//! Ends the quarantines of nodes that a change needs, so that the change works without running clients.
+//! Ends the quarantines that hold up a node set change. Running clients normally end quarantines, but a change must
+//! also work when there are none.
 
 use std::time::Duration;
 
@@ -62,7 +63,8 @@ impl Call<'_> {
         self.admit(quarantines, |view, node| view.floor_in_new_set(node), is_done).await
     }
 
-    /// Ends the quarantines whose time has passed, until `is_enough`. Fails once waiting cannot achieve that.
+    /// Admits nodes as their quarantines run out, until `is_enough` returns true. Fails once further waiting cannot
+    /// help.
     ///
     /// `floor` computes the minimum for a node's fencing counters. If it returns `None`, the node stays in quarantine.
     async fn admit(
@@ -104,8 +106,8 @@ impl Call<'_> {
                 return Err(too_few);
             }
 
-            // Allow one extra quarantine for a node with a slow clock. If this process was paused beyond that, still
-            // try once.
+            // Give up one quarantine length after the last expected end, which allows for a node with a slow clock. If
+            // this process was paused past that deadline, still make one last attempt at the admissions that are due.
             let give_up_at = *deadline.get_or_insert(last_end.saturating_add(new.quarantine));
             let is_late = now > give_up_at;
             if was_late || (is_late && admissions.is_empty()) {
@@ -117,7 +119,8 @@ impl Call<'_> {
                 self.mark(node, request).await;
             }
 
-            // Inspect again soon after an admission, because the server's clock may be slightly behind.
+            // Sleep until the next quarantine ends. If we have just tried to admit a node, check again soon instead:
+            // the node may have refused because its clock is slightly behind.
             let next_inspection = if first_end > now { first_end } else { now.saturating_add(PAUSE) };
             env.sleep_until(next_inspection).await;
         }

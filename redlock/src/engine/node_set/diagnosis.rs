@@ -1,4 +1,5 @@
-//! Validates a change, and names the operator's likely mistake. The diagnosis only adds or rewords refusals.
+//! Validates a node set change, and names the operator's likely mistake. This can refuse a change or give a better
+//! reason for a refusal, but never allows a change that the safety rules refuse.
 
 use super::Call;
 use crate::id::{MemoryStatus, Roster, Stage};
@@ -7,7 +8,8 @@ use crate::protocol::safety::membership::change::{Refusal, Role, SeenNode, View}
 use crate::protocol::safety::membership::plan::Proposal;
 
 impl Call<'_> {
-    /// The progress of the change. Fails unless its addresses and both lists are those that the nodes know.
+    /// Returns how far the change has come. Fails if the operator's addresses, or the old or new list of nodes,
+    /// conflict with what the nodes have stored.
     pub(super) fn progress_of(&self, view: &View<'_>) -> Result<Progress, Refusal> {
         view.validate_servers()?;
         let proposal = Proposal::new(view)?;
@@ -61,13 +63,15 @@ fn is_mistyped(
     let (changed, _) = view.plan.changed;
     let node = &view.nodes[changed];
 
-    // The markers show a finished change, but the rosters show that it had other lists.
+    // The markers show that a change to this set number has finished, but the rosters show that it involved different
+    // nodes. So it was not the change that the operator is asking for.
     let ends_other_change = progress == Some(Progress::Done) && matches!(lists, Err(Refusal::OtherList(_)));
     if node.role == Role::Joins {
         return ends_other_change;
     }
 
-    // A removed node must have been a member.
+    // The node to remove must have been a member. If the roster does not list it, assume a typo, provided that the
+    // roster goes back far enough or the finished change was a different one.
     let was_listed = known.latest().is_some() && !known.excludes(node.address);
     if !was_listed && (covers_replacement(known) || ends_other_change) {
         return true;
@@ -77,8 +81,8 @@ fn is_mistyped(
     seems_valid && !has_trace_of_removal(view, known, node)
 }
 
-/// Whether the roster covers the last two changes, which is what replacing a node takes. A shorter roster may not
-/// mention a node that really was removed.
+/// Whether the roster goes back at least two changes. Replacing a node takes two (an addition and a removal), so a
+/// shorter history may not mention a node that really was removed.
 fn covers_replacement(known: &Roster) -> bool {
     match known.latest() {
         Some(latest) if latest >= 2 => known.set(latest - 2).is_some(),
@@ -90,7 +94,8 @@ fn covers_replacement(known: &Roster) -> bool {
 /// address may simply be mistyped.
 fn has_trace_of_removal(view: &View<'_>, known: &Roster, node: &SeenNode<'_>) -> bool {
     let number = view.plan.number();
-    // Any stored old list is enough, because `Proposal::validate` has compared it with the operator's list.
+    // If the roster has the old set's list, there is no need to look for the node in it. `Proposal::validate` has
+    // already compared that list with the operator's.
     let has_old_list = known.set(number.saturating_sub(1)).is_some();
     if has_old_list || view.config(node).is_some() {
         return true;

@@ -1,6 +1,7 @@
 //! Stores the plan and the lists of a change in the rosters of the nodes.
 //!
-//! A plan reserves the new set's number for one list of addresses. Two changes could otherwise open the same number.
+//! A plan reserves the new set's number for one list of addresses. Without it, two concurrent changes could give the
+//! same number to different lists.
 
 use super::Call;
 use crate::engine::fleet::roster::{self, RosterError};
@@ -11,7 +12,7 @@ use crate::protocol::safety::membership::plan::Proposal;
 use crate::telemetry::events;
 
 impl Call<'_> {
-    /// Deletes any plan for the new number. Returns whether there was one.
+    /// Deletes any stored plan that reserves the new set's number. Returns whether there was one.
     pub(crate) async fn abandon(&mut self) -> Result<bool, Refusal> {
         let view = self.inspect().await?;
         let proposal = Proposal::new(&view)?;

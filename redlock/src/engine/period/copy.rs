@@ -30,15 +30,16 @@ pub(crate) async fn copy_all(
 ) -> Result<usize, PeriodError> {
     let copier = Copier { driver, before, required, timeout };
 
-    // Copy our own records by name first, because each node may use a different key prefix.
+    // First copy the records under this client's key prefix. They are addressed by lock name rather than by full key,
+    // because the prefix may differ from node to node.
     let own = copier.copy_scope(Scope::OwnPrefix, &is_old).await;
     // Only tests turn this safeguard off.
     if !driver.protections.copy_all_periods() {
         return own;
     }
 
-    // The records of other prefixes are copied even after a failure. The count from this pass includes the records with
-    // our own prefix.
+    // Then copy the records under all prefixes, even if the first pass failed. Return only this pass's count, because
+    // it includes our own records.
     let all = copier.copy_scope(Scope::AllPrefixes, &is_old).await;
     own.and(all)
 }
@@ -59,14 +60,15 @@ struct Listing {
     responsive: Vec<usize>,
     /// The number of lists from nodes of the old set.
     old_lists: usize,
-    /// The errors of all nodes without a list.
+    /// The error of each node that did not return a list.
     errors: Vec<NodeError>,
     /// The errors of the required nodes that are not responsive.
     skipped: Vec<NodeError>,
 }
 
 impl Copier<'_> {
-    /// Copies every listed record of a scope. Fails afterwards if a record or a required node may have been missed.
+    /// Copies every record that the nodes list in `scope`. Copies as much as possible first, and then fails if a record
+    /// or a required node may have been missed.
     async fn copy_scope(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Result<usize, PeriodError> {
         let listing = self.list(scope, is_old).await;
         let has_records = !listing.names.is_empty();
@@ -86,7 +88,8 @@ impl Copier<'_> {
         Ok(running)
     }
 
-    /// Lists the records of all nodes. Waits for every list, because an empty node is the first to finish.
+    /// Lists the records of all nodes. Waits for every node rather than a quorum, because the fastest replies tend to
+    /// come from empty nodes.
     async fn list(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Listing {
         let driver = self.driver;
         let lists = join_all((0..driver.nodes().len()).map(|node| names_on(driver, node, scope))).await;

@@ -140,7 +140,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
             Err(error) => replies.push((node, Err(error))),
         }
 
-        // Enough nodes have replied to cover every record, unless they lost data. Give the others one more timeout.
+        // Once enough nodes have replied, every record is on one of their lists unless a node has lost data. To cover
+        // that case, wait one more timeout for the remaining nodes.
         if validator.count(&replies) >= validator.witnesses() {
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }
@@ -156,8 +157,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
         return Err(PeriodError::Unavailable { nodes });
     }
 
-    // Beyond a quorum, wait only for the nodes that replied, so that a silent node does not cost a timeout for each
-    // name.
+    // When reading the records, wait only for a quorum and for the nodes that returned a valid list. Otherwise a silent
+    // node would cost one timeout for each name.
     let responsive: Vec<_> =
         replies.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect();
     inspect_each(driver, names, &responsive, timeout).await

@@ -29,7 +29,7 @@ type Replies = Vec<IndexedReply<Validated<Option<PeriodRecord>>>>;
 pub(super) enum Scope {
     /// Each node adds its prefix to the name.
     OwnPrefix,
-    /// The name includes a prefix.
+    /// The name already includes a key prefix, so the node does not add its own.
     AllPrefixes,
 }
 
@@ -64,12 +64,14 @@ impl Register {
         }
     }
 
-    /// A register for a caller without a lock, which waits for capacity on the nodes.
+    /// A register for a caller that only reads, and does not hold the lock. Its rounds first wait until the nodes have
+    /// capacity.
     pub(super) fn for_query(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
         Self { kind: RequestKind::Query, ..Self::new(driver, name, node_timeout) }
     }
 
-    /// The median time of the nodes in microseconds. etcd has no clock, so the client's stands in.
+    /// The median time of the nodes in microseconds. Falls back to this machine's wall clock if no node reports its
+    /// time, as with etcd.
     fn now(&self) -> u64 {
         match self.driver.median_time() {
             0 => self.driver.env.wall_micros(),
@@ -84,7 +86,8 @@ impl Register {
         Ok(reading)
     }
 
-    /// Waits for a quorum, and for the `awaited` nodes. Also returns the nodes that have failed.
+    /// Reads the record, waiting for a quorum and for the `awaited` nodes. Also returns the errors of the nodes that
+    /// failed.
     pub(super) async fn read_awaiting(
         &self,
         awaited: &[usize],
@@ -117,12 +120,14 @@ impl Register {
     pub(super) async fn cancel(&self, start: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(&cancellation(start)), responsive).await;
 
-        // Any later record ends the period, even one written by another holder.
+        // Accept any stored record that is newer than `start`, even one from another holder, because it ends our period
+        // just as the cancellation does.
         let detail = "the node has not stored the period record";
         self.confirm(replies, |stored| is_outranked(start, stored), detail)
     }
 
-    /// Requires a quorum of nodes that store an expected record. The others fail with `detail`.
+    /// Succeeds if a quorum of nodes replied with a record that `is_expected` accepts. Otherwise the error shows
+    /// `detail` for each node that replied without such a record.
     fn confirm(
         &self,
         mut replies: Replies,
@@ -181,8 +186,8 @@ impl Register {
         Box::pin(self.driver.with_capacity(Rank::Query, replies))
     }
 
-    /// Writes `record` to `nodes`, or reads them if there is none. Returns early once a quorum and the `awaited` nodes
-    /// have replied. Replies that do not count become errors.
+    /// Writes `record` to `nodes`, or reads their stored records if it is `None`. Returns early once a quorum and the
+    /// `awaited` nodes have replied. Replies that do not count become errors.
     fn run_round_now<'a>(
         &'a self,
         nodes: &'a [usize],
@@ -211,7 +216,7 @@ impl Register {
         })
     }
 
-    /// The request to one node, with or without that node's prefix.
+    /// Builds the request for one node. `self.scope` decides whether the node adds its key prefix to the name.
     fn call(&self, node: usize, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         let hold = match &mut request.write {
             Some(write) => ReleaseHold::attach(&self.driver, node, &mut write.hold),
@@ -225,7 +230,8 @@ impl Register {
         };
         let Some(hold) = hold else { return reply };
 
-        // Delay shutdown whatever the result, because the node also repeats writes that it reported as unconfirmed.
+        // Delay shutdown even if the write returned an error. After a failover, the backend also repeats writes that it
+        // reported as unconfirmed.
         let driver = Arc::clone(&self.driver);
         Box::pin(async move {
             let result = reply.await;

@@ -50,7 +50,8 @@ pub struct LockView {
     pub at: u64,
     /// Whether all nodes keep a wait queue.
     has_queue: bool,
-    /// How many nodes must lack an owner's key to prove that it does not hold the lock, whichever node set it uses.
+    /// The number of nodes that must reply without an owner's key to prove that this owner does not hold the lock, even
+    /// in the previous or the next node set.
     pub(crate) witnesses: usize,
 }
 
@@ -93,15 +94,16 @@ impl LockView {
         }
     }
 
-    /// Whether a node that keeps markers has a holder or a fencing counter of this name.
-    /// An error about a quarantine uses this to tell new nodes from nodes that have served locks.
+    /// Whether this lock has left a trace, either a holder or a fencing counter, on a node that the restart guard
+    /// covers. Quarantine errors use this to tell new nodes from nodes that have served locks.
     pub(crate) fn shows_use(&self) -> bool {
         let guarded = self.nodes.iter().filter(|node| node.standing != MemoryStatus::Unguarded);
         guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some())
     }
 
-    /// The nodes that cannot rule out a holder, with the reasons. Such a node has not replied, has lost its data, or
-    /// does not count for this client. It may also have a key whose owner could hold the lock in another node set.
+    /// The nodes that cannot rule out a holder, with the reasons. A node is listed if it has not replied, has lost its
+    /// data, or does not count for this client. A node is also listed if it has a key whose owner could hold the lock
+    /// in another node set.
     pub fn doubts(&self) -> Vec<NodeError> {
         let snapshot = self.snapshot();
         self.nodes.iter().filter_map(|node| node.doubt(&snapshot)).collect()
@@ -121,8 +123,8 @@ impl LockView {
     /// The holder: one owner on a quorum of nodes. `None` if nobody holds the lock, or if that is unknown:
     /// [`occupancy`](LockView::occupancy) tells these apart.
     ///
-    /// For a shared lock it is the first of the [readers](LockView::readers), with their number and their latest
-    /// expiry.
+    /// For a shared lock, this describes the first of the [readers](LockView::readers), but with the number of readers
+    /// and the latest expiry among them.
     pub fn holder(&self) -> Option<Holding> {
         match self.writers().find(|&owner| self.is_held_by(owner)) {
             Some(writer) => Some(Holding::of(self, writer)),
@@ -188,7 +190,8 @@ impl LockView {
         self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()
     }
 
-    /// Whether the holder and the lock's availability are certain, whatever the `more` outstanding replies say.
+    /// Whether the holder and the lock's availability are already certain. `more` is the number of replies that are
+    /// still outstanding.
     fn is_settled(&self, more: usize) -> bool {
         // Knowing one reader is not enough, because the result includes the number of readers.
         if self.has_undecided_reader(more) {
@@ -208,15 +211,15 @@ impl LockView {
         self.replies().filter(|reply| reply.held && reply.readers.is_empty()).filter_map(|reply| reply.owner)
     }
 
-    /// The replies whose keys count.
+    /// The replies that can be used as evidence of who holds the lock. See [`NodeView::reply`].
     pub(crate) fn replies(&self) -> impl Iterator<Item = &Inspection> {
         self.nodes.iter().filter_map(NodeView::reply)
     }
 }
 
 impl NodeView {
-    /// The reply, if its keys count. A node that has lost data, or has a doubtful clock, still shows real keys. It just
-    /// cannot prove that other keys are absent.
+    /// The node's reply, if it can be used as evidence of who holds the lock. That includes a node that has lost data
+    /// or has an untrusted clock: the keys that it shows are real, although others may be missing.
     fn reply(&self) -> Option<&Inspection> {
         match &self.status {
             ReplyStatus::Accepted(_) => self.answer.as_ref().ok(),
@@ -251,7 +254,8 @@ impl NodeView {
         if has_possible_holder { Some(of_another_set(self)) } else { None }
     }
 
-    /// Uses this inspection to explain why the node did not reply in time during an earlier round.
+    /// The vote to report for this node in an earlier `round`. If the node did not vote in time, this later inspection
+    /// may supply the reason, such as an error or a quarantine.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
         if !round.is_silent() {
             return round.vote.clone();
@@ -314,7 +318,8 @@ fn content(reply: &Inspection) -> Content {
     }
 }
 
-/// Whether this owner could hold the lock only in a neighbouring node set, which has one node more or less than ours.
+/// Whether this owner cannot have a quorum in our node set, but could have one in the previous or the next set. Those
+/// have one node more or one fewer than ours.
 fn may_hold_in_another_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
     snapshot.could_hold(Some(owner)) && snapshot.possible_votes(Some(owner)) < snapshot.quorum.size()
 }
@@ -326,8 +331,8 @@ fn of_another_set(node: &NodeView) -> NodeError {
     NodeError::not_applied(&node.address, NodeErrorKind::NotReady, detail)
 }
 
-/// Inspects a lock and waits for every node. Reports need this to show each node, and revocations to find each node
-/// that lacks a tombstone.
+/// Inspects a lock, and waits for every node even if the result is already certain. Reports use this to show all nodes.
+/// Revocations use it to find the nodes that still need a tombstone.
 pub(crate) async fn inspect_all_nodes(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inspection = async {
         let validator = driver.query_validator(Purpose::Query);

@@ -32,7 +32,7 @@ pub(super) struct Shared<K, V> {
 struct Runs<V> {
     /// The number of runs on the callers' tasks.
     direct: usize,
-    /// The callers of the next shared run. `None` without a background task.
+    /// The callers that are waiting for the next shared run. `None` if no background task is running for this key.
     next: Option<Vec<oneshot::Sender<Arc<V>>>>,
 }
 
@@ -45,7 +45,8 @@ enum Participation<V> {
 }
 
 impl<V> Runs<V> {
-    /// Counts a caller's own run while the limit allows it, and otherwise adds the caller to the next shared run.
+    /// Lets the caller run the query itself if fewer than `max_direct` callers are doing so. Otherwise adds it to the
+    /// next shared run.
     fn add_caller(&mut self, max_direct: usize) -> Participation<V> {
         if self.direct < max_direct {
             self.direct += 1;
@@ -85,7 +86,8 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
         Arc::new(Self { driver: Arc::clone(driver), max_direct, pause, keys: Mutex::default() })
     }
 
-    /// Returns the result of `query`, or of an equal one. Dropping the last caller's future cancels the run.
+    /// Runs `query`, or shares a run with other callers that pass the same `key`. A shared run is cancelled once all
+    /// its callers have dropped their futures.
     pub(super) async fn run<F>(
         self: &Arc<Self>,
         key: K,
@@ -166,7 +168,7 @@ impl<K: Eq + Hash + Clone, V> Shared<K, V> {
     }
 }
 
-/// Drop guard: ends a run on a caller's task.
+/// A drop guard that decrements `Runs::direct` when a caller's own run finishes or is cancelled.
 struct Direct<'a, K: Eq + Hash + Clone, V> {
     shared: &'a Shared<K, V>,
     key: K,

@@ -17,7 +17,8 @@ impl NodeMonitor<'_> {
         let now = self.driver.env.now();
         match self.find_clock_fault(now) {
             ClockFault::None => return false,
-            // Too few clocks were read since the move. The next inspection probes all nodes.
+            // Too few clocks have been read since the jump to tell which one is wrong. The next inspection probes all
+            // nodes.
             ClockFault::Undecided => {}
             ClockFault::Past(moved) => self.forget_past_moves(&moved, seen, timeout, now).await,
             ClockFault::Own => self.handle_own_move(now),
@@ -56,8 +57,8 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// Changes the markers of nodes whose clocks have moved. A move stays on record until that has succeeded, and
-    /// keeps its node from voting.
+    /// Updates the markers of nodes whose clocks have jumped. If an update fails, the jump stays on record, so the
+    /// node's votes still do not count and the next inspection tries again.
     async fn handle_node_moves(
         &self,
         moves: &[(usize, Moved)],
@@ -88,8 +89,9 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// Forgets unexplained clock jumps once all locks held at the time have expired. If a clock was set back, the
-    /// node's floor is still raised above its earlier time.
+    /// Forgets clock jumps that were never attributed to either our clock or the node's, once all locks held at the
+    /// time have expired. If a node's clock seemed to jump back, first raises its floor so that it cannot repeat
+    /// fencing tokens.
     async fn forget_past_moves(
         &self,
         moved: &[(usize, Moved)],
@@ -105,7 +107,8 @@ impl NodeMonitor<'_> {
             events::marker_not_changed(&error);
         }
 
-        // `forget` distrusts the clock for the length of a quarantine. That time has already passed, so backdate it.
+        // `forget` distrusts the clock for one quarantine, counted from the time that it is given. That wait is already
+        // over, so pass a time one quarantine ago.
         let quarantine_ago = now.saturating_sub(self.restart_guard.rules.quarantine);
         let mut state = self.restart_guard.state();
         for &(node, _) in moved {
@@ -113,7 +116,8 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// Returns the changes of markers for nodes whose clocks have moved. Some nodes get none: see `after_clock_move`.
+    /// Returns the marker updates for nodes whose clocks have jumped. `after_clock_move` leaves some nodes alone, such
+    /// as those without a marker or with a different `max_ttl`.
     ///
     /// A node whose clock was set forward gets a quarantine, because its keys may have expired early.
     /// A node whose clock was set back could repeat fencing tokens. So this call also raises its `min_floor`.

@@ -31,8 +31,8 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// This client's configuration, with the fleet id that is most common among admitted nodes that have the same
-    /// settings.
+    /// The configuration for joining an existing fleet, or `None` if no admitted node has this client's settings. If
+    /// such nodes are in several fleets, picks the fleet with the most of them.
     fn existing_fleet(&self, statuses: &[MemoryStatus]) -> Option<NodeSetConfig> {
         let wanted = self.restart_guard.rules.wanted;
         let admitted = statuses.iter().filter_map(|status| status.admitted());
@@ -40,8 +40,8 @@ impl NodeMonitor<'_> {
         Some(NodeSetConfig { fleet: most_frequent(&fitting)?, ..wanted })
     }
 
-    /// Admits every node in one fleet with this client's settings. A pass writes nothing unless every node replies.
-    /// A failure does not undo the markers that were written before it.
+    /// Admits all nodes into a single fleet with this client's settings. This takes several passes, each of which reads
+    /// all markers and writes only if every node replied. A failure does not undo earlier writes.
     pub(crate) fn init(&self) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let env = &self.driver.env;

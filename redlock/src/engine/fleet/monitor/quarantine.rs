@@ -28,9 +28,9 @@ impl NodeMonitor<'_> {
         let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
         self.detect_replaced_set(&judgement.steps);
 
-        // While locks of an earlier fleet may be valid, write the roster only together with a new marker. Other clients
-        // that find their addresses in the roster could assume that the fleet was created there. They would then skip
-        // the wait for the old locks.
+        // While this client is waiting for the locks of its previous fleet to expire, write the roster only together
+        // with a new marker. Otherwise other clients could find their addresses in the roster, conclude that the new
+        // fleet was created at those addresses, and skip their own wait for the old locks.
         let awaits_old_fleet = self.restart_guard.state().verdicts.is_waiting(now);
         let has_new_marker = requests.iter().any(|(_, request)| !matches!(request.mark, Mark::Raise { .. }));
         let may_spread = !awaits_old_fleet || has_new_marker;
@@ -80,7 +80,8 @@ impl NodeMonitor<'_> {
         requests
     }
 
-    /// The request that lifts a node's fencing counters above the tokens of this client's earlier fleet, if it needs one.
+    /// Returns a request to raise the node's fencing counters above the tokens of the fleet that this client used
+    /// before. `None` if that is not needed, or if this client may not write markers.
     fn raise_above_old_fleet(
         &self,
         node: usize,
@@ -96,8 +97,8 @@ impl NodeMonitor<'_> {
         RestartGuard::raise_floor(status, floor)
     }
 
-    /// Records that this client's node set has been replaced, once too many nodes have a later set for it to reach a
-    /// quorum.
+    /// Records that this client's node set has been replaced, if so many nodes have moved to a later set that the rest
+    /// cannot form a quorum.
     fn detect_replaced_set(&self, steps: &[Step]) {
         let mut later_sets = Vec::new();
         for &step in steps {
@@ -116,8 +117,9 @@ impl NodeMonitor<'_> {
         self.restart_guard.rules.effective(self.driver.nodes()[node].standing())
     }
 
-    /// The state of a node's clock. `was_due` says that its quarantine was over before the probes. In that case the
-    /// latest clock reading is checked first.
+    /// Collects the facts about a node's clock that decide whether its quarantine may end. `was_due` means that the
+    /// quarantine had run out before the probes were sent. In that case the latest clock reading is first checked for a
+    /// jump.
     fn timing(&self, node: usize, was_due: bool, now: Instant) -> NodeTiming {
         let reading = self.driver.nodes()[node].clock();
         let is_watched = self.restart_guard.is_watched(node);
@@ -140,7 +142,8 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// The rest of a quarantine, which another client may have begun. It is rounded up to the next millisecond.
+    /// The time left in a node's quarantine, rounded up to the next millisecond. It is read from the marker if
+    /// possible, because another client may have started the quarantine earlier.
     fn remaining_quarantine(&self, node: usize, status: MemoryStatus) -> Duration {
         let time = self.time_of(node, self.driver.env.now());
         let Some((marker, time)) = status.marker().zip(time) else {
@@ -202,7 +205,7 @@ fn state_to_log(status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Opti
     }
 
     let MemoryStatus::Marked(marker) = status else { return None };
-    // A marker gets the floor of its fencing counters when its quarantine is ended.
+    // A marker without a floor means that the node is still in quarantine, because admission sets the floor.
     match marker.floor {
         None => Some(LoggedState::Quarantined(marker.incarnation)),
         Some(_) if marker.provisional => Some(LoggedState::AdmittedProvisionally(marker.incarnation)),

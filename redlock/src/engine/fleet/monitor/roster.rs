@@ -13,7 +13,7 @@ use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
     /// Writes the roster to each node whose marker is about to change, and to each member with an incomplete copy.
-    /// Drops the requests for nodes that did not reply.
+    /// `requests` holds the planned marker updates. If a node does not reply, its update is removed from them.
     ///
     /// The roster must be written first: a client that found a marker without a roster would not check its list of
     /// nodes.
@@ -31,8 +31,8 @@ impl NodeMonitor<'_> {
         for (node, error) in self.write_rosters(nodes, timeout, |stored| known.added_to(stored)).await {
             events::marker_not_changed(&error);
 
-            // Still send the marker request to a node that refuses writes, so that the refusal is reported for the
-            // marker too.
+            // Skip the marker update after a transient failure, unless the node refuses writes. Such a node still gets
+            // the update, so that the refusal is reported for the marker too.
             if error.kind.is_transient() && error.kind != NodeErrorKind::ReadOnly {
                 requests.retain(|&(marked, _)| marked != node);
             }

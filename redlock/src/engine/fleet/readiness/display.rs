@@ -173,7 +173,8 @@ impl Readiness {
             return obstacle.kind.is_waiting();
         }
 
-        // A new node is not ready while its first marker is being written or read. Its last known state decides.
+        // A new node reports "not ready" while its first marker is being written or read, so use its cached state
+        // instead of that error.
         let Some(snapshot) = &self.snapshot else { return false };
         let node = snapshot.nodes.iter().find(|node| node.address == obstacle.node);
         node.and_then(NodeSnapshot::obstacle).is_some_and(|kind| kind.is_waiting())
@@ -208,7 +209,7 @@ impl fmt::Display for Obstacle {
 #[derive(Clone, Copy)]
 struct ObstacleText<'a> {
     kind: &'a ObstacleKind,
-    /// Whether it follows several addresses, and is in the plural.
+    /// Whether the text follows several addresses, and so needs plural verbs.
     are_many: bool,
     /// Whether a client could admit the node now.
     is_due: bool,
@@ -221,8 +222,8 @@ impl fmt::Display for ObstacleText<'_> {
         let s = if are_many { "" } else { "s" };
 
         match kind {
-            // Use the short text only if the whole node refuses. For one member, such as a Cluster master, the full
-            // error names it.
+            // Use the short text only if the node as a whole refuses connections. If just one of its servers does, such
+            // as a Cluster master, the next arm prints the full error, which names that server.
             ObstacleKind::Failed(error) if error.cause == Cause::Refused && !error.is_of_member => {
                 write!(f, " refuse{s} connections")
             }

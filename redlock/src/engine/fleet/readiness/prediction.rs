@@ -11,7 +11,7 @@ use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
 use crate::protocol::safety::restart::{self, NodeSets, ObservedNode, Step};
 
-/// Whether the nodes were in use before their present state.
+/// Whether the nodes are brand new, or have been used for locks before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
     /// There is no evidence either way. For example, all quarantines were started by a client that was already running.
@@ -79,8 +79,9 @@ impl NodeSnapshot {
 }
 
 impl FleetSnapshot {
-    /// For each node, the longest time until it grants, if a client runs and nothing else changes. `None` if waiting
-    /// is not enough, or if its quarantine has not begun.
+    /// For each node, an upper bound on the time until it can grant. Assumes that a client is running to end the
+    /// quarantines, and that nothing else changes. `None` if that is not enough, or if the node's quarantine has not
+    /// begun.
     pub(super) fn waits(&self, quorum: Quorum, obstacles: &[Obstacle]) -> Vec<Option<Duration>> {
         let mut seen = Vec::new();
         let mut waits = Vec::new();
@@ -91,8 +92,8 @@ impl FleetSnapshot {
         }
 
         for at in self.deadlines() {
-            // Admit one node at a time, which is the worst case: each admission can make the next node wait for silent
-            // ones.
+            // Simulate the admissions one at a time, which is the worst case. Once one node is admitted, the next may
+            // have to wait for the fencing counters of nodes that are not replying.
             while let Some((node, marker)) = self.next_admission(quorum, &seen, at) {
                 seen[node].status = MemoryStatus::Marked(marker);
                 waits[node].get_or_insert(at);
@@ -109,7 +110,7 @@ impl FleetSnapshot {
         waits
     }
 
-    /// The times at which a node can be admitted, in order.
+    /// The delays from now at which some node may become ready for admission, shortest first.
     fn deadlines(&self) -> Vec<Duration> {
         let mut deadlines = vec![Duration::ZERO];
         for node in &self.nodes {
@@ -123,7 +124,8 @@ impl FleetSnapshot {
         deadlines
     }
 
-    /// A node that the monitor would admit or confirm after the time `at`, with its new marker.
+    /// Finds a node that the monitor would admit, or whose provisional floor it would make final, once `at` has
+    /// elapsed. Returns the node's index and its new marker.
     fn next_admission(&self, quorum: Quorum, seen: &[ObservedNode], at: Duration) -> Option<(usize, Marker)> {
         let agreed = restart::agree(self.wanted, seen, NodeSets::Compared);
         let may_write_markers = agreed.marks.is_some();
@@ -139,7 +141,8 @@ impl FleetSnapshot {
             }
 
             let may_admit_alone = match steps[index] {
-                // This node has a provisional floor already. Only a final one changes its marker.
+                // This node was already admitted with a provisional floor, so the only step left is to give it a final
+                // floor.
                 Step::Confirm => false,
                 Step::Wait | Step::Join(_) => {
                     let Some(ObstacleKind::Quarantined { left, alone }) = node.obstacle() else { continue };

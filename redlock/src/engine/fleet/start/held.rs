@@ -17,7 +17,7 @@ use crate::telemetry::events;
 
 /// The minimum time that a node gets to list its locks.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
-/// The pause before a node that is not ready is listed again.
+/// The pause before asking a node for its locks again after it reported "not ready".
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The number of names that are inspected on a node.
 const MAX_INSPECTED: usize = 1_000;

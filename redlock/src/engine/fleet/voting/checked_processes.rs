@@ -23,7 +23,7 @@ impl Probed {
     }
 }
 
-/// The state of the latest process at an address.
+/// The state of the preflight checks for the server process that was last seen at an address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum CheckState {
     /// The process has yet to be checked.
@@ -31,7 +31,8 @@ pub(crate) enum CheckState {
     Due,
     /// The node did not reply to the checks.
     Away(NodeError),
-    /// Somebody must change a setting. The checks are repeated, but callers do not wait for them.
+    /// The server failed the checks, and somebody must change a setting. The checks are repeated in the background, but
+    /// callers do not wait for them.
     Unfit(NodeError),
     /// The process may vote.
     Passed,
@@ -93,7 +94,7 @@ impl Checks {
         has_passed
     }
 
-    /// Whether the checks of `server` cover the processes of a reply.
+    /// Whether a reply comes from the processes that were checked as `server`.
     fn is_from(&self, server: Option<&Probed>, reply: Processes<'_>) -> bool {
         is_checked(server.map(Probed::processes), reply, &self.protections)
     }
@@ -103,8 +104,8 @@ impl Checks {
         server.is_some() && !self.is_from(server, reply)
     }
 
-    /// Records that a server passed the checks, so its votes count. If it already passed under another address, fails
-    /// with that node's index.
+    /// Records that a server passed the checks, so that its votes count. If the same server has already passed under
+    /// another address, records nothing and returns the index of that address as the error.
     pub(crate) fn pass(
         &self,
         node: usize,
@@ -114,8 +115,8 @@ impl Checks {
         // The search and the update share one lock, so that two addresses of a server cannot both pass.
         let mut records = lock(&self.records);
         for (other, record) in records.iter().enumerate() {
-            // Only compare with nodes that currently pass. For the others, `passed` may name a server that has left the
-            // address.
+            // Only compare with nodes in the state `Passed`. In any other state, `record.passed` may describe a server
+            // that is no longer at that address.
             if other == node || record.state != CheckState::Passed {
                 continue;
             }

@@ -29,7 +29,8 @@ pub(crate) use report::OneLine;
 pub use report::Report;
 pub use restart::{RestartCost, RestartEffect};
 
-/// The minimum time that a node gets to describe its configuration. Backends detect nodes that hang before this.
+/// The minimum time that a node gets to report its configuration. If a node hangs, its backend notices sooner than
+/// this.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// An examination has several round trips, so it gets this many node timeouts.
 const TIMEOUT_FACTOR: u32 = 4;
@@ -72,7 +73,7 @@ impl Criteria {
     }
 }
 
-/// The extent of a report for an operator.
+/// Which checks to run for an operator's report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Depth {
     /// Only the checks that decide whether a node votes.
@@ -138,8 +139,8 @@ pub(crate) async fn run_on_one(
     report(&examined, costs, criteria).about(nodes[index].address())
 }
 
-/// Like [`run_on_probed`], for read-only connections. Those skip the `trust_aof` checks when they connect, so this adds
-/// the error that a real client would get.
+/// Like [`run_on_probed`], but for read-only connections, which skip the `trust_aof` checks when they connect. If a
+/// normal client would fail those checks on a node, the report shows that error.
 pub(crate) async fn run_for_client(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
@@ -165,14 +166,15 @@ pub(crate) async fn run_for_client(
         }
     }
 
-    // Compute all findings first, because the fleet-wide ones depend on the passed checks. Then remove the passed
-    // checks that the diagnosis put in doubt.
+    // Remove the passed checks that `diagnose` has put in doubt. Do so only after `judge` has run, because it derives
+    // fleet-wide findings from them.
     let mut findings = findings::judge(&examined, criteria);
     findings.retain(|finding| !unproven.iter().any(|passed| is_same_check(passed, finding)));
     Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
 }
 
-/// Adds the findings about a node's addresses and its failover. Returns the passed checks that they put in doubt.
+/// Runs the extra checks of a node's addresses and failover setup, and adds their findings to the node. Returns the
+/// good findings that the report should no longer claim, such as "independent master".
 async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
     let locks = criteria.lock_durations();
 

@@ -12,9 +12,9 @@ use crate::protocol::safety::validation::{Purpose, Rejection};
 /// What a node's clock is compared with, as worded in messages.
 const MEDIAN: &str = "the median of the nodes' clocks";
 
-/// The detail for a grant whose process has yet to pass the checks.
+/// The error detail for a grant from a server process that has not passed the preflight checks yet.
 const UNCHECKED: &str = "its vote counts once it has passed the preflight checks";
-/// The detail for a grant whose marker has yet to be probed.
+/// The error detail for a grant from a node whose current marker has not been probed yet.
 const UNJUDGED: &str = "its marker is new to this client, and is being checked";
 /// The error detail for a custom store that declares a settable clock, but does not report its time.
 const NO_CLOCK: &str = "it has not reported its time, so its vote does not count; return the store's time from \
@@ -109,13 +109,14 @@ pub(crate) fn error(
     }
 }
 
-/// The text avoids promising that the wait will end, because it starts over for every new client, such as each job or
-/// each check of `redlock wait`.
+/// Explains that new clients ignore the node's vote for `window`. The text does not promise that this will end, because
+/// the wait starts over for every new client, such as each job or each check of `redlock wait`.
 fn ignored_by_new_clients(window: Duration) -> String {
     format!("as long as that lasts, every new client ignores its vote for {window:.1?}")
 }
 
-/// The kind and the detail for an untrusted clock. `for_votes` is the consequence if the reply is a vote.
+/// The error kind and detail for an untrusted clock. The detail has two parts: the clock's `state`, and the
+/// consequence. `for_votes` is the consequence to print if the rejected reply is a vote.
 fn clock_problem(purpose: Purpose, state: String, for_votes: &str) -> (NodeErrorKind, String) {
     let consequence =
         if purpose == Purpose::Vote { for_votes } else { "it may have expired locks that are still held" };
@@ -127,7 +128,7 @@ pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
     if mismatch.is_transient() { NodeErrorKind::NotReady } else { NodeErrorKind::Foreign }
 }
 
-/// The detail for an address that leads to the server of `first`.
+/// The error detail for a node that turns out to be the same server as the node at address `first`.
 pub(crate) fn same_server(first: &str) -> String {
     format!(
         "it is the same server as {first}, which counts only once; give every node a server of its own. If one was \

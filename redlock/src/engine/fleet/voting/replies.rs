@@ -30,7 +30,7 @@ const REREAD_PAUSES: [Duration; 3] =
 /// Tracks servers that appear under two addresses, so that each is reported only once.
 #[derive(Debug)]
 pub(crate) struct Duplicates {
-    /// For each node, the server of its latest vote.
+    /// For each node, the incarnation of the server that sent its latest vote.
     latest: Box<[AtomicU64]>,
     reported: Mutex<HashSet<Incarnation>>,
 }
@@ -40,7 +40,7 @@ impl Duplicates {
         Self { latest: (0..nodes).map(|_| AtomicU64::new(0)).collect(), reported: Mutex::default() }
     }
 
-    /// Records the server of a vote. Returns whether the node's previous vote came from another one.
+    /// Records which server sent a node's vote. Returns whether that differs from the server recorded before.
     fn record_server(&self, node: usize, server: Incarnation) -> bool {
         // Write only if the server has changed, because this runs for every vote and a read is cheaper.
         let is_new = self.latest[node].load(Ordering::Relaxed) != server.get();
@@ -89,7 +89,8 @@ impl Driver {
         if reply.is_ok() {
             self.outages.end(node);
         } else if self.dispatcher.must_restore(node) {
-            // This node has failed, so restore the keys on any slower node that skipped them.
+            // This node has failed, so our locks may now depend on a slow node whose requests were skipped. Renew them
+            // now, which writes any missing keys there.
             self.restore_leases();
         }
 
@@ -111,8 +112,8 @@ impl Driver {
         error
     }
 
-    /// Logs a node's new server if another address leads to it too. Rounds can miss this, because they may end before
-    /// both addresses have replied.
+    /// When a node votes from a new server, checks whether another address leads to the same server, and logs that. A
+    /// round alone can miss the duplicate, because it may end before both addresses have replied.
     #[inline]
     fn detect_duplicate(&self, node: usize, server: Incarnation) {
         let is_new = self.duplicates.record_server(node, server);
@@ -174,7 +175,7 @@ impl Driver {
             return error;
         }
 
-        // Start the vetting, and add what is known about its result.
+        // Ask for the server to be vetted. If an earlier attempt to vet it failed, add the reason to the error.
         self.checks.request(node);
         match self.checks.state(node) {
             CheckState::Away(cause) | CheckState::Unfit(cause) => {
@@ -202,7 +203,8 @@ impl Driver {
         }
     }
 
-    /// Records a server with two addresses. Returns whether it is yet to be logged.
+    /// Records that `server` was seen under two addresses. Returns `true` the first time, so that it is logged only
+    /// once.
     pub(crate) fn is_new_duplicate(&self, server: Incarnation) -> bool {
         lock(&self.duplicates.reported).insert(server)
     }
@@ -257,7 +259,8 @@ impl Driver {
         Err(NodeError::not_applied(&self.addresses[node], NodeErrorKind::NotReady, detail))
     }
 
-    /// Begins a query. Call it before the requests are sent.
+    /// Creates the validator for a query's replies. Call this before sending the requests, because it records the
+    /// current time and which server is behind each address.
     pub(crate) fn query_validator(&self, purpose: Purpose) -> QueryValidator<'_> {
         // A forked child gets no replies, and must not lock its parent's mutexes.
         if self.is_forked() {
@@ -385,8 +388,8 @@ impl QueryValidator<'_> {
         self.statuses(replies).iter().filter(|status| status.is_accepted()).count()
     }
 
-    /// Whether we still need a reply from a node that belongs to another fleet. Our other nodes do not know about the
-    /// locks held there.
+    /// Whether a query must keep waiting for a listed node that belongs to another fleet. Only that node can show the
+    /// other fleet's locks, because the nodes of our fleet do not know about them.
     pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
         let Some(restart_guard) = self.restart_guard else { return false };
 
@@ -416,7 +419,8 @@ impl QueryValidator<'_> {
         validated
     }
 
-    /// How many replies are needed to rule out a holder, whichever node set it uses.
+    /// How many valid replies are needed to rule out a holder, including one that uses the previous or the next node
+    /// set.
     pub(crate) fn witnesses(&self) -> usize {
         validation::witnesses(self.driver.quorum, self.has_markers(), &self.driver.protections)
     }

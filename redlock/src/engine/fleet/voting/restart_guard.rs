@@ -70,14 +70,16 @@ pub(crate) struct NodeRecord {
     pub(crate) moved: Option<Instant>,
 }
 
-/// The state of a node in the log. A new incarnation makes it a new state.
+/// A node's state, as reported in the log. It includes the incarnation, so that a second quarantine of the same node
+/// counts as a change and is logged too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoggedState {
     /// The node has a marker, but may not grant new locks yet.
     Quarantined(Incarnation),
     /// The node grants locks.
     Admitted(Incarnation),
-    /// The node grants locks, but the floor of its fencing counters comes from the time.
+    /// The node grants locks, but its floor is provisional. Too few other nodes reported their fencing counters, so the
+    /// floor relies on the current time.
     AdmittedProvisionally(Incarnation),
     /// This client does not count the node's votes.
     Foreign(ConfigMismatch),
@@ -118,13 +120,15 @@ impl RestartGuardState {
         self.total_losses.load(Ordering::SeqCst)
     }
 
-    /// Voids the acquisitions that are under way. Call it before all leases are ended, so that none slips through.
+    /// Invalidates the acquisitions that are under way. Call this before ending all leases, so that no acquisition can
+    /// complete with its earlier votes just afterwards.
     pub(crate) fn void_acquisitions(&self, state: &mut State, reason: LostReason) {
         state.total_loss = Some(reason);
         self.total_losses.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// The reason, if all leases were given up since [`total_losses`](Self::total_losses) had this value.
+    /// If this client has given up all its leases since [`total_losses`](Self::total_losses) returned `losses`, returns
+    /// the reason.
     pub(crate) fn loss_since(&self, losses: u64) -> Option<LostReason> {
         if self.total_losses() == losses {
             return None;
@@ -133,8 +137,8 @@ impl RestartGuardState {
         self.state().total_loss
     }
 
-    /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes refuse this
-    /// client that it can no longer reach a quorum.
+    /// If this client's node set has been replaced, returns the old and the new set's numbers. It only counts as
+    /// replaced once so many nodes refuse this client that it can no longer reach a quorum.
     pub(crate) fn replaced(&self) -> Option<(u64, u64)> {
         self.replaced.get().map(|&theirs| (self.rules.wanted.epoch, theirs))
     }

@@ -15,7 +15,8 @@ use crate::protocol::safety::membership::Judgement;
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ObservedNode;
 
-/// The pause before waiting for new servers. It prevents a busy loop if a node's grants never match its probes.
+/// The pause before waiting for new servers to be vetted. Without it, an acquisition would retry in a busy loop if a
+/// node's grants always appeared to come from a different server than its probes.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 
 impl Driver {
@@ -30,8 +31,8 @@ impl Driver {
         Ok(identity)
     }
 
-    /// Judges the reply to a probe. The caller must read `status_before` and `sent` before it sends the probe.
-    /// The reply confirms the node's marker only if that has not changed since.
+    /// Records and judges the reply to a probe. The caller must capture `status_before` and `sent` before sending the
+    /// probe, because the reply only confirms a marker that did not change in between.
     pub(crate) fn note_probe(
         &self,
         node: usize,
@@ -67,8 +68,9 @@ impl Driver {
         }
     }
 
-    /// Judges all nodes. Ends all leases if another fleet may have granted them, or renews them if a new server votes.
-    /// Returns `None` without the restart guard.
+    /// Decides which nodes may vote, and applies the consequences to this client's leases. They all end if another
+    /// fleet may have granted the same locks. Otherwise, if a new server has become a voter, they are renewed so that
+    /// it gets their keys. Returns `None` without the restart guard.
     pub(crate) fn judge(&self, seen: &[ObservedNode]) -> Option<Judgement> {
         let restart_guard = self.restart_guard.as_ref()?;
         let now = self.env.now();
@@ -123,7 +125,8 @@ impl Driver {
             .is_some_and(|restart_guard| restart_guard.state().verdicts.needs_probe(node, status))
     }
 
-    /// Whether the node's known process has passed the checks, and its known marker was probed.
+    /// Whether the server last seen at this address has passed the preflight checks, and its marker needs no further
+    /// probe.
     pub(crate) fn is_vetted(&self, node: usize) -> bool {
         self.checks.state(node) == CheckState::Passed && !self.needs_probe(node)
     }
@@ -141,7 +144,7 @@ impl Driver {
             }
         }
 
-        // Vetting helps only if votes are missing, and these servers can supply all of them.
+        // Do not wait unless the round is short of a quorum, and the unvetted servers could make up the difference.
         let needed = self.quorum.size().saturating_sub(may_grant);
         if needed == 0 || needed > unvetted.len() {
             return false;

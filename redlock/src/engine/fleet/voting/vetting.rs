@@ -1,4 +1,5 @@
-//! Vets each server before its votes count: probes its marker for a verdict, and runs the preflight checks on its process.
+//! Vets each server before its votes count. A probe of its marker shows whether it belongs to our fleet, and the
+//! preflight checks show whether its settings are safe.
 //!
 //! Each node has its own task, so that a hung node cannot delay the others. The task sleeps until a reply reveals an
 //! unknown marker or process. Startup passes its own replies to [`conclude`], so all servers are judged by the same
@@ -19,8 +20,8 @@ use crate::telemetry::log::Route;
 
 /// The interval between attempts, and the minimum timeout of their probes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The initial pause between attempts. It doubles as long as the node replies, because every grant would otherwise
-/// trigger another attempt right away.
+/// The initial pause between attempts to vet a node. The pause doubles while the node replies but does not pass.
+/// Without it, every grant from that node would trigger another attempt right away.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// The longest pause between attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(250);
@@ -55,7 +56,8 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
             pause = Duration::ZERO;
             checks.requested(node).await;
 
-            // Judge the markers now, in case we were woken for one that has already been probed.
+            // Judge the markers now. We may have been woken for a marker that has been probed but not judged yet, and
+            // `vet` does not run in that case.
             driver.judge_promptly();
             checks.attempted.notify_waiters();
             continue;
@@ -136,7 +138,8 @@ async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: b
     CheckState::Passed
 }
 
-/// Decides whether a node is away or unfit. A node of several servers can still pass if one member has failed.
+/// Decides after a failed probe whether the node is `Away` or `Unfit`. A node that consists of several servers, such as
+/// a Cluster, can still pass if one of them is down.
 async fn vet_after_failed_probe(
     driver: &Driver,
     node: usize,
@@ -159,8 +162,9 @@ async fn vet_after_failed_probe(
     // Callers do not wait for an unfit node.
     let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
 
-    // Store the error as `NotReady`, because it is also used to reject this node's later grants. A grant shows that the
-    // node works again, so its caller should keep waiting rather than give up.
+    // Change the error's kind to the transient `NotReady`. If the node grants a lock before it is vetted, the grant is
+    // rejected with this kind. The node is evidently working again by then, so the caller should keep waiting rather
+    // than give up.
     let error = NodeError { kind: NodeErrorKind::NotReady, ..error };
     if is_unfit { CheckState::Unfit(error) } else { CheckState::Away(error) }
 }
@@ -178,7 +182,8 @@ pub(crate) fn conclude(
     let address = driver.nodes()[node].address();
     let report = report.clone().about(address);
 
-    // The result applies to the examined processes, which may differ from the probed ones.
+    // Record the result for the processes that were actually examined. A server may have restarted between the probe
+    // and the examination.
     if let Some(examined) = report.processes(address) {
         server.identity.processes = examined.to_vec();
     }

@@ -31,7 +31,7 @@ pub struct Holding {
     pub is_revoked: bool,
     /// The number of [readers](LockView::readers) that this value stands for; 0 for an exclusive holder.
     pub readers: usize,
-    /// Whether a single hold of this process has kept the acquisition waiting all the time.
+    /// Whether the acquisition spent its entire wait behind one and the same holder in this process.
     pub(crate) is_own: bool,
 }
 
@@ -73,8 +73,8 @@ impl Holding {
         }
     }
 
-    /// Describes a hold of this process that has kept an acquisition waiting until its limit.
-    /// The `Busy` error then says that the caller may have waited for itself.
+    /// Describes a holder in this process that kept an acquisition waiting until it gave up. The `Busy` error then
+    /// points out that the caller may have been waiting for a lock that it holds itself.
     ///
     /// `shown` is the holder that an inspection found. If there is none, the description comes from local state.
     pub(crate) fn of_this_process(hold: &Hold, shown: Option<Self>) -> Self {
@@ -103,7 +103,8 @@ fn nth_largest<T: Ord + Copy>(all: impl Iterator<Item = T>, n: usize) -> Option<
     all.into_iter().rev().nth(n)
 }
 
-/// The description on most nodes. The others may still have the text from before the last renewal.
+/// The holder description that appears in the most replies. Nodes can disagree, because some may still have the text
+/// from before the last renewal.
 fn most_frequent_description<'a>(replies: &[&'a Inspection]) -> Option<&'a Description> {
     let all: Vec<&Description> = replies.iter().filter_map(|reply| reply.description.as_ref()).collect();
     all.iter().copied().max_by_key(|&one| all.iter().filter(|&&other| other == one).count())

@@ -56,7 +56,7 @@ fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
     views.iter().filter(|view| view.occupancy() == Occupancy::Unknown)
 }
 
-/// All locks that somebody holds. Fails with those that were found if the list may be incomplete.
+/// Lists all held locks. If the list may be incomplete, returns an error that contains the locks found so far.
 pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockView>, ListError> {
     let validator = driver.query_validator(Purpose::Query);
     let needed = validator.witnesses();
@@ -129,7 +129,7 @@ async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<Loc
     Ok(names)
 }
 
-/// The names of one node. A node whose marker has just changed is listed again.
+/// Lists the lock names on one node. Retries if the node is not ready, which happens just after its marker has changed.
 async fn names_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     for pause in RETRY_PAUSES {
         match driver.list(node).await {

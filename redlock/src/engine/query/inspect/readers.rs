@@ -25,7 +25,8 @@ impl LockView {
         Holding { readers: 1, ..Holding::of_replies(self, reader, replies.iter().collect()) }
     }
 
-    /// Whether `more` further replies could complete the quorum of a reader.
+    /// Whether some reader is short of a quorum, but could still reach one with the outstanding replies. `more` is the
+    /// number of those replies.
     pub(super) fn has_undecided_reader(&self, more: usize) -> bool {
         let undecided = self.quorum.size().saturating_sub(more)..self.quorum.size();
         self.named_readers().any(|reader| undecided.contains(&self.votes_of_reader(reader)))
@@ -44,8 +45,9 @@ impl LockView {
 }
 
 impl Holding {
-    /// Summarises readers: the first one, with their number and their latest expiry. Revoked readers are sorted last, so
-    /// they are counted only if there are no others.
+    /// Merges `readers` into one `Holding`. It describes the first reader, but has the number of readers and the latest
+    /// expiry among them. Revoked readers are sorted last, and are only included in the number if all readers are
+    /// revoked.
     pub(crate) fn of_readers(readers: &[Self]) -> Option<Self> {
         let first = readers.first()?;
         Some(Self {

@@ -29,8 +29,10 @@ pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Findin
     findings
 }
 
-/// Replaces a clock finding with a warning if a new client would ignore the node's votes. That happens at half the
-/// drift allowance, but a strict client may still start as long as the clock is within the full allowance.
+/// Replaces a clock finding with a warning if the clock is so far off that a new client would ignore the node's votes.
+///
+/// Votes are ignored beyond half the drift allowance. If the clock is still within the full allowance, the warning is
+/// marked as tolerated, so that it does not keep a strict client from starting.
 fn with_limit_of_votes(
     finding: Finding,
     node: &ExaminedNode,
@@ -55,7 +57,8 @@ fn with_limit_of_votes(
     }
 }
 
-/// This is only a note, because a correct clock can look the same over a slow link.
+/// The finding for a clock that may be too far off. It is only a note, because a slow link can make a correct clock
+/// look wrong.
 fn uncertain_clock() -> FindingKind {
     FindingKind::Other {
         severity: Severity::Note,
@@ -64,7 +67,7 @@ fn uncertain_clock() -> FindingKind {
     }
 }
 
-/// The node's replacement for the general advice on a finding, if it has one.
+/// The backend's own advice for a finding, if it has any. It replaces the general advice.
 fn own_advice(node: &ExaminedNode, kind: &FindingKind) -> Option<String> {
     let (_, examination) = node.reply.as_ref().ok()?;
     let advise = examination.advise?;
@@ -132,13 +135,15 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
         kinds.push(FindingKind::NoQuorum { usable: replies.len(), needed: criteria.quorum.size() });
     }
     kinds.extend(same_servers(&replies));
-    // A node without a host runs in this process or on several machines.
+    // Report a single point of failure only if the node has a `host`. A node without one runs inside this process, or
+    // on several machines.
     if nodes == 1 && replies.iter().any(|node| node.examination.host.is_some()) {
         kinds.push(FindingKind::SingleNode);
     }
 
     if !criteria.restart_guard && replies.iter().any(NodeFacts::may_lose_data) {
-        // The guard does not cover a node of several servers, such as a Cluster.
+        // Turning the restart guard on does not help a node that consists of several servers, such as a Cluster. Such a
+        // node has no `host`.
         let advice = if replies.iter().any(|node| node.examination.host.is_some()) {
             "set restartGuard = true if two holders would do harm"
         } else {
@@ -180,7 +185,8 @@ impl<'a> NodeFacts<'a> {
         Some(Self { address: &node.address, identity, examination })
     }
 
-    /// Every independent Redis master counts, because it can be flushed even if it has persistence.
+    /// Whether the node could lose its locks. That is true of every independent Redis master, because it can be flushed
+    /// even if it has persistence.
     fn may_lose_data(&self) -> bool {
         self.examination
             .findings
@@ -208,7 +214,8 @@ fn same_servers(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
     kinds
 }
 
-/// The address and value of each node that has one. `None` if all those values are equal.
+/// Compares one property, such as the version, across the nodes that report it. Returns their addresses and values if
+/// they disagree, and otherwise `None`.
 fn differing(
     replies: &[NodeFacts<'_>],
     value_of: fn(&NodeFacts<'_>) -> Option<String>,
@@ -264,7 +271,8 @@ impl MedianClock {
         Some(Self { median: clocks[clocks.len() / 2] })
     }
 
-    /// Reports a clock that is certainly further from the median than the drift allowance of the TTL.
+    /// Compares a node's clock with the median. Reports it as off only if the difference exceeds the drift allowance
+    /// even after allowing for measurement error.
     fn judge(&self, examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
         let clock = examination.clock?;
         let difference = clock.middle().saturating_sub(self.median.middle());

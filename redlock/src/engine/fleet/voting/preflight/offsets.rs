@@ -1,7 +1,8 @@
 //! Finds the clocks that a new client would distrust. Pure code without I/O.
 //!
-//! Votes are judged against the estimated median of the clocks. This check uses the median's bounds instead, so that a
-//! delayed reply cannot make a correct clock look wrong.
+//! When a vote is validated, the node's clock is compared with an estimate of the median of all clocks. This check uses
+//! the lowest and highest values that the median could have instead, so that a delayed reply cannot make a correct
+//! clock look wrong.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,8 @@ use crate::node::{ClockReading, FindingKind, Forecast, Hazard, Level};
 const TIE_ADVICE: &str = "the clocks that could be read are evenly split, so either side may be wrong. Keep the \
     servers running, and synchronise the clocks: let NTP slew them on all nodes";
 
-/// Rates the clock of one of the examined nodes. `None` if votes do not depend on it, or if too few clocks are known.
+/// Rates how close a node's clock is to the offset at which new clients ignore its votes. `None` if the node's votes do
+/// not depend on its clock, or if fewer than a quorum of clocks are known.
 pub(super) fn forecast(
     node: &ExaminedNode,
     examined: &[ExaminedNode],
@@ -30,7 +32,7 @@ pub(super) fn forecast(
     let estimate = estimated_lead(own, &clocks);
     let off = Duration::from_micros(estimate.unsigned_abs());
 
-    // This is the limit of `Clocks::trust`.
+    // Use the same limit that `Clocks::trust` applies to votes: half the drift allowance.
     let allowance = criteria.drift.allowance(criteria.ttl) / 2;
     let margin = allowance / 4;
     let level = if certain > allowance && off > allowance + margin {
@@ -79,7 +81,8 @@ fn estimated_lead(own: ClockReading, clocks: &[ClockReading]) -> i64 {
     std::cmp::max_by_key(from_low, from_high, |lead| lead.unsigned_abs())
 }
 
-/// The two middle values, which are equal for an odd number of clocks. As in a vote, a clock must be close to both.
+/// The lower and upper median of `value` over the clocks. They are equal for an odd number of clocks. A clock must be
+/// close to both, just as when a vote is validated.
 fn medians(clocks: &[ClockReading], value: fn(&ClockReading) -> i64) -> [i64; 2] {
     let mut values: Vec<_> = clocks.iter().map(value).collect();
     values.sort_unstable();

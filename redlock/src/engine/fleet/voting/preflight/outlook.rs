@@ -14,8 +14,8 @@ impl Outlook {
     pub(super) fn of(node: &ExaminedNode, examined: &[ExaminedNode], criteria: Criteria) -> Self {
         let Ok((_, examination)) = &node.reply else { return Self::default() };
 
-        // If a member did not reply, keep only the forecasts that raise a warning. The missing member may be the one
-        // that is nearly full, so the others must not clear it.
+        // If one of the node's servers did not reply, keep only the forecasts that raise a warning. Good results from
+        // the other servers must not clear a warning, because the missing server may be the one that is nearly full.
         let mut forecasts = examination.forecasts.clone();
         if !examination.absent_members.is_empty() {
             forecasts.retain(|forecast| forecast.level.is_above());
@@ -25,7 +25,7 @@ impl Outlook {
         Self { forecasts, certificates: examination.expiring.clone() }
     }
 
-    /// Returns all forecasts. It only contacts a server whose certificate seems to expire soon.
+    /// Returns all forecasts. If a server's certificate seems to expire soon, contacts that server to check it again.
     pub(crate) async fn confirm(mut self, criteria: Criteria) -> Vec<Forecast> {
         if let Some(recheck) = self.certificates.recheck {
             self.forecasts.extend(recheck.run(criteria.lock_durations()).await);

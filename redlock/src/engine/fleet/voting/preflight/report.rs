@@ -84,9 +84,8 @@ impl Report {
         &self.restart_costs
     }
 
-    /// An error for each configured member of an etcd or ZooKeeper ensemble that does not serve, although the
-    /// ensemble does. ZooKeeper's members are only checked on the nodes of
-    /// [`LocksBuilder::look`](crate::LocksBuilder::look).
+    /// An error for each configured member that is out of service in an otherwise working etcd or ZooKeeper ensemble.
+    /// ZooKeeper's members are only checked on the nodes of [`LocksBuilder::look`](crate::LocksBuilder::look).
     pub fn absent_members(&self) -> &[NodeError] {
         &self.absent_members
     }
@@ -243,7 +242,8 @@ impl Report {
     }
 }
 
-/// The advice for a Redis that forgets its locks. `None` if the restart guard protects them.
+/// The advice for a Redis that forgets its locks when it restarts. `None` unless a restart can lead to a second holder,
+/// which the restart guard prevents.
 fn advice_without_guard(cost: &RestartCost) -> Option<String> {
     if cost.effect != RestartEffect::LostLocks {
         return None;
@@ -272,7 +272,7 @@ fn refuses_writes(kind: &FindingKind) -> bool {
     matches!(kind, FindingKind::RefusesWrites { .. })
 }
 
-/// Whether a change of settings can solve it, rather than waiting.
+/// Whether the finding calls for a change of settings, as opposed to an outage that may end by itself.
 fn is_configuration_problem(kind: &FindingKind) -> bool {
     !matches!(
         kind,
@@ -353,7 +353,8 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Writes the first line, which counts the paragraphs that are worse than a note.
+    /// Writes the summary line, which counts the findings that are more severe than a note. Identical findings on
+    /// several nodes count once.
     fn write_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = self.nodes.len();
         let size = self.quorum.size();

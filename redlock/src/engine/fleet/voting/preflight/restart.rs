@@ -33,7 +33,7 @@ pub enum RestartEffect {
     Quarantine {
         /// The length of the quarantine.
         lasts: Duration,
-        /// Its length while too few other nodes reply.
+        /// The length of the quarantine if too few other nodes reply with their fencing counters.
         at_most: Duration,
     },
     /// The node can forget locks, and grants new ones immediately, so a lock can get a second holder.
@@ -61,7 +61,7 @@ impl Prediction {
     }
 }
 
-/// The cost of this node's restart, by its store, its settings and those of the client.
+/// Predicts the cost of restarting this node, from its kind of store, its settings and the client's settings.
 pub(super) fn cost(
     node: &ExaminedNode,
     durability: Durability,
@@ -106,7 +106,8 @@ fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
         return Prediction::new(RestartEffect::Nothing, &reason);
     }
 
-    // A node of several servers has no guard: a Cluster, or memcached servers that divide the keys.
+    // Do not advise turning the restart guard on if it is on already, or if it cannot cover this node. It never covers
+    // a node that consists of several servers, such as a Cluster or sharded memcached.
     if criteria.restart_guard || examination.host.is_none() {
         return Prediction::new(RestartEffect::LostLocks, "the restart guard does not cover it")
             .with_advice("use independent servers, each as a node of its own");

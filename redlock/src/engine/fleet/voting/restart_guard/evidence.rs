@@ -62,8 +62,8 @@ impl RestartGuardState {
         verdicts
     }
 
-    /// The known clocks with their latest readings. Works on a copy, because only the monitor clears a recorded jump,
-    /// and a read-only client does not run one.
+    /// Returns a copy of the clock state, updated with the latest readings. A query must not record a jump in the
+    /// shared state: only the monitor clears jumps, and a read-only client has no monitor.
     fn clocks_for_query(&self, nodes: &[Arc<dyn Node>]) -> Clocks {
         let mut clocks = self.state().clocks.clone();
         let watched = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));

@@ -9,8 +9,8 @@ use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::safety::restart::ConfigMismatch;
 
 impl RestartGuardState {
-    /// Replaces a "quarantined" or "not ready" vote with the real cause if the node is excluded, because this client
-    /// will never admit it.
+    /// If this client has excluded the node, replaces a "quarantined" or "not ready" vote with the reason for the
+    /// exclusion. The original vote would suggest a short wait, but this client does not admit excluded nodes.
     pub(crate) fn explain(&self, node: usize, address: &Arc<str>, vote: NodeVote) -> NodeVote {
         let is_waiting = match &vote {
             NodeVote::Refused(refusal) => refusal.reason == RefusalReason::Quarantined,
@@ -92,7 +92,8 @@ impl RestartGuardState {
         errors
     }
 
-    /// Formats a mismatch, with the addresses of the set that the client should have.
+    /// Builds the error for a mismatch. If it is known which node set the client should be using, the text lists that
+    /// set's addresses.
     pub(crate) fn error(&self, node: usize, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
         let expected_set = self.state().verdicts.expected_set(node, mismatch);
         let detail = match expected_set {

@@ -23,8 +23,8 @@ impl RestartGuardState {
         nodes: &'a [Arc<dyn Node>],
     ) -> BoxFuture<'a, (Vec<Obstacle>, Arc<FleetSnapshot>)> {
         Box::pin(async move {
-            // On the first inspection, search nodes that look new for locks from earlier use. A running client skips
-            // this, because its monitor has seen the nodes before.
+            // If the nodes look new on the first inspection, check whether they still store locks from earlier use. A
+            // running client skips this, because its monitor has seen the nodes before.
             let is_first_inspection = self.usage.get() == Usage::Unknown;
             self.usage.observe_markers(nodes);
             if is_first_inspection && self.usage.get() == Usage::New {
@@ -93,7 +93,8 @@ impl RestartGuardState {
         obstacles
     }
 
-    /// Validates a made-up grant of this node as a round would. `counted` collects the servers of that round.
+    /// Checks whether a grant from this node would count, by validating a made-up one. `counted` collects the servers
+    /// that have been counted so far, so that a server with two addresses is detected.
     fn simulate_grant(
         &self,
         nodes: &[Arc<dyn Node>],

@@ -32,7 +32,8 @@ impl RestartGuardState {
         self.state().verdicts.judge(&seen, now);
     }
 
-    /// Records a probe. `before` is the node's status when it was sent. Returns whether it may change a verdict.
+    /// Records the reply to a probe. `before` is the status that the node had when the probe was sent. Returns whether
+    /// the reply showed anything new, in which case the nodes should be judged again.
     pub(crate) fn note_probe(
         &self,
         index: usize,
@@ -58,7 +59,7 @@ impl RestartGuardState {
         self.state().verdicts.record_roster(node, copy);
     }
 
-    /// The changes of the node set that need an operator, according to the rosters.
+    /// Returns findings about conflicting or unfinished node set changes that the rosters show.
     pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<FindingKind> {
         let seen = known_states(nodes);
         let verdicts = &self.state().verdicts;

@@ -56,8 +56,8 @@ impl UsageRecord {
         self.may_found.store(true, Ordering::Relaxed);
     }
 
-    /// The incarnation of the founding marker. `own_fleet` is the id that this client generated. Only the first call
-    /// after `allow_founding_marker` can return it, and only if the nodes are new.
+    /// Returns the incarnation for the founding marker, which equals `own_fleet`, the fleet id that this client
+    /// generated. Returns `None` unless the nodes are new and this is the first call after `allow_founding_marker`.
     pub(crate) fn take_founding_incarnation(&self, own_fleet: u64) -> Option<Incarnation> {
         // Clear the flag, so that this incarnation is never handed out twice.
         let may_found = self.may_found.swap(false, Ordering::Relaxed);
@@ -109,7 +109,7 @@ impl UsageRecord {
         before(env, Some(deadline), join_all(searches)).await;
     }
 
-    /// Records a use if the list contains any name. Errors are ignored.
+    /// Marks the nodes as used if the listing contains any name. Errors are ignored.
     async fn search(&self, list: NodeFuture<NamePage>) {
         /// Bounds the work on a server with many other keys.
         const MAX_PAGES: usize = 100;
