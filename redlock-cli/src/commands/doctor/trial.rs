@@ -86,9 +86,11 @@ impl Outcome {
                 "the wait queue failed, so waiters can fail or lose their turn",
                 "set waitQueue = false and ignore this warning",
             ),
-            Feature::Shared => {
-                (Severity::Error, "a shared lock failed, so readers can lose theirs", "avoid shared locks")
-            }
+            Feature::Shared => (
+                Severity::Error,
+                "the test of a shared lock failed, so readers can lose their locks",
+                "avoid shared locks",
+            ),
         };
         let advice =
             format!("check the user's permissions, the server and any proxy in front of it, or {otherwise}");

@@ -90,7 +90,7 @@ impl Supervisor<'_> {
         // An interrupted service may still exit with 0, so it needs a warning.
         match scope {
             Scope::All(Limit { length, option, .. }) if !names.is_empty() => self.front.warn(format!(
-                "the command has used most of the {length:.1?} that it has to stop ({option}); sending \
+                "the command has used most of the {length:.1?} allowed for stopping ({option}); sending \
                  SIGTERM to {names}"
             )),
             Scope::Orphans if !names.is_empty() => self.front.warn(format!(

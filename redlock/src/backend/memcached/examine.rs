@@ -99,8 +99,8 @@ fn restart_advice(config: &MemcachedConfig) -> &'static str {
         return "safe with the restart guard, but costs a quarantine";
     }
     if config.is_sharded() {
-        return "the restart guard does not cover it, so a restart can give a lock a second holder: use independent \
-                servers, each as a node of its own; or start a server again only after maxExpiration";
+        return "the restart guard does not cover sharded nodes, so a restart can give a lock a second holder: use \
+                independent servers, each as a node of its own; or start a server again only after maxExpiration";
     }
 
     "the restart guard is off, so a restart can give a lock a second holder: set `restartGuard = true` in every \
@@ -120,12 +120,12 @@ fn check_eviction_settings(settings: &Stats, findings: &mut Vec<FindingKind>) {
             }
         }
         Some(_) => findings.push(warning(
-            "evicts items when its memory is full, locks among them",
+            "evicts items when its memory is full, including locks",
             "start it with -M, which refuses new items instead, and use it only for locks",
         )),
         None => findings.push(FindingKind::Unreadable {
             what: vec!["evictions".to_owned()],
-            reason: "it is not among its settings".to_owned(),
+            reason: "the server does not report this setting".to_owned(),
         }),
     }
 }

@@ -51,7 +51,7 @@ pub(super) fn set_username(
     if list.contains('@') || reader.password.is_none() {
         return events::setting_ignored(
             USERNAME,
-            "it needs a password, and URLs without a login",
+            "it applies only if a password is set and no node URL contains a login",
             "correct those settings, or unset the variable",
         );
     }

@@ -266,8 +266,8 @@ fn remedy(text: &str) -> &'static str {
             "; it cannot write to its disk: free up disk space, and see its log for the reason"
         }
         Some(("NOREPLICAS", _)) => {
-            "; min-replicas-to-write requires more replicas than it has: bring them back, and keep that setting if a \
-             replica can replace this master"
+            "; it has fewer replicas than min-replicas-to-write requires: bring them back, and keep that setting if \
+             a replica can replace this master"
         }
         Some((_, NodeErrorKind::ReadOnly)) => "; the node is not accepting writes",
         Some(("CROSSSLOT", _)) => {

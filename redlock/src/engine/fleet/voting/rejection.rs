@@ -192,10 +192,10 @@ impl fmt::Display for ConfigMismatch {
             ),
             Self::NotInRoster { ours } => write!(
                 f,
-                "it is not a member of node set {ours}, so it does not vote. Was that set created with a wrong list of \
-                 nodes? Then stop all clients and run `redlock init` with the right one (in Rust: `.init()`, once). \
-                 Was the list edited later? Use the list of \
-                 that set, and `redlock nodes replace OLD NEW` to change an address"
+                "it is not a member of node set {ours}, so it does not vote. If that set was created with the wrong \
+                 list of nodes, stop all clients and run `redlock init` with the right one (in Rust: `.init()`, \
+                 once). If the list was edited later, go back to the list of that set, and use \
+                 `redlock nodes replace OLD NEW` to change an address"
             ),
             Self::ReturnedServer => write!(
                 f,

@@ -41,7 +41,7 @@ impl Advice {
             ("correct the list of nodes", Self::CorrectList),
             ("check the list of nodes", Self::CorrectList),
             ("restart it with the list", Self::CorrectList),
-            ("Use the list of that set", Self::CorrectList),
+            ("go back to the list of that set", Self::CorrectList),
             ("all clients must name the same nodes", Self::CorrectList),
             ("separate server", Self::SeparateServers),
             ("a server of its own", Self::SeparateServers),
