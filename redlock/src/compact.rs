@@ -1,4 +1,12 @@
-//! Generic helpers that compile to little code (`docs/architecture.md`, "Build time").
+//! Generic helpers that compile to little code.
+//!
+//! The body of an `async fn` is compiled in each codegen unit that awaits it, including those of the user's crate.
+//! A large or shared body therefore returns a `BoxFuture`, and public functions are thin wrappers. The path of a free lock
+//! uses [`precompiled`], which does not allocate. Operators' functions such as `change_nodes` stay `async fn`, so only
+//! their callers compile them.
+//!
+//! Some joins and sets are filled with a loop or `extend`, because `collect` compiles more code for each type. For a
+//! `BTreeSet`, that includes a sort.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
