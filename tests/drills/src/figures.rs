@@ -37,7 +37,7 @@ pub(crate) enum Figure {
     SecondStop,
     /// The time that a client which was idle since before the event needs for a lock at the end, in seconds.
     IdleClient,
-    /// The candidates that have waited through the event, and are not in the wait queue 15 s after grants have resumed.
+    /// The calls that have waited through the event, and are not in the wait queue 15 s after grants have resumed.
     WaitersMissing,
     /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile, because on a
     /// busy machine the medians of equal clients differ by a factor of two. NaN with too few locks.

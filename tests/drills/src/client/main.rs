@@ -75,7 +75,7 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
     }
     let has_wait_queue: bool = variable("HAS_WAIT_QUEUE")?;
     if has_wait_queue {
-        waiters::enqueue(&rival).await?;
+        waiters::enqueue(&rival, &locks).await?;
     }
     println!("holding");
 
