@@ -56,8 +56,8 @@ impl Watching {
         Self { driver: Arc::clone(driver), target, nodes: Vec::new() }
     }
 
-    /// Like [`new`](Self::new), for a waiter that found the wait queue full. "Free" then means that a node has capacity
-    /// for it.
+    /// Like [`new`](Self::new), for a waiter that found the wait queue full. A notification then means that the
+    /// node's queue may have room, not that the lock may be free.
     pub(crate) fn for_full_queue(driver: &Arc<Driver>, place: QueuePlace) -> Self {
         Self {
             driver: Arc::clone(driver),

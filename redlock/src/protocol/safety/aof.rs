@@ -79,7 +79,7 @@ pub(crate) struct AofEvidence<'a> {
 pub(crate) enum AofVerdict {
     /// The server has all its locks, and keeps its marker.
     Trusted,
-    /// The server is not known to have kept every confirmed write on disk, either before the restart or since.
+    /// The process before the restart is not known to have synced each write, or the current process is not durable.
     NotDurable,
     /// The server holds a copy of the data of another member, which may still be running.
     Copy,

@@ -140,8 +140,8 @@ pub(crate) struct Agreed {
 /// clients that start at the same time make the same choice. The other nodes have time to join that fleet during
 /// their quarantine.
 ///
-/// While the node set is changing, new markers copy the most advanced stage of the change that still serves this
-/// client.
+/// While the node set is changing, new markers copy the latest set that still serves this client. Within that set,
+/// they copy an unsettled stage if any marker has one.
 pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Agreed {
     let admitted: Vec<_> = seen.iter().filter_map(|node| node.status.admitted()).collect();
     let not_admitted: Vec<_> =

@@ -78,8 +78,8 @@ pub(crate) struct Probe {
 pub(crate) struct Effects {
     /// Whether the engine must end all leases, including those that are being acquired.
     pub(crate) ends_leases: bool,
-    /// Whether a new server has replaced an earlier member and may now vote. It lacks the keys of the locks that are
-    /// currently held.
+    /// Whether a member may now vote with a different incarnation, fleet or node set than before, for example after a
+    /// restart or a replacement. It may lack the keys of the locks that are currently held.
     pub(crate) has_new_voter: bool,
     /// Whether any verdict changed, in which case markers may need updating.
     pub(crate) has_changed: bool,

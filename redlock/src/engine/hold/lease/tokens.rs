@@ -22,7 +22,7 @@ impl Tokens {
         self.work.strong_count() > 0
     }
 
-    /// When this hold's guard ended, if work tokens remained at that time.
+    /// The time at which the guard of `hold` ended. Returns `None` unless work tokens outlived that guard.
     fn left_at(&self, hold: usize) -> Option<Instant> {
         let (number, at) = self.left_to_tokens?;
         (number == hold).then_some(at)

@@ -11,7 +11,8 @@ use super::{LocalQueue, Place, Rule};
 use crate::engine::hold::lease::RoundError;
 use crate::node::{LockMode, ReaderEntry};
 
-/// How many writers may send concurrently until one is refused. More would only split the votes.
+/// The most writers that may have a round in flight at once. More would only split the votes. After a refusal, the
+/// limit drops to one.
 const MAX_ACTIVE_WRITERS: usize = 4;
 
 #[derive(Debug)]

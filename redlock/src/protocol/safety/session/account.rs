@@ -188,8 +188,8 @@ impl NodeAccount {
         (covered.unknown > 0).then_some(covered.until)
     }
 
-    /// Records the reply to a release. `settled` means that the earlier requests that timed out can no longer run,
-    /// and so cannot recreate the key.
+    /// Records the reply to a release. `settled` means that the unanswered requests that this release covers can no
+    /// longer run, and so cannot recreate the key.
     pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
 
