@@ -36,7 +36,7 @@ fn scheduled_check_fails_before_each_outage() {
 
     let folder = tempfile::tempdir().unwrap();
     let run = |script: &str, settings: &str| {
-        let limits = "nodeTimeout = '3s'\nconnectTimeout = '20s'";
+        let limits = "nodeTimeout = '3s'\nconnectTimeout = '20s'\nmaxExpiration = '10s'";
         fs::write(folder.path().join("lock.toml"), format!("[lock.redlock]\n{settings}\n{limits}")).unwrap();
         finish(shell(script, folder.path()).env("REDLOCK_CONFIG", "lock.toml"))
     };
