@@ -62,7 +62,7 @@ fn list_needs_a_later_reading_of_the_clock() {
     let fleet = Fleet::new(3);
     fleet.fail(0..2, Call::Probe);
 
-    assert_fails(&fleet.run(fleet.locks.list()), "only 1 could be (node0: failed");
+    assert_fails(&fleet.run(fleet.locks.list()), "only 1 did (node0: failed");
 }
 
 #[test]
