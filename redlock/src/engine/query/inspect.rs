@@ -143,11 +143,17 @@ impl LockView {
     /// client.
     ///
     /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a semaphore are
-    /// counted at its highest slot.
+    /// counted at its highest slot. A node in quarantine accepts no waiters, so it does not affect the median.
     pub fn waiters(&self) -> Option<usize> {
-        let mut counts: Vec<usize> = self.replies().map(|reply| reply.waiters).collect();
-        if !self.has_queue || counts.len() < self.quorum.size() {
+        if !self.has_queue || self.replies().count() < self.quorum.size() {
             return None;
+        }
+
+        let granting = self.nodes.iter().filter(|node| node.may_grant());
+        let mut counts: Vec<usize> =
+            granting.filter_map(NodeView::reply).map(|reply| reply.waiters).collect();
+        if counts.is_empty() {
+            return Some(0);
         }
 
         counts.sort_unstable();

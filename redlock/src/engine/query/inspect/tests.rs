@@ -61,6 +61,16 @@ fn reply_that_was_not_validated_proves_nothing() {
 }
 
 #[test]
+fn empty_queue_of_a_node_that_cannot_grant_does_not_hide_waiters() {
+    let queued = held(b"a", 1, 1).map(|reply| Inspection { waiters: 3, ..reply });
+    let mut view = LockView { has_queue: true, ..view(vec![queued, held(b"a", 1, 1), silent()]) };
+    assert_eq!(view.waiters(), Some(0));
+
+    view.nodes[1].standing = MemoryStatus::Unmarked(None);
+    assert_eq!(view.waiters(), Some(3));
+}
+
+#[test]
 fn node_that_was_not_awaited_is_not_blamed_for_an_outage() {
     let mut view = view(vec![silent()]);
     let round = NodeReport {
