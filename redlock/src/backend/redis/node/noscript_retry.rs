@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 
 use super::callback::Origin;
 use super::request::{Attempt, NEVER};
+use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::until;
 use crate::backend::redis::RedisNode;
@@ -43,6 +44,23 @@ impl RedisNode {
         send().await
     }
 
+    /// Returns the session for a probe. If the scripts are about to be reloaded, waits for the next session.
+    ///
+    /// The engine begins its new round as soon as a probe succeeds, and that round must not overtake the reload.
+    pub(crate) async fn session_with_scripts(&self) -> Result<Arc<Session>, Failure> {
+        let session = self.state.connectivity.first().await?;
+        if !session.connection.lacks_script() {
+            return Ok(session);
+        }
+
+        self.session_after(&session).await
+    }
+
+    /// Waits until `old` is replaced. Each step of a set-up has its own timeout, so this needs no deadline.
+    async fn session_after(&self, old: &Arc<Session>) -> Result<Arc<Session>, Failure> {
+        self.state.connectivity.wait_for(|state| !has_session(state, old)).await
+    }
+
     /// The current session, if it has the same scripts as `original`.
     fn session_like(&self, original: &Session) -> Option<Arc<Session>> {
         let current = self.session().ok()?;
@@ -52,10 +70,7 @@ impl RedisNode {
     /// Waits for the next session. Returns whether it has the same scripts.
     fn has_reloaded<'a>(&'a self, old: &'a Arc<Session>, deadline: Instant) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            let replaced = self.state.connectivity.wait_for(|state| !has_session(state, old));
-
-            // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
-            match until(&*self.state.env, deadline, replaced).await {
+            match until(&*self.state.env, deadline, self.session_after(old)).await {
                 Some(Ok(next)) => has_same_scripts(&next, old),
                 Some(Err(_)) | None => false,
             }

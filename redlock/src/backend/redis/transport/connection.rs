@@ -321,6 +321,11 @@ impl Connection {
         self.control.send(ControlRequest::SetUp);
     }
 
+    /// Whether the server has replied NOSCRIPT, and no set-up has begun to load the scripts yet.
+    pub(crate) fn lacks_script(&self) -> bool {
+        self.lacks_script.load(Ordering::Acquire)
+    }
+
     /// Returns whether the server has replied NOSCRIPT since the last call of this function.
     pub(crate) fn take_missing_script(&self) -> bool {
         self.lacks_script.swap(false, Ordering::AcqRel)

@@ -57,6 +57,19 @@ fn busy_connection_outlasts_flushes(redis: RedisKind) {
     assert_eq!(connections(&server), before);
 }
 
+/// Without the restart guard, a probe calls no script, so it does not notice the flush by itself.
+#[test]
+fn single_attempt_without_the_restart_guard_waits_for_the_reload() {
+    let server = RedisServer::start().unwrap();
+    let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
+
+    for _ in 0..30 {
+        flush(&server);
+        let guard = block_on(locks.lock("a").try_acquire()).unwrap().unwrap();
+        block_on(guard.release()).unwrap();
+    }
+}
+
 fn no_call_notices_a_flush(redis: RedisKind) {
     let rights = format!("{} +scan", RedisConfig::new("h").restart_guard(true).acl_rule());
     let fleet = RedisFleet::start_with(3, &redis.options().rights(rights)).unwrap();

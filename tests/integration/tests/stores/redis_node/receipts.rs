@@ -116,9 +116,8 @@ fn scripts_that_an_older_client_loaded_for_a_new_marker_are_not_uploaded() {
     }
 }
 
-/// A single attempt can still fail here, if its repeated round overtakes the reload.
 #[test]
-fn receipt_without_its_scripts_does_not_fail_a_waiting_call() {
+fn receipt_without_its_scripts_does_not_fail_a_lock() {
     let server = RedisServer::start().unwrap();
     let loaded = Recorded::start(&server).next_set_up().loaded;
 
@@ -130,7 +129,7 @@ fn receipt_without_its_scripts_does_not_fail_a_waiting_call() {
     let locks = block_on(patient().nodes([server.url()]).restart_guard(false).build()).unwrap();
     say(&server, &["CONFIG", "RESETSTAT"]);
 
-    let guard = block_on(locks.lock("b").wait_at_most(LIMIT).acquire()).unwrap();
+    let guard = block_on(locks.lock("b").try_acquire()).unwrap().unwrap();
     block_on(guard.release()).unwrap();
     assert!(say(&server, &["INFO", "errorstats"]).contains("NOSCRIPT"));
 }
