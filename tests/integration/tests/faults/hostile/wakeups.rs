@@ -66,7 +66,10 @@ fn hold_hello_until_early_read(network: &Network) {
         if message.command.name == "PTTL" {
             *barrier = None;
         }
-        barrier.as_ref().filter(|_| message.command.name == "HELLO").map(Barrier::hold)
+        if message.command.name != "HELLO" {
+            return None;
+        }
+        barrier.as_ref().map(Barrier::hold)
     });
 }
 
