@@ -44,7 +44,8 @@ pub(crate) struct ManualEnv {
     pub(crate) wall_lead_micros: Mutex<i64>,
     /// The results of the next lookups of any host name. The last one stays.
     pub(crate) lookups: Mutex<Vec<Vec<SocketAddr>>>,
-    held_lookup: Mutex<Option<oneshot::Receiver<io::Result<Vec<SocketAddr>>>>>,
+    /// `None` once the lookup that [`Self::hold_lookup`] has prepared is under way.
+    pub(crate) held_lookup: Mutex<Option<oneshot::Receiver<io::Result<Vec<SocketAddr>>>>>,
 }
 
 impl ManualEnv {

@@ -58,7 +58,7 @@ struct Name {
     asked_at: Instant,
     /// The start of the first lookup that has failed temporarily since that answer.
     failing_since: Option<Instant>,
-    /// The newest lookup and its start.
+    /// The newest lookup that can be joined, and its start.
     latest: Option<(WeakShared<BoxFuture<'static, Resolved>>, Instant)>,
     /// The addresses of the latest fallback that no answer has confirmed since.
     unconfirmed: Vec<SocketAddr>,
@@ -217,8 +217,8 @@ impl Dialer {
             sleep(&*self.env, pause).await;
             pause = MAX_LOOKUP_PAUSE.min(pause * 2);
 
-            // If the lookup outlasts this attempt, the next one must find it still running.
-            let lookup = self.join_lookup(server);
+            // One of these many queries is likely to be lost while DNS restarts. The next attempt must not wait for it.
+            let lookup = self.start_unshared_lookup(server);
             self.finish_in_background(&lookup);
 
             let result = lookup.result.await;
@@ -271,7 +271,15 @@ impl Dialer {
         running.unwrap_or_else(|| self.start_lookup(server))
     }
 
+    /// Starts a lookup that later attempts can join.
     fn start_lookup(&self, server: &Endpoint) -> Lookup {
+        let lookup = self.start_unshared_lookup(server);
+        lock(&self.names.entry(server)).latest =
+            lookup.result.downgrade().map(|result| (result, lookup.started));
+        lookup
+    }
+
+    fn start_unshared_lookup(&self, server: &Endpoint) -> Lookup {
         let started = self.env.now();
         let query = self.env.resolve(&server.host, server.port);
         let name = self.names.entry(server);
@@ -281,10 +289,7 @@ impl Dialer {
             lock(&name).record(&result, started);
             describe(&host, result)
         });
-        let result = recorded.boxed().shared();
-
-        lock(&self.names.entry(server)).latest = result.downgrade().map(|result| (result, started));
-        Lookup { result, started }
+        Lookup { result: recorded.boxed().shared(), started }
     }
 
     async fn await_lookup(&self, server: &Endpoint, lookup: &Lookup) -> Resolved {

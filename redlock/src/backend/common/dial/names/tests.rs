@@ -97,7 +97,7 @@ async fn answer_ends_the_attempt_at_a_silent_remembered_address() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn distant_remembered_address_is_reached_while_a_repeated_lookup_hangs() {
+async fn repeated_lookup_that_hangs_delays_neither_the_fallback_nor_the_next_attempt() {
     let (old, listener, _backlog) = silent().await;
     let server = server();
     let (dialer, env) = dialer_that_knows(old).await;
@@ -106,14 +106,16 @@ async fn distant_remembered_address_is_reached_while_a_repeated_lookup_hangs() {
     assert!((&mut resolved).now_or_never().is_none());
 
     let _unanswered = env.hold_lookup();
-    let is_lookup_running = || lock(&dialer.names.entry(&server)).running_lookup().is_some();
     let make_room = async {
-        eventually(is_lookup_running).await;
+        eventually(|| lock(&env.held_lookup).is_none()).await;
         listener.accept().await.unwrap()
     };
     let (addresses, _) = in_time(futures::future::join(resolved, make_room)).await;
     assert_eq!(addresses, Ok(vec![old]));
-    assert!(is_lookup_running(), "the next attempt would start a second lookup");
+
+    let new = accepting().await;
+    env.hold_lookup().send(Ok(vec![new])).unwrap();
+    assert_eq!(dialer.resolve(&server).now_or_never(), Some(Ok(vec![new])));
 }
 
 #[tokio::test]
