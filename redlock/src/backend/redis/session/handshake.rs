@@ -51,6 +51,16 @@ pub(crate) struct Facts {
     has_short_receipts: Option<bool>,
 }
 
+/// The result of the second round trip.
+type Opened = Result<Session, Missing>;
+
+/// What a server lacks after [`ScriptStep::Test`] has failed.
+enum Missing {
+    /// The probe's script has run, so the others are probably there too.
+    Receipt,
+    Scripts,
+}
+
 /// Each step has its own timeout. Nothing is written before `login` has succeeded.
 pub(crate) fn set_up<'a>(
     state: &'a NodeState,
@@ -79,18 +89,11 @@ pub(crate) fn set_up<'a>(
         let bundle = Bundle::new(state, &facts.server, &facts.marker);
         let mut session = None;
         if !lacks_scripts {
-            // Without evidence of a short receipt, an older client may have been the one that loaded the scripts.
-            let receipt = if facts.has_short_receipts == Some(true) { Receipt::Short } else { Receipt::Full };
-            let test = open(state, config, connection, &facts, &bundle, bundle.prepare_test(receipt));
-            session = state.dialer.step("the test for the scripts", test).await?;
-
-            if session.is_some() && facts.has_short_receipts == Some(false) {
-                bundle.leave_short_receipt(connection);
-            }
+            session = open_with_receipt(state, config, connection, &facts, &bundle).await?;
         }
         if session.is_none() {
             let load = open(state, config, connection, &facts, &bundle, bundle.prepare_load());
-            session = with_load_timeout(state, load).await?;
+            session = with_load_timeout(state, load).await?.ok();
         }
         let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
         state.is_new.store(false, Ordering::Relaxed);
@@ -103,12 +106,44 @@ pub(crate) fn set_up<'a>(
     })
 }
 
+/// Opens a session without loading the scripts. Returns `None` unless a receipt shows that the server has them.
+async fn open_with_receipt(
+    state: &NodeState,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    facts: &Facts,
+    bundle: &Bundle,
+) -> Result<Option<Session>, Failure> {
+    let test = |receipt| {
+        let opened = open(state, config, connection, facts, bundle, bundle.prepare_test(receipt));
+        state.dialer.step("the test for the scripts", opened)
+    };
+
+    if facts.has_short_receipts == Some(true) {
+        match test(Receipt::Short).await? {
+            Ok(session) => return Ok(Some(session)),
+            Err(Missing::Scripts) => return Ok(None),
+            // An older client was the first to load the scripts for this marker. One more round trip is much cheaper
+            // than loading them all again.
+            Err(Missing::Receipt) => {}
+        }
+    }
+
+    let Ok(session) = test(Receipt::Full).await? else { return Ok(None) };
+
+    // Only a first set-up has looked for the short receipt, and so knows that it is missing.
+    if facts.has_short_receipts.is_some() {
+        bundle.leave_short_receipt(connection);
+    }
+    Ok(Some(session))
+}
+
 /// Runs a load of the scripts, whose timeout grows each time it expires. If all clients of a slow server gave up
 /// and loaded again, it would stay too slow for any to succeed.
 async fn with_load_timeout(
     state: &NodeState,
-    load: BoxFuture<'_, Result<Option<Session>, Failure>>,
-) -> Result<Option<Session>, Failure> {
+    load: BoxFuture<'_, Result<Opened, Failure>>,
+) -> Result<Opened, Failure> {
     let factor = state.load_timeout_factor.load(Ordering::Relaxed);
     let in_time = state.dialer.long_step(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
 
@@ -183,7 +218,7 @@ fn run_if<F: Future>(is_needed: bool, start: impl FnOnce() -> F) -> OptionFuture
     is_needed.then(start).into()
 }
 
-/// The second round trip. Returns `None` if [`ScriptStep::Test`] finds that the server lacks the scripts.
+/// The second round trip.
 fn open<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
@@ -191,7 +226,7 @@ fn open<'a>(
     facts: &'a Facts,
     bundle: &'a Bundle,
     scripts: ScriptStep,
-) -> BoxFuture<'a, Result<Option<Session>, Failure>> {
+) -> BoxFuture<'a, Result<Opened, Failure>> {
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;
 
@@ -218,19 +253,10 @@ fn open<'a>(
         }
 
         let clocks = [facts.clock, clock?];
-        let mut hashes = hashes?;
-
-        // If the probe's script has run although the short receipt is missing, an older client was the first to load the
-        // scripts for this marker. One more round trip is much cheaper than loading them all again.
-        let has_probe_script = identity.is_some() && *marker != Marker::Unguarded;
-        if hashes.is_none() && facts.has_short_receipts == Some(true) && has_probe_script {
-            hashes = bundle.run(connection, bundle.prepare_test(Receipt::Full)).await?;
-            if hashes.is_some() {
-                bundle.leave_short_receipt(connection);
-            }
-        }
-
-        let Some(hashes) = hashes else { return Ok(None) };
+        let Some(hashes) = hashes? else {
+            let has_probe_script = identity.is_some() && *marker != Marker::Unguarded;
+            return Ok(Err(if has_probe_script { Missing::Receipt } else { Missing::Scripts }));
+        };
         connection.set_echo_script(Some(hashes.echo.clone()));
 
         // A server or proxy that edits scripts names other hashes than those that were called.
@@ -241,7 +267,7 @@ fn open<'a>(
         }
 
         let preview = preview.map(|(permissions, readings)| Preview { clocks, permissions, readings });
-        Ok(Some(Session {
+        Ok(Ok(Session {
             connection: Arc::clone(connection),
             config: config.clone(),
             server: server.clone(),

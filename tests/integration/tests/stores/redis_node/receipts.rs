@@ -93,8 +93,8 @@ fn scripts_of_an_older_client_cost_no_round_trip_or_upload() {
     }
 }
 
-#[test]
-fn scripts_that_an_older_client_loaded_for_a_new_marker_are_not_uploaded() {
+/// A server on which an older client was the first to load the scripts for the current marker.
+fn server_without_the_short_receipt() -> RedisServer {
     let server = RedisServer::start().unwrap();
     let locks = block_on(patient().nodes([server.url()]).init()).unwrap();
     block_on(locks.shutdown(LIMIT));
@@ -110,10 +110,29 @@ fn scripts_that_an_older_client_loaded_for_a_new_marker_are_not_uploaded() {
     for text in loaded.iter().filter(|&text| text != short_receipt) {
         say(&server, &["SCRIPT", "LOAD", text]);
     }
+    server
+}
 
-    for loads in [4, 2] {
-        assert_eq!(Recorded::with_guard(&server, true).next_set_up().loaded.len(), loads);
+#[test]
+fn scripts_that_an_older_client_loaded_for_a_new_marker_are_not_uploaded() {
+    let server = server_without_the_short_receipt();
+
+    // Each round trip loads one small script, and the first client adds two receipts.
+    for expected in [(3, 5), (2, 2)] {
+        let set_up = Recorded::with_guard(&server, true).next_set_up();
+        assert_eq!((set_up.round_trips, set_up.loaded.len()), expected);
     }
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn each_test_for_a_receipt_has_its_own_timeout() {
+    let server = server_without_the_short_receipt();
+    let distant = HostileServer::before(&server);
+    distant.proxy().delay(Some(millis(1_050)..millis(1_051)), 0);
+
+    // One round trip fits into this timeout, but two do not.
+    probe(redis_config(&distant.url()).restart_guard(true).connect_timeout(millis(4_000))).unwrap();
 }
 
 #[test]
