@@ -14,13 +14,11 @@ pub(crate) fn abort_after(delay: Duration) -> io::Result<()> {
     })
 }
 
-/// Writes a short text to stderr, and ignores errors. This can block.
+/// Writes a short text to stderr, and ignores errors. This can block. It also changes how the whole process handles
+/// some signals, so only call it just before an abort.
 pub(crate) fn write_to_stderr(text: &str) {
-    // Unless the program ignores SIGPIPE, the write would kill it before its log is flushed.
     #[cfg(unix)]
-    if is_stderr_broken() {
-        return;
-    }
+    ignore_write_signals();
 
     // A thread that is stuck may hold the standard library's lock on stderr.
     #[cfg(unix)]
@@ -29,14 +27,15 @@ pub(crate) fn write_to_stderr(text: &str) {
     let _ = io::Write::write_all(&mut io::stderr(), text.as_bytes());
 }
 
-/// Whether stderr is a pipe or socket whose other end has been closed.
+/// Keeps a write from killing the process before its log is flushed, or from stopping it before it aborts.
+///
+/// These signals come from a closed pipe or socket, a file at its size limit, and a terminal that refuses background
+/// jobs. Blocking them in this thread would not be enough on macOS, which sends SIGPIPE to any thread.
 #[cfg(unix)]
-fn is_stderr_broken() -> bool {
-    use rustix::event::{PollFd, PollFlags, Timespec, poll};
-
-    let stderr = io::stderr();
-    let mut polled = [PollFd::new(&stderr, PollFlags::OUT)];
-    let no_wait = Timespec { tv_sec: 0, tv_nsec: 0 };
-    let _ = rustix::io::retry_on_intr(|| poll(&mut polled, Some(&no_wait)));
-    polled[0].revents().intersects(PollFlags::ERR | PollFlags::HUP)
+#[allow(unsafe_code, reason = "the standard library and rustix cannot ignore a signal")]
+fn ignore_write_signals() {
+    for signal in [libc::SIGPIPE, libc::SIGXFSZ, libc::SIGTTOU] {
+        // SAFETY: Ignoring a signal runs no code, and none of these reports a memory fault.
+        unsafe { libc::signal(signal, libc::SIG_IGN) };
+    }
 }

@@ -1,9 +1,11 @@
 //! `Election::abort_on_overrun`.
 
 use std::io::{self, Write as _};
+use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
+use std::process::Stdio;
 use std::time::Duration;
 use std::{env, thread};
 
@@ -89,8 +91,23 @@ fn closed_stderr_does_not_turn_the_abort_into_sigpipe() {
 
     let (_, pipe) = io::pipe().unwrap();
     let (_, socket) = UnixStream::pair().unwrap();
-    let closed = [OwnedFd::from(pipe), OwnedFd::from(socket)];
+    let (peer, half_closed) = UnixStream::pair().unwrap();
+    peer.shutdown(Shutdown::Read).unwrap();
+
+    let closed = [OwnedFd::from(pipe), OwnedFd::from(socket), OwnedFd::from(half_closed)];
     for mut leader in closed.map(|stderr| Process::spawn(this_test().env(CHILD, "1").stderr(stderr))) {
         assert_eq!(leader.wait().signal(), Some(libc::SIGABRT));
     }
+}
+
+#[test]
+fn stderr_at_its_size_limit_does_not_turn_the_abort_into_sigxfsz() {
+    if env::var_os(CHILD).is_some() {
+        setrlimit(Resource::Fsize, Rlimit { current: Some(0), maximum: Some(0) }).unwrap();
+        return overrun_without_a_log();
+    }
+
+    let file = tempfile::tempfile().unwrap();
+    let mut leader = Process::spawn(this_test().env(CHILD, "1").stdout(Stdio::null()).stderr(file));
+    assert_eq!(leader.wait().signal(), Some(libc::SIGABRT));
 }
