@@ -62,9 +62,10 @@ impl FailoverTiming<'_> {
             (&WriteLimit::Off { replicas }, _) => Some(self.missing_limit(replicas)),
             (&WriteLimit::Lag(lag), Some(down_after)) => self.check_lag(lag, down_after),
             (WriteLimit::Unreadable, Some(down_after)) => Some(self.unreadable_lag(down_after)),
-            (_, None) => Some(FindingKind::Unreadable {
-                what: vec!["down-after-milliseconds".to_owned()],
-                reason: "no sentinel has listed a replica".to_owned(),
+            (_, None) => Some(FindingKind::Other {
+                severity: Severity::Unknown,
+                what: format!("{LAG_SETTING} could not be checked, because no sentinel has listed a replica"),
+                advice: Some("check again once the sentinels list the replicas".to_owned()),
             }),
         }
     }

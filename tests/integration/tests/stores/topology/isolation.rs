@@ -108,3 +108,17 @@ fn unreadable_lag_is_a_warning_only_if_the_default_is_too_long() {
     master.command(&["ACL", "SETUSER", "locker", "+config|get"]).unwrap();
     assert!(lag_finding(&client).is_none());
 }
+
+#[test]
+fn lag_is_unknown_until_a_sentinel_lists_a_replica() {
+    let group = slow_sentinels();
+    let client = client(by_sentinels(&group));
+    configure(&group, 9, 113_000);
+
+    apply(&group, "ACL SETUSER default -sentinel|replicas");
+    let finding = lag_finding(&client).unwrap();
+    assert_eq!(finding.severity(), Severity::Unknown, "{finding}");
+
+    apply(&group, "ACL SETUSER default +sentinel|replicas");
+    assert!(lag_finding(&client).is_none());
+}
