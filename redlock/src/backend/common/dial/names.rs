@@ -185,7 +185,7 @@ impl Dialer {
                 return Err(failure);
             }
 
-            let result = self.fall_back(server, &name, failure).await;
+            let result = self.fall_back(server, &name, lookup, failure).await;
             if result.is_err() {
                 self.on_failed_fallback(server);
             }
@@ -193,13 +193,19 @@ impl Dialer {
         })
     }
 
-    /// Tries the remembered addresses after a lookup has ended with `failure`.
-    async fn fall_back(&self, server: &Endpoint, name: &Mutex<Name>, mut failure: Failure) -> Resolved {
+    /// Tries the remembered addresses after `lookup` has failed or timed out.
+    async fn fall_back(
+        &self,
+        server: &Endpoint,
+        name: &Mutex<Name>,
+        lookup: Lookup,
+        mut failure: Failure,
+    ) -> Resolved {
         // An abandoned address stays silent for the whole timeout, during which the server may return elsewhere.
         let remembered = tokio::select! {
             biased;
             remembered = self.try_remembered(name) => remembered,
-            Some(answer) = self.repeat_until_answered(server, name) => return answer,
+            Some(answer) = self.repeat_until_answered(server, name, lookup) => return answer,
         };
 
         match remembered {
@@ -211,22 +217,30 @@ impl Dialer {
     }
 
     /// Repeats a lookup until DNS gives addresses, or says that there is no such name. Gives up after [`REPEAT_PERIOD`].
-    async fn repeat_until_answered(&self, server: &Endpoint, name: &Mutex<Name>) -> Option<Resolved> {
+    async fn repeat_until_answered(
+        &self,
+        server: &Endpoint,
+        name: &Mutex<Name>,
+        mut lookup: Lookup,
+    ) -> Option<Resolved> {
         let mut pause = FIRST_LOOKUP_PAUSE;
-        while !lock(name).has_lasting_failure(self.env.now()) {
-            sleep(&*self.env, pause).await;
-            pause = MAX_LOOKUP_PAUSE.min(pause * 2);
-
-            // One of these many queries is likely to be lost while DNS restarts. The next attempt must not wait for it.
-            let lookup = self.start_unshared_lookup(server);
-            self.finish_in_background(&lookup);
-
+        loop {
+            // A lookup that has timed out still occupies a thread, so it must end before the next one starts.
             let result = lookup.result.await;
             if result.is_ok() || lock(name).addresses.is_empty() {
                 return Some(result);
             }
+            if lock(name).has_lasting_failure(self.env.now()) {
+                return None;
+            }
+
+            sleep(&*self.env, pause).await;
+            pause = MAX_LOOKUP_PAUSE.min(pause * 2);
+
+            // One of these many queries is likely to be lost while DNS restarts. The next attempt must not wait for it.
+            lookup = self.start_unshared_lookup(server);
+            self.finish_in_background(&lookup);
         }
-        None
     }
 
     pub(crate) fn on_failed_fallback(&self, server: &Endpoint) {

@@ -133,11 +133,30 @@ async fn lookups_are_repeated_only_at_the_start_of_each_failure() {
         }
 
         *lock(&env.lookups) = vec![vec![address]];
-        assert_eq!(in_time(dialer.repeat_until_answered(&server, &name)).await.is_some(), is_repeated);
+        env.hold_lookup().send(Err(lookup_error("Try again"))).unwrap();
+        let repeated = dialer.repeat_until_answered(&server, &name, dialer.start_lookup(&server));
+        assert_eq!(in_time(repeated).await.is_some(), is_repeated);
 
         // An answer ends this failure.
         dialer.resolve(&server).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn lookup_is_not_repeated_while_it_hangs() {
+    let server = server();
+    let (dialer, env) = dialer_that_knows(accepting().await).await;
+    let name = dialer.names.entry(&server);
+    let answer = env.hold_lookup();
+    let mut repeated = dialer.repeat_until_answered(&server, &name, dialer.start_lookup(&server)).boxed();
+
+    let _next = env.hold_lookup();
+    assert!(tokio::time::timeout(FIRST_LOOKUP_PAUSE * 2, &mut repeated).await.is_err());
+    assert!(lock(&env.held_lookup).is_some(), "a second lookup has started");
+
+    let new = accepting().await;
+    answer.send(Ok(vec![new])).unwrap();
+    assert_eq!(in_time(repeated).await, Some(Ok(vec![new])));
 }
 
 #[tokio::test]
