@@ -124,7 +124,8 @@ impl LocksBuilder {
     ///   The machine's own name then no longer comes from DNS, so put its full name into `/etc/hosts` if needed.
     ///
     /// An attempt at an old address can take this whole timeout even if DNS recovers meanwhile. That happens if the
-    /// address accepts the connection and then stays silent, or if the name has been failing for more than 10 s.
+    /// address accepts the connection and then stays silent, if a lookup hangs, or if the name has been failing for more
+    /// than 10 s.
     ///
     /// The client logs in before it can recognise a server. Without TLS, a server that has taken over one of these
     /// addresses therefore receives the password.
