@@ -4,12 +4,12 @@ use std::fs;
 use std::net::TcpStream;
 use std::time::Duration;
 
-use redlock::testing::servers::{ClockStep, RedisFleet, RedisServer};
+use redlock::testing::servers::{ClockStep, MemcachedServer, RedisFleet, RedisSentinels, RedisServer};
 use redlock_testkit::clock_shim;
-use redlock_testkit::support::Certificates;
+use redlock_testkit::support::{Certificates, steady_sentinels};
 
 use crate::page;
-use crate::support::{finish, shell};
+use crate::support::{Finished, finish, shell};
 
 pub(crate) fn expiring_certificates() -> Certificates {
     Certificates::expiring_in(Duration::from_secs(3 * 24 * 3_600))
@@ -25,6 +25,19 @@ pub(crate) fn take_most_connections(server: &RedisServer) -> Vec<TcpStream> {
     (0..186).map(|_| TcpStream::connect(server.address()).unwrap()).collect()
 }
 
+fn scheduled_check() -> String {
+    page::block("operations.md", "report=$(")
+}
+
+/// Runs a script whose configuration is this table.
+fn run_with(script: &str, table: &str) -> Finished {
+    let folder = tempfile::tempdir().unwrap();
+    let limits = "nodeTimeout = '3s'\nconnectTimeout = '20s'\nmaxExpiration = '10s'";
+    fs::write(folder.path().join("lock.toml"), format!("{table}\n{limits}")).unwrap();
+
+    finish(shell(script, folder.path()).env("REDLOCK_CONFIG", "lock.toml"))
+}
+
 /// `setup.rs` shows that the check passes with the shipped settings.
 #[test]
 #[ignore = "second tier: needs real time"]
@@ -34,13 +47,8 @@ fn scheduled_check_fails_before_each_outage() {
     let fleet = RedisFleet::start_with(3, &options).unwrap();
     let server = fleet.server(0);
 
-    let folder = tempfile::tempdir().unwrap();
-    let run = |script: &str, settings: &str| {
-        let limits = "nodeTimeout = '3s'\nconnectTimeout = '20s'\nmaxExpiration = '10s'";
-        fs::write(folder.path().join("lock.toml"), format!("[lock.redlock]\n{settings}\n{limits}")).unwrap();
-        finish(shell(script, folder.path()).env("REDLOCK_CONFIG", "lock.toml"))
-    };
-    let check = page::block("operations.md", "report=$(");
+    let run = |script: &str, settings: &str| run_with(script, &format!("[lock.redlock]\n{settings}"));
+    let check = scheduled_check();
 
     let urls: Vec<_> = fleet.iter().filter_map(RedisServer::tls_url).collect();
     let encrypted = format!("nodes = {urls:?}\ncaFile = {:?}", files.text("ca.crt"));
@@ -62,4 +70,36 @@ fn scheduled_check_fails_before_each_outage() {
 
     server.step_clock(ClockStep::Forward(Duration::from_secs(2))).unwrap();
     run(&check, &plain).exits(1).prints("synchronise the clocks");
+}
+
+/// Follows the runbook's advice for a set-up that `doctor` always warns about.
+fn assert_check_works_without_doctor(table: &str, kill_servers: impl FnOnce()) {
+    let check = scheduled_check();
+    let without_doctor = check.replace(" && redlock doctor", "");
+
+    run_with(&without_doctor, table).exits(0);
+    run_with(&check, table).exits(1);
+
+    // By default, `wait` would give up only after more than a minute.
+    kill_servers();
+    run_with(&without_doctor.replace("wait", "wait --timeout 0"), table).exits(1).prints("127.0.0.1:");
+}
+
+#[test]
+fn scheduled_check_without_doctor_finds_a_dead_memcached() {
+    let server = MemcachedServer::start().unwrap();
+    let table = format!("[lock.redlock]\nnodes = [{:?}]", server.url());
+    run_with("redlock init --yes", &table).exits(0);
+
+    assert_check_works_without_doctor(&table, || server.kill());
+}
+
+#[test]
+fn scheduled_check_without_doctor_finds_sentinels_without_a_master() {
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let sentinels = group.sentinel_addresses();
+    let table =
+        format!("[lock.redis]\naddrs = {sentinels:?}\nmasterName = {:?}", RedisSentinels::MASTER_NAME);
+
+    assert_check_works_without_doctor(&table, || group.servers().for_each(RedisServer::kill));
 }
