@@ -5,7 +5,7 @@ use std::net::Shutdown;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt as _;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, thread};
 
@@ -108,6 +108,34 @@ fn stderr_at_its_size_limit_does_not_turn_the_abort_into_sigxfsz() {
     }
 
     let file = tempfile::tempfile().unwrap();
-    let mut leader = Process::spawn(this_test().env(CHILD, "1").stdout(Stdio::null()).stderr(file));
+    let stderr = file.try_clone().unwrap();
+    let mut leader = Process::spawn(this_test().env(CHILD, "1").stdout(Stdio::null()).stderr(stderr));
+
     assert_eq!(leader.wait().signal(), Some(libc::SIGABRT));
+    assert_eq!(file.metadata().unwrap().len(), 0, "the limit did not stop the write");
+}
+
+/// Runs its arguments as a background job, on a terminal that stops such jobs when they write. Prints the screen.
+const BACKGROUND_JOB: &str = r#"
+import pty, sys
+script = 'set -m; stty tostop; "$@" >/dev/null & wait $!; echo "signal $(kill -l $?)"'
+pty.spawn(["bash", "-c", script, "bash", *sys.argv[1:]])
+"#;
+
+#[test]
+fn terminal_does_not_stop_a_background_job_before_its_abort() {
+    if env::var_os(CHILD).is_some() {
+        return overrun_without_a_log();
+    }
+
+    let in_background = || {
+        let mut python = Command::new("python3");
+        python.args(["-Sc", BACKGROUND_JOB]);
+        python
+    };
+    finish(in_background().args(["sh", "-c", "echo >&2"])).prints("signal TTOU");
+
+    let leader = this_test();
+    let screen = finish(in_background().arg(leader.get_program()).args(leader.get_args()).env(CHILD, "1"));
+    screen.prints("signal ABRT");
 }

@@ -68,6 +68,7 @@ fn single_attempt_without_the_restart_guard_waits_for_the_reload() {
         let guard = block_on(locks.lock("a").try_acquire()).unwrap().unwrap();
         block_on(guard.release()).unwrap();
     }
+    assert!(say(&server, &["INFO", "errorstats"]).contains("NOSCRIPT"));
 }
 
 fn no_call_notices_a_flush(redis: RedisKind) {

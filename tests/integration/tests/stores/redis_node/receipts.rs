@@ -130,9 +130,11 @@ fn each_test_for_a_receipt_has_its_own_timeout() {
     let server = server_without_the_short_receipt();
     let distant = HostileServer::before(&server);
     distant.proxy().delay(Some(millis(1_050)..millis(1_051)), 0);
+    say(&server, &["CONFIG", "RESETSTAT"]);
 
     // One round trip fits into this timeout, but two do not.
     probe(redis_config(&distant.url()).restart_guard(true).connect_timeout(millis(4_000))).unwrap();
+    assert!(say(&server, &["INFO", "errorstats"]).contains("NOSCRIPT"), "no receipt was missing");
 }
 
 #[test]
