@@ -86,25 +86,6 @@ fn wrong_password_names_the_node_but_not_the_password() {
     assert!(!format!("{locks:?}").contains("the-right-one"));
 }
 
-/// This is why `docs/waiting.md` asks for a deadline in a loop that retries on `is_unavailable()`.
-#[test]
-fn changed_password_makes_a_running_client_unavailable() {
-    let server = RedisServer::start().unwrap();
-    let set_password = |password| server.command(&["ACL", "SETUSER", "app", "resetpass", password]).unwrap();
-    server.command(&["ACL", "SETUSER", "app", "on", "~*", "+@all"]).unwrap();
-    set_password(">old");
-    let locks = block_on(urls([&format!("redis://app:old@{}", server.address())]).build()).unwrap();
-
-    set_password(">new");
-    server.command(&["CLIENT", "KILL", "USER", "app"]).unwrap();
-
-    eventually("the login is refused", || {
-        let error = block_on(locks.lock("a").try_acquire()).unwrap_err();
-        assert!(error.is_unavailable(), "{error}");
-        error.to_string().contains("WRONGPASS")
-    });
-}
-
 #[test]
 fn a_server_that_is_too_old_is_refused_by_its_version() {
     let fleet = RedisFleet::start(2).unwrap();

@@ -98,6 +98,22 @@ fn a_refusal_during_a_rotation_is_transient_only_at_first(kind: RedisKind) {
     eventually("the completed file is used", || probe(&node).is_ok());
 }
 
+/// This is why `docs/waiting.md` asks for a deadline in a loop that retries on `is_unavailable()`.
+#[test]
+fn changed_password_makes_a_running_client_unavailable() {
+    let server = RedisServer::start().unwrap();
+    let locks = block_on(client(&server.url()).build()).unwrap();
+
+    set_password(&server, "second");
+    cut_connections(&server);
+
+    eventually("the login is refused", || {
+        let error = block_on(locks.lock("a").try_acquire()).unwrap_err();
+        assert!(error.is_unavailable(), "{error}");
+        error.to_string().contains("WRONGPASS")
+    });
+}
+
 #[test]
 fn memcached_reconnects_with_new_secrets() {
     let files = Certificates::new();
