@@ -140,7 +140,8 @@ fn data_loss_warns_on_a_minority_and_fails_on_a_majority() {
     flush(1);
     fleet.examine(&["--fail-on", "error"]).exits(1).prints(USELESS).prints("are new or flushed");
     quarantine();
-    fleet.examine(&["--fail-on", "error"]).exits(1).prints(USELESS).prints("are in quarantine for another ");
+    // The two nodes are listed separately if their remaining times round to different seconds.
+    fleet.examine(&["--fail-on", "error"]).exits(1).prints(USELESS).prints(" in quarantine for another ");
     let result = fleet.examine(&["--json"]).exits(1).json();
     assert_eq!((&result["ok"], &result["readiness"]["ready"]), (&false.into(), &false.into()), "{result}");
     assert!((1..=67_000).contains(&result["readiness"]["ready_in_ms"].as_u64().unwrap()), "{result}");

@@ -75,6 +75,19 @@ fn text_names_quorum_and_obstacles() {
 }
 
 #[test]
+fn quarantines_are_grouped_by_their_remaining_seconds() {
+    assert_eq!(
+        of(3, [quarantined(1, 7), quarantined(2, 7)]).to_string(),
+        "2 of 3 nodes are needed, 1 can grant: 10.0.0.1 and 10.0.0.2 are in quarantine for another 7 s"
+    );
+    assert_eq!(
+        of(3, [quarantined(1, 6), quarantined(2, 7)]).to_string(),
+        "2 of 3 nodes are needed, 1 can grant: 10.0.0.1 is in quarantine for another 6 s; 10.0.0.2 is in \
+         quarantine for another 7 s; locks can be acquired again in 6 s"
+    );
+}
+
+#[test]
 fn granting_quorum_is_ready() {
     assert!(of(5, [refuses(1), quarantined(2, 12)]).is_ready());
     assert!(!of(5, [refuses(1), refuses(2), quarantined(3, 12)]).is_ready());
