@@ -18,7 +18,8 @@ fn new_fleet_waits_only_once() {
     let locks = block_on(builder().build()).unwrap();
     let refused = block_on(locks.lock("a").try_acquire()).unwrap_err();
     assert!(matches!(refused, AcquireError::Unavailable { .. }), "{refused}");
-    // The text about each node depends on when its marker was written, but the advice is always the same.
+    // The nodes are listed separately if their remaining times round to different seconds.
+    assert!(refused.to_string().contains(" in quarantine for another "), "{refused}");
     assert!(refused.to_string().contains("`redlock wait` returns when the quarantine is over"), "{refused}");
 
     let guard = block_on(locks.lock("a").acquire()).unwrap();
