@@ -1,12 +1,18 @@
 //! Reads the names of TLS files, and checks that the files are readable. The backend checks their content.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::document::{Entry, Table, quoted};
+use super::document::{Entry, Table};
 use super::{ConfigError, ConfigErrorKind};
 use crate::backend::common::tls_files::TlsFiles;
+
+/// The longest name that an error repeats.
+const MAX_PATH_BYTES: usize = 1_024;
+/// The length of `cert`. The last part of a token with dots is longer.
+const MAX_EXTENSION_BYTES: usize = 4;
 
 /// `None` if no file is named. A named file must be readable, so that TLS is never silently omitted.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<Option<TlsFiles>, ConfigError> {
@@ -45,10 +51,30 @@ fn readable((entry, name): (Entry<'_>, &str), folder: &Path) -> Result<PathBuf, 
     }
     let path = folder.join(name);
     ensure_readable(&path).map_err(|error| {
-        let shown = quoted(&path.display().to_string());
-        entry.error(ConfigErrorKind::File, format!("cannot read the file {shown}: {error}"))
+        entry.error(ConfigErrorKind::File, format!("cannot read {}: {error}", describe(name, folder)))
     })?;
     Ok(path)
+}
+
+/// Names the file with its whole path, unless the setting may be a secret that was typed in its place.
+fn describe(name: &str, folder: &Path) -> String {
+    if name.len() > MAX_PATH_BYTES || !is_evidently_a_path(name, folder) {
+        return "the file that this key names (the name is not shown, because it may be a secret)".to_owned();
+    }
+
+    format!("the file {:?}", folder.join(name).display().to_string())
+}
+
+/// Whether the name has a file extension, or begins with something that exists. Encoded keys do neither.
+fn is_evidently_a_path(name: &str, folder: &Path) -> bool {
+    let name = Path::new(name);
+    let extension = name.extension().and_then(OsStr::to_str).unwrap_or_default();
+    if (1..=MAX_EXTENSION_BYTES).contains(&extension.len()) {
+        return true;
+    }
+
+    // Base64 can begin with a slash, so the root proves nothing.
+    name.ancestors().any(|start| start.parent().is_some() && folder.join(start).exists())
 }
 
 fn ensure_readable(path: &Path) -> io::Result<()> {

@@ -206,10 +206,7 @@ fn tls_paths_are_relative_to_the_file() {
     let file = folder.path().join("etc.toml");
     std::fs::write(
         &file,
-        format!(
-            "[lock.redis]\ncaFile = '{}'\ncertFile = 'cert.pem'\nkeyFile = './key.pem'",
-            absolute.display()
-        ),
+        format!("[lock.redis]\ncaFile = {absolute:?}\ncertFile = 'cert.pem'\nkeyFile = './key.pem'"),
     )
     .unwrap();
     let at = |name: &str| folder.path().join(name);
@@ -223,8 +220,7 @@ fn tls_files_of_the_table_make_bare_addresses_speak_tls() {
     let folder = tempfile::tempdir().unwrap();
     let ca: PathBuf = folder.path().join("ca.pem");
     std::fs::write(&ca, "pem").unwrap();
-    let nodes =
-        redlock(&format!("[lock.redlock]\nnodes = ['a:1', 'rediss://b']\ncaFile = '{}'", ca.display()));
+    let nodes = redlock(&format!("[lock.redlock]\nnodes = ['a:1', 'rediss://b']\ncaFile = {ca:?}"));
     let files = TlsFiles::platform().ca(ca);
     assert_eq!(nodes, [RedisConfig::new("a").port(1).tls(files.clone()), RedisConfig::new("b").tls(files)]);
 }

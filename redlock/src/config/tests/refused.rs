@@ -343,9 +343,23 @@ fn a_tls_file_that_is_missing_or_no_file_is_refused() {
                 Config::from_toml_str(&format!("{table}\ncaFile = '{path}'"), &origin).expect_err(path);
             assert_eq!((error.kind(), error.key()), (ConfigErrorKind::File, Some("caFile")));
             let message = error.to_string();
-            let shown = crate::config::document::quoted(&folder.path().join(path).display().to_string());
+            let shown = format!("{:?}", folder.path().join(path).display().to_string());
             assert!(message.contains(problem) && message.contains(&shown), "{message}");
         }
+    }
+}
+
+#[test]
+fn a_missing_tls_file_is_named_with_its_whole_path() {
+    let folder = tempfile::tempdir().unwrap();
+    std::fs::create_dir(folder.path().join("secrets")).unwrap();
+    let long = "kubernetes.io/serviceaccount/reports-scheduler-production/redis-client";
+
+    for name in [format!("missing/{long}/ca.crt"), format!("secrets/{long}/ca")] {
+        let text = format!("[lock.redis]\ncaFile = '{name}'");
+        let error = Config::from_toml_str(&text, &folder.path().join("etc.toml")).unwrap_err();
+
+        assert!(error.to_string().contains(&name), "{error}");
     }
 }
 
@@ -355,7 +369,7 @@ fn plain_text_is_refused_where_tls_files_are_given() {
     let ca = folder.path().join("ca.pem");
     std::fs::write(&ca, "pem").unwrap();
     check(
-        &format!("[lock.redlock]\ncaFile = '{}'\nnodes = ['rediss://a', 'redis://:p@b:1/3']", ca.display()),
+        &format!("[lock.redlock]\ncaFile = {ca:?}\nnodes = ['rediss://a', 'redis://:p@b:1/3']"),
         ConfigErrorKind::InvalidValue,
         "etc.toml:3: [lock.redlock] nodes: node 2: redis://b:1/3 asks for plain text, \
          but caFile or certFile is set; write rediss:// or host:port",

@@ -77,10 +77,10 @@ fn passwords_keep_case_and_white_space() {
 fn access_variables_equal_their_keys() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, "pw\n").unwrap();
-    let path = file.path().display();
-    let typed = format!("{path} \r");
+    let path = file.path();
+    let typed = format!("{} \r", path.display());
     let keys = format!(
-        "[lock.redlock]\nnodes = ['rediss://a', 'b']\nusername = 'u'\npasswordFile = '{path}'\ncaFile = '{path}'"
+        "[lock.redlock]\nnodes = ['rediss://a', 'b']\nusername = 'u'\npasswordFile = {path:?}\ncaFile = {path:?}"
     );
     let config =
         with(&[("NODES", "rediss://a,b"), ("USERNAME", "u"), ("PASSWORD_FILE", &typed), ("CA_FILE", &typed)]);
