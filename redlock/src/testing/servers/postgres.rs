@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use super::home::{Home, failed};
+use super::variables::hide_users_settings;
 use super::{ServerError, program};
 
 const NAME: &str = "postgres";
@@ -62,7 +63,9 @@ impl PostgresServer {
 
     fn command(&self, program: &Path) -> Command {
         let mut command = Command::new(program);
-        command.current_dir(self.home.path()).env("LC_ALL", "C").arg("-D").arg(self.data());
+        command.current_dir(self.home.path()).arg("-D").arg(self.data());
+        // `initdb` runs without a `ServerProcess`. On macOS, the server needs an explicit locale.
+        hide_users_settings(command.env("LC_ALL", "C"));
         if geteuid().is_root() {
             command.uid(NOBODY).gid(NOBODY);
         }

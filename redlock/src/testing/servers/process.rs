@@ -7,6 +7,8 @@ use std::process::{Child, Command, Stdio};
 
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
+use super::variables::hide_users_settings;
+
 /// The watchdog. Its stdin is a pipe from this program, which closes when this program ends, even by SIGKILL.
 const WATCHDOG: &str = r#"read -r pid; read -r end; [ -n "$pid" ] && kill -KILL "$pid"; rm -rf -- "$1""#;
 
@@ -32,6 +34,7 @@ impl ServerProcess {
             .process_group(0)
             .spawn()?;
 
+        hide_users_settings(command);
         let server = match command.stdin(Stdio::null()).process_group(0).spawn() {
             Ok(server) => server,
             Err(error) => {

@@ -105,7 +105,9 @@ impl ZooKeeperMember {
         command
             .args(FLAGS)
             .args(["-cp", &self.class_path, "org.apache.zookeeper.server.quorum.QuorumPeerMain"])
-            .arg(self.home.path().join("zoo.cfg"));
+            .arg("./zoo.cfg");
+        // Without a character set, Java cannot open a path that is not ASCII.
+        command.env("LC_CTYPE", "C.UTF-8");
         self.home.launch(&self.name(), &mut command)
     }
 
@@ -126,6 +128,7 @@ fn write_configuration(directory: &Path, id: usize, port: u16, settings: &str) -
     fs::create_dir(&data)?;
     fs::write(data.join("myid"), id.to_string())?;
 
-    let text = format!("{settings}\nclientPort={port}\ndataDir={}\n", data.display());
+    // The server runs in `directory`. An absolute path would need the escapes of a Java properties file.
+    let text = format!("{settings}\nclientPort={port}\ndataDir=./data\n");
     fs::write(directory.join("zoo.cfg"), text)
 }
