@@ -6,9 +6,9 @@ use futures::executor::block_on;
 use redlock::node::NodeErrorKind;
 use redlock::{AcquireError, BuildError, LocksBuilder};
 use redlock_testkit::rivals::builder_of;
-use redlock_testkit::support::{LIMIT, LONG, SHORT_TTL};
+use redlock_testkit::support::{LIMIT, LONG, SHORT_TTL, eventually};
 
-use super::{builder, start};
+use super::{builder, marker, start};
 
 #[test]
 fn new_fleet_waits_only_once() {
@@ -16,6 +16,9 @@ fn new_fleet_waits_only_once() {
     let builder = || builder_of(fleet.urls(), SHORT_TTL);
     let started = Instant::now();
     let locks = block_on(builder().build()).unwrap();
+    // A quarantine has no countdown until the client has written the node's marker, in the background.
+    eventually("each node has a marker", || (0..3).all(|node| marker(&locks, node).is_some()));
+
     let refused = block_on(locks.lock("a").try_acquire()).unwrap_err();
     assert!(matches!(refused, AcquireError::Unavailable { .. }), "{refused}");
     // The nodes are listed separately if their remaining times round to different seconds.

@@ -57,15 +57,22 @@ fn assert_dropped(lines: usize) {
 fn full_queue_drops_debug_first_and_counts_the_drops() {
     isolated(|| {
         let locks = client_with_log(Trouble::Blocks, Level::DEBUG);
-        let inspector = locks.clone();
-        on_io_thread(&locks, async move {
-            for _ in 0..17_000 {
-                inspector.look("a").await.unwrap();
-            }
-        });
+        // The lines cost seconds of CPU time. So each wait covers only a thousand, and fails only if they stop.
+        for _ in 0..17 {
+            let inspector = locks.clone();
+            on_io_thread(&locks, async move {
+                for _ in 0..1_000 {
+                    inspector.look("a").await.unwrap();
+                }
+            });
+        }
         log_in_background(&locks, 4_500);
 
         trap::end();
+        for thousands in 1..=20 {
+            eventually("the log catches up", || trap::writes() >= thousands * 1_000);
+        }
+
         eventually("the log has caught up", || lines_with(WARNING).len() == 4_000);
         assert_eq!(lines_with("round has ended").len(), 16_000);
         assert_dropped(1_500);

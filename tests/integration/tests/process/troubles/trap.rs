@@ -14,6 +14,7 @@ pub(super) enum Trouble {
 static TROUBLE: Mutex<Option<Trouble>> = Mutex::new(None);
 static ENDED: Condvar = Condvar::new();
 static HITS: AtomicUsize = AtomicUsize::new(0);
+static WRITES: AtomicUsize = AtomicUsize::new(0);
 static LOG: Mutex<String> = Mutex::new(String::new());
 
 pub(super) fn begin(trouble: Trouble) {
@@ -65,6 +66,11 @@ pub(super) fn writer() -> impl Write {
     LogWriter
 }
 
+/// The number of written lines. Unlike [`lines_with`], this does not delay the writer.
+pub(super) fn writes() -> usize {
+    WRITES.load(Ordering::SeqCst)
+}
+
 /// The written lines that contain `text`.
 pub(super) fn lines_with(text: &str) -> Vec<String> {
     LOG.lock().unwrap().lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
@@ -75,6 +81,7 @@ struct LogWriter;
 impl Write for LogWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         LOG.lock().unwrap().push_str(&String::from_utf8_lossy(line));
+        WRITES.fetch_add(1, Ordering::SeqCst);
         Ok(line.len())
     }
 
