@@ -21,45 +21,70 @@ env:
   RUSTUP_TOOLCHAIN: "1.95"
 
 jobs:
+  # Each row is a job. Together they run the default steps of `.ci/run`.
   checks:
+    name: ${{ matrix.name }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 245
-    env:
-      TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: Formatting and scripts, steps: format scripts }
+          - { name: Licences and unused dependencies, steps: dependencies }
+          - { name: Clippy, steps: clippy }
+          - { name: Documentation, steps: docs }
+          - { name: Tests, steps: tests }
+          - { name: Compatibility with releases, steps: compat }
     steps:
       - uses: actions/checkout@v5
         with:
           # The released commands are built from the history.
           fetch-depth: 0
-      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --component clippy,rustfmt
-      - uses: mamba-org/setup-micromamba@v3
-      - uses: taiki-e/install-action@v2
+      - uses: ./.github/actions/checks
         with:
-          tool: cargo-nextest,cargo-semver-checks@0.51.0
-      - uses: Swatinem/rust-cache@v2
+          steps: ${{ matrix.steps }}
+
+  # The steps that `.ci/run full` adds.
+  nightly:
+    name: ${{ matrix.name }}
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: Both tiers of tests, steps: all_tests }
+          - { name: A fresh machine, steps: fresh }
+          - { name: Debian 13, steps: debian_13 }
+          - { name: Cargo features, steps: features }
+          - { name: Oldest Rust and dependencies, steps: msrv lowest_versions }
+          - { name: Other platforms, steps: platforms }
+          - { name: Released interfaces, steps: semver installed }
+          - { name: Packages and archives, steps: outside image dist }
+          - { name: Fault injection, steps: chaos demo false_alarms real_ttls }
+          - { name: Drills, steps: drills }
+          - { name: Network faults, steps: network }
+          - { name: Simulation, steps: simulation }
+          - { name: Mutation, steps: mutation }
+          - { name: Fuzzing, steps: fuzz }
+          - { name: systemd, steps: systemd }
+          - { name: Kubernetes, steps: kubernetes }
+          - { name: Instructions and code size, steps: instructions build_cost }
+          - { name: Security advisories, steps: advisories }
+    steps:
+      - uses: actions/checkout@v5
         with:
-          key: ${{ env.TIER }}
-      # The linters, the other Redis versions and the released commands.
-      - uses: actions/cache@v5
+          # The released commands are built from the history.
+          fetch-depth: 0
+      - uses: ./.github/actions/checks
         with:
-          path: ~/.cache/redlock-tests
-          key: tools-${{ env.TIER }}-${{ hashFiles('.ci/*', 'tests/compat/released') }}
-      - name: Allow the tests to create namespaces
-        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: .ci/run ${TIER:+"$TIER"}
-      - uses: actions/upload-artifact@v6
-        if: failure()
-        with:
-          name: findings
-          path: |
-            target/chaos-*.html
-            target/drills/logs
-            target/drills/network-logs
-            fuzz/artifacts
-          if-no-files-found: ignore
+          steps: ${{ matrix.steps }}
 
   # `.ci/run image` builds on local base images, without optimisation. This is the build of a user.
   image:
+    name: Docker image
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 30
@@ -69,6 +94,7 @@ jobs:
       - run: docker run --rm redlock run --nodes file:///tmp/locks job -- redlock --version
 
   macos:
+    name: macOS
     runs-on: macos-15
     timeout-minutes: 45
     steps:
@@ -88,6 +114,7 @@ jobs:
 
   # The checkout has no symbolic links, as with the defaults of Git for Windows.
   windows:
+    name: Windows
     runs-on: windows-2025
     timeout-minutes: 45
     defaults:
