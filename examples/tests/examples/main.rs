@@ -11,6 +11,8 @@ mod service;
 use redlock::{Locks, LocksBuilder};
 use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT};
 
+redlock_testkit::prepare_environment!();
+
 /// A client with generous timeouts.
 fn client(urls: &[String]) -> LocksBuilder {
     Locks::builder().nodes(urls).node_timeout(NODE_TIMEOUT).connect_timeout(CONNECT_TIMEOUT)

@@ -30,9 +30,6 @@ fn succeed(command: &mut Command) -> Finished {
 }
 
 fn finish(command: &mut Command) -> Finished {
-    if command.get_envs().all(|(name, _)| name != "REDLOCK_NODES") {
-        command.env_remove("REDLOCK_NODES");
-    }
     Process::start(command).finish()
 }
 

@@ -2,8 +2,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
-use redlock::testing::servers::RedisServer;
+use redlock::testing::servers::{RedisServer, redis_program};
+use redlock_testkit::child::path_with;
 use rustix::process::Signal;
 
 use crate::processes::{is_alive, send, until_gone};
@@ -132,6 +134,21 @@ fn dead_and_hung_workers_are_named() {
     until_gone(&demo.workers);
 }
 
+#[test]
+fn demo_starts_its_servers_without_the_users_locale() {
+    // Like Redis 8, this server refuses a locale that is not installed.
+    let sandbox = Sandbox::new();
+    let install = r#"printf '#!/bin/sh\n[ -z "$LANG" ] && echo >>"$0.log" && exec "$REAL_SERVER" "$@"' >redis-server
+                     chmod +x redis-server"#;
+    finish(Command::new("sh").args(["-ec", install]).current_dir(sandbox.path(""))).exits(0);
+
+    let mut demo = redlock(["demo"]);
+    demo.env("PATH", path_with(sandbox.path("redis-server"))).env("REAL_SERVER", redis_program().unwrap());
+    finish(demo.env("LANG", "xx_XX.UTF-8")).exits(0).prints("counter  100, expected 100");
+
+    assert_eq!(fs::read_to_string(sandbox.path("redis-server.log")).unwrap().lines().count(), 5);
+}
+
 /// A running demo.
 struct Demo {
     process: Process,
@@ -152,7 +169,7 @@ impl Demo {
                 ["workers", "pid", ref pids @ ..] => {
                     workers.extend(pids.iter().map(|pid| pid.parse::<i32>().unwrap()))
                 }
-                ["counter", file] => break file.to_owned(),
+                ["counter", ..] => break line.trim().trim_start_matches("counter").trim_start().to_owned(),
                 _ => {}
             }
         };

@@ -15,7 +15,7 @@ fn demo(columns: u16, options: &[&str], environment: &[(&str, &str)]) -> Shown {
     let terminal = Terminal::new(columns);
     let mut command = redlock(["demo"]);
     command.args(OPTIONS).args(options).stdout(terminal.stdio());
-    command.env("TERM", "xterm").env_remove("NO_COLOR").envs(environment.iter().copied());
+    command.env("TERM", "xterm").envs(environment.iter().copied());
     let status = Process::spawn(&mut command).wait();
     // The command has the other side of the terminal open.
     drop(command);
@@ -88,7 +88,7 @@ fn ctrl_c_restores_the_terminal() {
         "--limit",
         "300",
     ]);
-    command.env("TERM", "xterm").env_remove("NO_COLOR");
+    command.env("TERM", "xterm");
     command.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());
     let mut demo = Process::spawn(command);
     eventually("the view was redrawn", || sequences(&terminal.output(), 'A') >= 3);

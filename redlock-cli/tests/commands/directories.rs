@@ -12,19 +12,15 @@ struct Machine(Sandbox);
 impl Machine {
     fn new() -> Self {
         let machine = Self(Sandbox::new());
-        let copy = format!("cp {} redlock", env!("CARGO_BIN_EXE_redlock"));
-        machine.root(&format!("chmod 755 .; {copy}; install -d -o 65534 -g 65534 home")).exits(0);
+        finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_redlock")).arg(machine.0.path("redlock"))).exits(0);
+        machine.root("chmod 755 .; install -d -o 65534 -g 65534 home").exits(0);
         machine.root("mkdir -m 700 private; echo text >private/secret; chmod 400 private/secret").exits(0);
         machine
     }
 
     fn script(&self, shell: &[&str], script: &str) -> Finished {
         let mut command = Command::new(shell[0]);
-        command
-            .args(&shell[1..])
-            .args(["-ec", script])
-            .current_dir(self.0.path(""))
-            .env_remove("REDLOCK_CONFIG");
+        command.args(&shell[1..]).args(["-ec", script]).current_dir(self.0.path(""));
         finish(command.env("REDLOCK_NODES", format!("file://{}", self.0.path("home/state/locks").display())))
     }
 

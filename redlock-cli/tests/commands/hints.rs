@@ -51,7 +51,7 @@ fn advice_on_a_client_certificate_works_with_a_list() {
     let failure =
         run_until(redlock(["run", "--nodes", &url, "job", "true"]).env("REDLOCK_CA_FILE", &ca), HINT);
 
-    let settings = format!("caFile = '{ca}'\ncertFile = '{cert}'\nkeyFile = '{key}'\nrestartGuard = false");
+    let settings = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}\nrestartGuard = false");
     follow_hint(&failure, &url, &settings);
 }
 

@@ -37,3 +37,5 @@ mod terminal;
 mod text;
 mod usage;
 mod wait;
+
+redlock_testkit::prepare_environment!();

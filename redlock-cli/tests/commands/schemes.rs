@@ -84,7 +84,7 @@ fn jobs_that_expect_tls(url: &str, table: &str, sandbox: &Sandbox, ca: &str) -> 
     jobs[3].env("REDLOCK_CONFIG", &plain);
     jobs.iter_mut().for_each(|job| _ = job.env("REDLOCK_CA_FILE", ca));
     if !url.starts_with("redis") {
-        let keys = format!("[lock.redlock]\nnodes = ['{url}']\ncaFile = '{ca}'\nrestartGuard = false");
+        let keys = format!("[lock.redlock]\nnodes = ['{url}']\ncaFile = {ca:?}\nrestartGuard = false");
         jobs.push(job(&["--config", &file("ca.toml", keys)]));
     }
     jobs

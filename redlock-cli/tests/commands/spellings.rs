@@ -99,7 +99,7 @@ fn unusable_client_identity_names_file_and_cause() {
         let certificates = Certificates::new();
         fs::write(certificates.path(file), content).unwrap();
         let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|name| certificates.text(name));
-        let keys = format!("caFile = '{ca}'\ncertFile = '{cert}'\nkeyFile = '{key}'");
+        let keys = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}");
         finish(configured(&[server.address()], &keys, &["run", "a", "true"]))
             .exits(78)
             .reports(cause)

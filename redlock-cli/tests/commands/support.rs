@@ -1,12 +1,13 @@
 //! Common fixtures: the binary and its configuration, directories with locks, and fleets of servers.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{Locks, LocksBuilder};
+use redlock_testkit::child::path_with;
 pub(crate) use redlock_testkit::child::{Finished, Process, finish};
 use redlock_testkit::clock_shim;
 pub(crate) use redlock_testkit::support::eventually;
@@ -21,10 +22,13 @@ pub(crate) fn redlock<A: AsRef<OsStr>>(arguments: impl IntoIterator<Item = A>) -
     let mut command = Command::new(env!("CARGO_BIN_EXE_redlock"));
     // The width keeps help texts from being wrapped.
     command.args(arguments).stdin(Stdio::null()).env("COLUMNS", "1000");
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("REDLOCK_")) {
-        command.env_remove(name);
-    }
+    command.env("PATH", path());
     command
+}
+
+/// A value for `PATH` with which a script finds the binary as `redlock`.
+pub(crate) fn path() -> OsString {
+    path_with(env!("CARGO_BIN_EXE_redlock"))
 }
 
 /// The text of a configuration file with these nodes, generous timeouts, and more settings.

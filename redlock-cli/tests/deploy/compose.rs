@@ -20,7 +20,7 @@ fn instructions_work_with_compose_in_containers() {
         let script = script.replace("redlock wait", &format!("redlock wait --timeout {PATIENCE}"));
         if has_plugin { script } else { script.replace("docker compose", "docker-compose") }
     };
-    let _down = CleanUp(adapt("docker compose down --volumes"), sandbox.folder().to_owned());
+    let _down = CleanUp::new(&adapt("docker compose down --volumes"), sandbox.folder());
     finish(shell(&adapt(&instructions(&file).join("\n")), sandbox.folder()))
         .exits(0)
         .prints("one at a time\n")
@@ -40,7 +40,7 @@ fn servers_of_the_readme_survive_a_restart() {
     assert_eq!([with_docker, lines[0]], instructions(&compose)[..2]);
 
     let shutdown = "for port in 7001 7002 7003; do redis-cli -p $port shutdown nosave || true; done";
-    let _stop = CleanUp(ports.insert(shutdown), folder.path().to_owned());
+    let _stop = CleanUp::new(&ports.insert(shutdown), folder.path());
     let start = || {
         run(servers);
         for port in ports.0 {

@@ -26,6 +26,8 @@ use std::collections::BTreeSet;
 
 use support::{deploy, files_in};
 
+redlock_testkit::prepare_environment!();
+
 /// The test that runs each file.
 const TESTS: [(&str, fn()); 12] = [
     // `.ci/image` builds the whole Dockerfile, from the context of the ignore file, and then runs this test.

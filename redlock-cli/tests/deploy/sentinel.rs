@@ -41,7 +41,7 @@ fn lock_of_the_example_survives_a_failover() {
     let folder = tempfile::tempdir().unwrap();
     let ports = Ports::<6>::new();
     let run = |script: &str| finish(shell(&ports.insert(script), folder.path()));
-    let _stop = CleanUp(ports.insert(SHUTDOWN), folder.path().to_owned());
+    let _stop = CleanUp::new(&ports.insert(SHUTDOWN), folder.path());
 
     run(&block("for port in 7001")).exits(0);
     eventually("both replicas follow", || {

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::PathBuf;
 use std::process::Command;
 
-use redlock::testing::servers::free_port;
+use redlock::testing::servers::{free_port, redis_program};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
@@ -29,7 +29,9 @@ struct Site {
 
 impl Site {
     fn new() -> Self {
-        let site = Self { folder: tempfile::tempdir().unwrap(), port: free_port("127.0.0.1").unwrap() };
+        // The folder's path replaces paths in the manual's commands, which have no quotes.
+        let folder = tempfile::tempdir_in("/tmp").unwrap();
+        let site = Self { folder, port: free_port("127.0.0.1").unwrap() };
         fs::copy(deploy("redlock.conf"), site.path("redlock.conf")).unwrap();
         fs::write(site.path("group"), "redis:x:0:\n").unwrap();
         fs::write(site.path("nsswitch.conf"), "group: files\nhosts: files\n").unwrap();
@@ -126,7 +128,9 @@ impl<'a> Machine<'a> {
         let settings = self.localize(&read(&included)).replace("port 6379\n", &format!("port {port}\n"));
         fs::write(included, settings).unwrap();
         let arguments = [&self.localize("/etc/redis/redis.conf"), "--bind", &self.address];
-        let server = self.server.insert(Process::start(command("redis-server").args(arguments)));
+        let mut redis = command(redis_program().unwrap());
+        redis.args(arguments);
+        let server = self.server.insert(Process::start_server(redis));
         eventually("the server starts", || {
             assert!(server.is_running(), "{}{}", server.stdout(), server.stderr());
             TcpStream::connect((&*self.address, port)).is_ok()

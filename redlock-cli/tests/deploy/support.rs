@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
-use std::{env, fs};
 
 use redlock::testing::servers::free_port;
 pub(crate) use redlock_testkit::child::{Finished, Process, finish};
+use redlock_testkit::child::{path_with, with_redis_names};
 pub(crate) use redlock_testkit::support::eventually;
 
 pub(crate) const REDLOCK: &str = env!("CARGO_BIN_EXE_redlock");
@@ -62,20 +64,16 @@ pub(crate) fn stop_timeout(words: &[String]) -> Duration {
     seconds(&words[words.iter().position(|word| word == "--stop-timeout").unwrap() + 1])
 }
 
-/// A program without input, and without the user's configuration of redlock.
+/// A program without input.
 pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
     let mut command = Command::new(program);
-    for (name, _) in env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("REDLOCK_")) {
-        command.env_remove(name);
-    }
     command.stdin(Stdio::null());
     command
 }
 
 /// A shell that stops at the first error, and finds `redlock` and the programs in `folder`.
 pub(crate) fn shell(script: &str, folder: &Path) -> Command {
-    let bin = Path::new(REDLOCK).parent().unwrap();
-    let path = format!("{}:{}:{}", folder.display(), bin.display(), env::var("PATH").unwrap());
+    let path = format!("{}:{}", folder.display(), with_redis_names(path_with(REDLOCK)).display());
     let mut shell = command("sh");
     shell.args(["-ec", script]).env("PATH", path).current_dir(folder);
     shell
@@ -109,11 +107,21 @@ impl<const N: usize> Ports<N> {
     }
 }
 
-/// Runs a script in a folder when it is dropped.
-pub(crate) struct CleanUp(pub(crate) String, pub(crate) PathBuf);
+/// Runs a script in a folder when it is dropped, or when the test's process dies.
+pub(crate) struct CleanUp(Process);
+
+impl CleanUp {
+    pub(crate) fn new(script: &str, folder: &Path) -> Self {
+        // The shell waits for the end of its input. In its own group, it survives a signal to the test's.
+        let mut shell = shell(&format!("read -r _ || true\n{script}"), folder);
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
+        Self(Process::spawn(shell))
+    }
+}
 
 impl Drop for CleanUp {
     fn drop(&mut self) {
-        finish(shell(&self.0, &self.1));
+        self.0.close_stdin();
+        self.0.wait();
     }
 }

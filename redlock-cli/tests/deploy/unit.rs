@@ -130,8 +130,11 @@ fn the_unit_is_valid_and_hardened_with_systemd_analyze() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("reports.service");
     // The command is not installed here, and neither is its manual page.
-    fs::write(&file, unit().replace("/usr/local/bin/redlock", REDLOCK).replace("Documentation=", "# "))
-        .unwrap();
+    // systemd refuses quotes and other special characters in the path of a program.
+    let installed = tempfile::tempdir_in("/tmp").unwrap();
+    std::os::unix::fs::symlink(REDLOCK, installed.path().join("redlock")).unwrap();
+    let unit = unit().replace("/usr/local/bin/redlock", installed.path().join("redlock").to_str().unwrap());
+    fs::write(&file, unit.replace("Documentation=", "# ")).unwrap();
     let verified = finish(command("systemd-analyze").arg("verify").arg(&file)).exits(0);
     assert!(!verified.stderr.contains("reports.service"), "{verified}");
     let security = ["security", "--offline=true", "--threshold=20", "--no-pager"];

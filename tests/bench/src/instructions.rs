@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -174,11 +174,9 @@ fn count_client(load: Load) -> Result<u64> {
 fn count_server(load: Load) -> Result<u64> {
     let folder = tempfile::tempdir()?;
     let (program, counted) = (folder.path().join("redis-server"), folder.path().join("counted"));
-    let command = format!(
-        "#!/bin/sh\nexec valgrind --tool=callgrind --callgrind-out-file='{}' '{}' \"$@\"\n",
-        counted.display(),
-        redis_program()?.display()
-    );
+    symlink(redis_program()?, folder.path().join("real-server"))?;
+    let command = r#"#!/bin/sh
+        exec valgrind --tool=callgrind --callgrind-out-file="${0%/*}/counted" "${0%/*}/real-server" "$@""#;
     fs::write(&program, command)?;
     fs::set_permissions(&program, fs::Permissions::from_mode(0o755))?;
     // `--hz 1` keeps Redis's background work out of the count.

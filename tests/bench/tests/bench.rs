@@ -7,6 +7,8 @@ use std::process::Command;
 use redlock_bench::document::marks;
 use redlock_testkit::child::{Finished, finish};
 
+redlock_testkit::prepare_environment!();
+
 fn documents() -> [PathBuf; 2] {
     ["../../docs/performance.md", "loopback.md"].map(|path| Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
 }

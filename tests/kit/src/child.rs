@@ -4,6 +4,7 @@
 
 mod capture;
 mod finished;
+mod programs;
 mod signals;
 
 use std::borrow::BorrowMut;
@@ -14,6 +15,7 @@ use std::{fs, thread};
 
 use capture::Capture;
 pub use finished::{Finished, finish, finish_within};
+pub use programs::{path_with, redis_cli, with_redis_names};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{eventually, paced, poll};
@@ -36,6 +38,14 @@ impl Process {
     #[track_caller]
     pub fn start(mut command: impl BorrowMut<Command>) -> Self {
         Self::spawn(command.borrow_mut().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))
+    }
+
+    /// As [`Process::start`]. On Linux, the server also ends with the calling thread, even if the test aborts.
+    #[track_caller]
+    pub fn start_server(mut command: Command) -> Self {
+        #[cfg(target_os = "linux")]
+        signals::kill_with_this_thread(&mut command);
+        Self::start(&mut command)
     }
 
     /// Starts a command with the streams that it has, such as a terminal. Only pipes are captured.

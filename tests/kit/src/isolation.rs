@@ -6,7 +6,7 @@ use std::{env, thread};
 use crate::child::finish;
 
 /// Set in the child process that runs one test.
-const ISOLATED: &str = "REDLOCK_TEST_ISOLATED";
+pub(crate) const ISOLATED: &str = "REDLOCK_TEST_ISOLATED";
 
 /// A command that runs the calling test again, alone. Call it on the test's own thread.
 pub fn this_test() -> Command {

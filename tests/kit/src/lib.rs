@@ -7,6 +7,7 @@ pub mod asking;
 pub mod child;
 mod clock_shim;
 pub mod config_keys;
+pub mod environment;
 pub mod hostile;
 mod isolation;
 pub mod load;

@@ -2,7 +2,6 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::process::Command;
 
 use futures::executor::block_on;
@@ -22,10 +21,8 @@ fn recipe(page: &str, part: &str, script: &str, fleet: &RedisFleet, sandbox: &Sa
     let program = sandbox.write(words.last().unwrap(), &format!("#!/bin/sh\n{script}\n"));
     fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
 
-    let binaries = Path::new(env!("CARGO_BIN_EXE_redlock")).parent().unwrap();
-    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap());
     let mut command = on(fleet, &words);
-    command.env("PATH", path).current_dir(sandbox.path(""));
+    command.current_dir(sandbox.path(""));
     command
 }
 

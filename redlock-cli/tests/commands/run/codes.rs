@@ -87,8 +87,7 @@ fn stdio_and_arguments_pass_through() {
         ran.reports("redlock: a is held, fencing token").reports("err\n").reports("redlock: released\n");
     assert_eq!(ran.stdout, "out\n");
     // The configuration may come from stdin as well.
-    let text =
-        format!("[lock.file]\ndirectory = '{}'\nexpiration = '30s'\n", sandbox.path("locks").display());
+    let text = format!("[lock.file]\ndirectory = {:?}\nexpiration = '30s'\n", sandbox.path("locks"));
     let file = File::open(sandbox.write("etc.toml", &text)).unwrap();
     finish(redlock(["run", "--config", "/dev/stdin", "a", "true"]).stdin(file)).exits(0);
 }
@@ -126,8 +125,8 @@ fn shell_command_uses_the_shell_of_the_user() {
 #[test]
 fn nested_run_on_the_same_lock_is_reported() {
     let sandbox = Sandbox::new();
-    let inner = format!("{} run -w 0.5 a true", env!("CARGO_BIN_EXE_redlock"));
-    finish(sandbox.run(&["a", "-c", &inner])).exits(1).reports("waits for itself").reports("holds a until");
+    let inner = "redlock run -w 0.5 a true";
+    finish(sandbox.run(&["a", "-c", inner])).exits(1).reports("waits for itself").reports("holds a until");
 }
 
 #[test]

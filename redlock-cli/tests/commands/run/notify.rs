@@ -36,7 +36,7 @@ impl Manager {
 
     fn unit(&self, subcommand: &str, message: &str) -> Command {
         let mut command = self.sandbox.redlock(subcommand, &["a", "python3", "-SIc", NOTIFYING, message]);
-        command.env("NOTIFY_SOCKET", self.sandbox.path("notify")).env_remove("SYSTEMD_EXEC_PID");
+        command.env("NOTIFY_SOCKET", self.sandbox.path("notify"));
         command
     }
 
@@ -114,7 +114,7 @@ fn wrong_socket_stops_no_command() {
 fn default_kill_mode_is_explained() {
     let sandbox = Sandbox::new();
     let mut unit = sandbox.redlock("elect", &["a", "sh", "-c", "echo ready; exec sleep 1000"]);
-    let mut unit = Process::start(unit.env("INVOCATION_ID", "1").env_remove("SYSTEMD_EXEC_PID"));
+    let mut unit = Process::start(unit.env("INVOCATION_ID", "1"));
     assert_eq!(unit.line(), "ready");
     send(keeper(unit.pid()), Signal::TERM);
     unit.wait_for_stderr("set KillMode=mixed");

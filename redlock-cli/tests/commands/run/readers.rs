@@ -67,8 +67,8 @@ fn an_upgrade_is_reported_as_a_wait_for_itself() {
 #[cfg(target_os = "linux")] // Only Linux can slow the clock of a server.
 fn nested_reader_behind_a_writer_reports_the_deadlock() {
     let fleet = fleet_with_slow_clocks(1);
-    let nested = format!("echo reading; cat; {} run -s -w 2 a true", env!("CARGO_BIN_EXE_redlock"));
-    let mut reader = Process::start(unguarded(&fleet, &["run", "-s", "a", "sh", "-c", &nested]));
+    let nested = "echo reading; cat; redlock run -s -w 2 a true";
+    let mut reader = Process::start(unguarded(&fleet, &["run", "-s", "a", "sh", "-c", nested]));
     assert_eq!(reader.line(), "reading");
     let writer = Process::start(unguarded(&fleet, &["run", "a", "true"]));
     eventually("the writer waits", || {

@@ -5,7 +5,7 @@ use std::process::Command;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use crate::processes::{children, hold, is_suspended, send, until_gone};
-use crate::support::{Process, Sandbox, config, eventually, finish};
+use crate::support::{Process, Sandbox, config, eventually, finish, path};
 use crate::terminal::Terminal;
 
 const CTRL_C: &str = "\u{3}";
@@ -26,8 +26,8 @@ impl Session {
         let terminal = Terminal::new(80);
         let mut shell = Command::new("setsid");
         shell.args(["--ctty", "dash", options, script]);
-        let file = sandbox.write("etc.toml", &config(&[sandbox.nodes()], ""));
-        shell.env("RUN", format!("{} run --config {}", env!("CARGO_BIN_EXE_redlock"), file.display()));
+        sandbox.write("etc.toml", &config(&[sandbox.nodes()], ""));
+        shell.env("PATH", path()).env("RUN", "redlock run --config etc.toml").current_dir(sandbox.path(""));
         shell.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());
         Self { terminal, shell: Process::spawn(shell) }
     }
@@ -155,9 +155,8 @@ while True: print('got', signal.Signals(signal.sigwait(signals)).name, flush=Tru
 #[test]
 fn command_gets_each_signal_once() {
     let sandbox = Sandbox::new();
-    let counter = sandbox.write("counter.py", COUNTER);
-    let mut session =
-        Session::start(&sandbox, JOB_CONTROL, &format!("$RUN a python3 {}; exit", counter.display()));
+    sandbox.write("counter.py", COUNTER);
+    let mut session = Session::start(&sandbox, JOB_CONTROL, "$RUN a python3 counter.py; exit");
     session.terminal.shows("ready");
     let front = children(session.shell.pid())[0];
     let to_group = |signal| kill_process_group(Pid::from_raw(front).unwrap(), signal).unwrap();
@@ -191,10 +190,9 @@ fn clean_up_outlasts_the_wrapper_after_ctrl_c() {
     // Without the signal, the service would be a left-over, and get SIGTERM after the grace.
     let service =
         "trap 'trap - INT; sleep 0.3; echo cleaned; exit' INT; echo ready; while :; do sleep 0.05; done";
-    let service = sandbox.write("service", service);
-    let script =
-        format!("trap : INT; $RUN --grace 0.01 a xargs -a /dev/null sh {}; echo code-$?", service.display());
-    Session::start(&sandbox, NO_JOB_CONTROL, &script).converse(&[
+    sandbox.write("service", service);
+    let script = "trap : INT; $RUN --grace 0.01 a xargs -a /dev/null sh service; echo code-$?";
+    Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[
         ("ready", CTRL_C),
         ("cleaned", ""),
         ("code-130", ""),

@@ -1,15 +1,14 @@
 //! The rolling restart of `docs/operations.md`, on servers without persistence.
 
-use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
-use std::{env, thread};
 
 use redlock::testing::servers::RedisFleet;
 use redlock_testkit::markdown;
 
-use crate::support::{Process, SHORT_TTL, Sandbox, client, config};
+use crate::support::{Process, SHORT_TTL, Sandbox, client, config, path};
 
 /// The loop of the page. Its `ssh` prints the host, and waits until the test has restarted that server.
 fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Process {
@@ -18,12 +17,11 @@ fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Proce
     let mut blocks = markdown::blocks(&page, "sh").into_iter();
     let script = blocks.find(|block| block.contains(r#"ssh "$host" sudo systemctl restart"#)).unwrap();
     let config = config(&fleet.urls(), &format!("expiration = '{max_ttl:?}'\nmaxExpiration = '{max_ttl:?}'"));
-    let binaries = Path::new(env!("CARGO_BIN_EXE_redlock")).parent().unwrap();
     let mut shell = Command::new("sh");
     shell
         .arg("-c")
         .arg(format!("ssh() {{ echo \"restart $1\"; read -r code; return \"$code\"; }}\n{script}"));
-    shell.env_clear().env("PATH", format!("{}:{}", binaries.display(), env::var("PATH").unwrap()));
+    shell.env_clear().env("PATH", path());
     shell.current_dir(sandbox.path(""));
     Process::start(shell.env("REDLOCK_CONFIG", sandbox.write("etc.toml", &config)))
 }

@@ -172,7 +172,8 @@ fn scenario_list_fits_100_columns() {
 #[ignore = "second tier: needs real time"]
 fn results_fit_100_columns() {
     let folder = tempfile::tempdir().unwrap();
-    let script = "redis-cli -u $REDLOCK_NODES SET job $$ PX 60000; redlock-chaos hold job -- sleep 0.3";
+    let script = r#""$(command -v redis-cli || echo valkey-cli)" -u $REDLOCK_NODES SET job $$ PX 60000
+        redlock-chaos hold job -- sleep 0.3"#;
     for (options, code, part) in [
         ("--clients=3 --for=3m --fail-fast", 1, "Cause: client"),
         ("--clients=1 --for=5s --min-handovers=0", 0, "Not tested: lock renewal"),

@@ -12,3 +12,5 @@ mod resource;
 mod scenarios;
 mod soak;
 mod workers;
+
+redlock_testkit::prepare_environment!();

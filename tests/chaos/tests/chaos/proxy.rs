@@ -36,13 +36,17 @@ impl Fixture {
         self.stream.get_mut().write_all(bytes.as_ref()).unwrap();
     }
 
-    /// Reads all replies so far, and returns them as the observer saw them.
-    fn replies(&mut self) -> Vec<Message> {
+    fn read_replies(&mut self) {
         self.send("PING\r\n");
         assert!((&mut self.stream).lines().any(|line| line.unwrap() == "+PONG"));
+    }
+
+    /// Reads all replies so far, and returns them as the observer saw them.
+    fn replies(&mut self) -> Vec<Message> {
+        self.read_replies();
         let mut replies = self.log.lock().unwrap().clone();
         replies.retain(|message| message.stage == Stage::Forwarded && message.reply.is_some());
-        replies.pop();
+        replies.retain(|message| message.command.name != "PING");
         replies
     }
 
@@ -86,7 +90,11 @@ fn excerpts_are_short_and_have_no_passwords() {
     let mut fixture = Fixture::start();
     fixture.send(encoded(&["SET", "big", &"ä".repeat(100_000)]) + "GET big\r\n");
     fixture.send(format!("MGET{}\r\n", " none".repeat(1_000)));
-    fixture.send("AUTH secret\r\nauth user secret\r\nHELLO 2 AUTH user secret\r\nHELLO 2 secret\r\n");
+    // From version 7.2, a server omits its reply to a refused login if other replies are pending.
+    for login in ["AUTH secret", "auth user secret", "HELLO 2 AUTH user secret", "HELLO 2 secret"] {
+        fixture.read_replies();
+        fixture.send(format!("{login}\r\n"));
+    }
     fixture.send("CONFIG SET masterauth secret\r\nCONFIG GET masterauth\r\nACL SETUSER user >secret\r\n");
     fixture.send(
         encoded(&["AUTH secret"]) + "HELLO secret\r\nMIGRATE 127.0.0.1 1 key 0 0 AUTH2 user secret\r\n",

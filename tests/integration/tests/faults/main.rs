@@ -6,3 +6,5 @@ mod network;
 mod quorum_under_faults;
 mod restart_guard;
 mod servers;
+
+redlock_testkit::prepare_environment!();

@@ -14,3 +14,5 @@ mod shared;
 mod stalled_leaders;
 mod token_races;
 mod wakeups;
+
+redlock_testkit::prepare_environment!();

@@ -45,3 +45,23 @@ fn hung_command_fails_and_is_killed() {
     });
     eventually("the command is gone", || state(pid.trim()).is_none());
 }
+
+#[test]
+fn server_ends_when_its_test_is_killed() {
+    const IS_CHILD: &str = "TEST_WITH_A_SERVER";
+    if env::var_os(IS_CHILD).is_some() {
+        let mut sleep = Command::new("sleep");
+        sleep.arg("1000");
+        let mut server = Process::start_server(sleep);
+        println!("\nserver {}", server.pid());
+        server.wait();
+        return;
+    }
+    let mut test = Process::start(this_test().env(IS_CHILD, "1"));
+    let mut lines = std::iter::from_fn(|| test.try_line().unwrap());
+    let server = lines.find_map(|line| line.strip_prefix("server ").map(str::to_owned)).unwrap();
+
+    test.kill();
+
+    eventually("the server has ended", || matches!(state(&server), None | Some('Z')));
+}

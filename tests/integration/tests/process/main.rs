@@ -5,6 +5,7 @@ mod blocking_calls;
 mod children;
 mod crypto_provider;
 mod end_of_life;
+mod environment;
 mod fork;
 mod observability;
 mod overrun;
@@ -13,3 +14,5 @@ mod secrets;
 mod shortages;
 mod tasks;
 mod troubles;
+
+redlock_testkit::prepare_environment!();

@@ -8,3 +8,6 @@ mod marks;
 mod public_api;
 mod reachable;
 mod released_links;
+mod test_setup;
+
+redlock_testkit::prepare_environment!();

@@ -10,6 +10,8 @@ mod source;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 
+redlock_testkit::prepare_environment!();
+
 on_every_redis!(scripts_follow_every_rule);
 
 /// The rules share one server, because its start takes far longer than a rule.

@@ -16,3 +16,5 @@ mod redis_node;
 mod slow_replies;
 mod topology;
 mod zookeeper_node;
+
+redlock_testkit::prepare_environment!();

@@ -1,4 +1,4 @@
-//! Default signal handling for child processes.
+//! The signal settings of child processes.
 
 use std::sync::Once;
 use std::{mem, ptr};
@@ -26,4 +26,16 @@ pub(super) fn reset_for_children() {
             }
         }
     });
+}
+
+/// Makes the kernel kill the command's process when the calling thread ends.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "the setting must be made between fork and exec")]
+pub(super) fn kill_with_this_thread(command: &mut std::process::Command) {
+    use std::os::unix::process::CommandExt as _;
+
+    use rustix::process::{Signal, set_parent_process_death_signal};
+
+    // SAFETY: The closure makes one system call, and does not allocate.
+    unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::KILL))?)) };
 }

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::process::Command;
 
 use crate::processes::{children, is_alive, is_suspended};
-use crate::support::{Process, Sandbox, client, config, eventually, finish};
+use crate::support::{Process, Sandbox, client, config, eventually, finish, path};
 use crate::terminal::Terminal;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,16 +114,15 @@ struct Session {
 
 impl Session {
     fn command(&self, program: &str) -> Command {
-        let redlock = env!("CARGO_BIN_EXE_redlock");
         let wrapper = match self.wrapper {
             Wrapper::Flock => "flock file".to_owned(),
-            Wrapper::Run => format!("{redlock} run --config etc.toml --ttl 30 a"),
-            Wrapper::Elect => format!("{redlock} elect --config etc.toml --ttl 30 a"),
+            Wrapper::Run => "redlock run --config etc.toml --ttl 30 a".to_owned(),
+            Wrapper::Elect => "redlock elect --config etc.toml --ttl 30 a".to_owned(),
             Wrapper::Foreground(subcommand) => {
-                format!("{redlock} {subcommand} --foreground --config etc.toml --ttl 30 a")
+                format!("redlock {subcommand} --foreground --config etc.toml --ttl 30 a")
             }
         };
-        let path = format!("{}:{}", self.sandbox.path("").display(), std::env::var("PATH").unwrap());
+        let path = format!("{}:{}", self.sandbox.path("").display(), path().display());
         let mut command = Command::new(program);
         command.env_clear().env("PATH", path).env("WRAPPER", wrapper).current_dir(self.sandbox.path(""));
         command

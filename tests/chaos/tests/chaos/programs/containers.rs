@@ -150,11 +150,12 @@ fn the_workflow_passes_a_correct_service_in_containers() {
     let steps =
         WORKFLOW.lines().filter_map(|line| line.trim().strip_prefix("run: ")).filter(|step| *step != "|");
     let output = shell(&format!(
-        "cd '{}'; IMAGE={}:service
-         redlock-chaos() {{ '{TOOL}' --nodes 1 --clients 2 --seed 1 --until-handovers 5 --show-output \"$@\" 2>&1; }}
+        "cd {}; IMAGE={}:service
+         redlock-chaos() {{ {} --nodes 1 --clients 2 --seed 1 --until-handovers 5 --show-output \"$@\" 2>&1; }}
          {}",
-        folder.path().display(),
+        shlex::try_quote(folder.path().to_str().unwrap()).unwrap(),
         image.0,
+        shlex::try_quote(TOOL).unwrap(),
         steps.collect::<Vec<_>>().join("\n")
     ));
     assert!(output.contains("PASSED") && output.contains("terminated"), "{output}");

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use redlock_testkit::child::{EXIT_TIMEOUT, Process};
+use redlock_testkit::child::{EXIT_TIMEOUT, Process, path_with};
 use redlock_testkit::support::poll;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -36,8 +36,6 @@ impl Run {
     pub(super) fn start(options: &str, program: &[&str], variables: &[(&str, &str)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = |name| File::create(folder.path().join(name)).unwrap();
-        let built_first =
-            format!("{}:{}", Path::new(TOOL).parent().unwrap().display(), std::env::var("PATH").unwrap());
         let process = Process::spawn(
             Command::new(TOOL)
                 .args(["--json", "--report", "report.html"])
@@ -45,7 +43,7 @@ impl Run {
                 .args(shlex::split(options).unwrap())
                 .arg("--")
                 .args(program)
-                .env("PATH", built_first)
+                .env("PATH", path_with(TOOL))
                 .envs(variables.iter().copied())
                 .current_dir(&folder)
                 .stdout(file("stdout"))

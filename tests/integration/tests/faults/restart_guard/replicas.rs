@@ -1,13 +1,11 @@
 //! A master keeps its data when a replica attaches and leaves, but loses it when it becomes a replica itself.
 //! Both change `master_replid`.
 
-use std::process::Command;
-
 use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
 use redlock::node::Incarnation;
 use redlock::testing::servers::{RedisOptions, RedisServer};
-use redlock_testkit::child::finish;
+use redlock_testkit::child::{finish, redis_cli};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::eventually;
@@ -35,7 +33,7 @@ fn replication(server: &RedisServer, name: &str) -> String {
 fn back_up(server: &RedisServer) {
     let file = server.directory().join("backup.rdb");
     let arguments = ["-p", &server.port().to_string(), "--rdb", file.to_str().unwrap()];
-    finish(Command::new("redis-cli").args(arguments)).exits(0);
+    finish(redis_cli().args(arguments)).exits(0);
 }
 
 /// Both running and new clients keep working.

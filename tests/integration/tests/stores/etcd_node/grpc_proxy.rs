@@ -24,7 +24,7 @@ impl GrpcProxy {
         command.args(["grpc-proxy", "start", "--endpoints", &ensemble.addresses().join(",")]);
         command.args(["--listen-addr", &address, "--advertise-client-url", &address]);
         command.arg("--data-dir").arg(data.path());
-        let process = Process::start(command);
+        let process = Process::start_server(command);
 
         eventually("the proxy listens", || TcpStream::connect(&address).is_ok());
         Self { address, _process: process, _data: data }

@@ -160,7 +160,12 @@ impl Service {
     }
 
     fn edit_info(&self, info: &str) -> String {
-        let is_kept = |line: &&str| !self.info.iter().any(|(field, _)| line.split(':').next() == Some(field));
+        let is_edited = |name: &str| self.info.iter().any(|(field, _)| *field == name);
+        let is_kept = |line: &&str| match line.split(':').next().unwrap() {
+            // If the real server is Valkey, the client would prefer that version.
+            "valkey_version" => !is_edited("redis_version"),
+            name => !is_edited(name),
+        };
         let added = self.info.iter().filter(|(_, value)| !value.is_empty());
         let added = added.map(|(field, value)| format!("{field}:{value}\r\n"));
         info.lines().filter(is_kept).map(|line| format!("{line}\r\n")).chain(added).collect()
