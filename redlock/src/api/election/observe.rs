@@ -162,6 +162,9 @@ impl Election {
     /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8 observers of one
     /// election, the later ones share their queries.
     ///
+    /// **Expect a new leader to be reported up to a poll late.** On Redis, a standby often takes
+    /// the lock before the observer has seen that it was free.
+    ///
     /// # Errors
     /// [`InvalidName`] if the name is not a valid lock name.
     pub fn observe(&self) -> Result<Observer, InvalidName> {
