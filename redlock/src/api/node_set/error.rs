@@ -56,7 +56,8 @@ pub enum NodeSetError {
     },
     /// `maxExpiration` differs from the value that the clients use.
     #[error(
-        "the clients use maxExpiration = {theirs:?}, and this configuration has {ours:?}; use their value"
+        "the clients use maxExpiration = {theirs:?}, and this configuration has {ours:?}; use their value, \
+         and keep expiration at or below it"
     )]
     MaxTtl {
         /// The value that the clients use.
