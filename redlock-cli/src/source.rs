@@ -30,6 +30,14 @@ const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 /// The variable that stands for `--trust-aof`.
 const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
 
+/// The note on the key prefix if the nodes come from a list of URLs.
+const PREFIX_OF_URLS: &str = "Only the key prefix \"redlock\" was checked. Tables such as [lock.redis] \
+                              default to \"due:lock\", so pass --config if the clients use a file.";
+
+/// The note on the key prefix if the nodes come from a file.
+const PREFIX_OF_FILE: &str = "Only the file's key prefix was checked. Unless the file sets one, it is \
+                              \"redlock\" in [lock.redlock], as with URLs, and \"due:lock\" in other tables.";
+
 /// The help of `--nodes`, with the schemes that this build has.
 fn nodes_help() -> String {
     let forms = [
@@ -227,6 +235,16 @@ impl LockSource {
             Some(ttl) => builder.ttl(ttl),
             None => builder,
         })
+    }
+
+    /// Says under which key prefix a query has found nothing. The default differs between URLs and
+    /// tables, so an operator can easily miss a holder. `None` for local locks, which have one prefix.
+    pub(crate) fn prefix_note(&self) -> Option<&'static str> {
+        if self.local {
+            return None;
+        }
+
+        Some(if self.source.is_file() { PREFIX_OF_FILE } else { PREFIX_OF_URLS })
     }
 
     /// Allows this minimum hold time or takeover delay. Local locks have no other clients to agree with on

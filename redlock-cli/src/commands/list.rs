@@ -64,6 +64,9 @@ impl Args {
             output::print(table(found));
         } else if listed.is_ok() {
             output::line("No lock is held.");
+            if let Some(note) = self.source.prefix_note() {
+                log::info(note);
+            }
         }
 
         match periods {

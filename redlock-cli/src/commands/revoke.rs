@@ -75,14 +75,7 @@ impl Args {
                 output::line("revoked: these readers no longer hold the lock, but new ones may have joined");
             }
             Ok(Some(_)) => output::line("revoked: the lock has ended"),
-            Ok(None) if self.slot.is_some() => output::line(format_args!(
-                "nobody holds the lock {}; `redlock list` shows what is held",
-                permits::readable_name(&name)
-            )),
-            Ok(None) => {
-                refuse_semaphore(&locks, &name).await?;
-                output::line("nobody holds the lock");
-            }
+            Ok(None) => self.report_no_holder(&locks, &name).await?,
             Err(error @ RevokeError::TooLong { remaining, .. }) => {
                 log::warn(format_args!(
                     "{error}; to wait until it expires, add --ttl {}",
@@ -93,6 +86,24 @@ impl Args {
             Err(error) => return Err(to_cli_error(error)),
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// Reports that there was nothing to revoke, and where the user's holder may be instead.
+    async fn report_no_holder(&self, locks: &Locks, name: &LockName) -> Result<(), CliError> {
+        if self.slot.is_some() {
+            output::line(format_args!(
+                "nobody holds the lock {}; `redlock list` shows what is held",
+                permits::readable_name(name)
+            ));
+        } else {
+            refuse_semaphore(locks, name).await?;
+            output::line("nobody holds the lock");
+        }
+
+        if let Some(note) = self.source.prefix_note() {
+            log::info(note);
+        }
+        Ok(())
     }
 
     /// The name of the lock, or with `--slot` that of the permit.

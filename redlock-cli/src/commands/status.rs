@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 
-use redlock::{FleetView, LockName, Occupancy};
+use redlock::{FleetView, LockName, LockView, Occupancy};
 
 use crate::exit::{self, CliError};
 use crate::output;
@@ -70,6 +70,12 @@ fn require_complete(view: FleetView) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Whether nobody holds this lock, or a permit of a semaphore with its name.
+fn is_unused(lock: &LockView, view: &FleetView) -> bool {
+    let mut permits = view.locks.iter().filter_map(|other| other.name.permit());
+    lock.is_held_by_nobody() && !permits.any(|(semaphore, _)| semaphore == lock.name)
+}
+
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let names = self.names.iter().map(|name| LockName::new(name.as_bytes()));
@@ -85,11 +91,22 @@ impl Args {
         if self.json {
             output::print(json::render(&view));
         } else {
-            output::print(table::render(&view, terminal::width(&std::io::stdout())));
-            output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
+            self.print_tables(&view);
         }
 
         require_complete(view)?;
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn print_tables(&self, view: &FleetView) {
+        let width = terminal::width(&std::io::stdout());
+        output::print(table::render(view, width));
+        output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
+
+        if view.locks.iter().any(|lock| is_unused(lock, view))
+            && let Some(note) = self.source.prefix_note()
+        {
+            output::line(format_args!("\n{}", terminal::wrap(note, width, "")));
+        }
     }
 }

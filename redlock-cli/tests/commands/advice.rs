@@ -2,6 +2,8 @@
 
 mod clean_ups;
 mod errors;
+mod expiration;
+mod prefixes;
 mod recipes;
 mod restarts;
 mod running_servers;
