@@ -1,4 +1,4 @@
-//! Lets three of ten workers import at a time, each into a shard of its own.
+//! Imports ten files, three at a time. Each running import uses an account of its own.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin semaphore
@@ -11,7 +11,7 @@ use std::time::Duration;
 use redlock::Locks;
 use redlock_examples::Nodes;
 
-const WORKERS: u32 = 10;
+const FILES: u32 = 10;
 const PERMITS: u32 = 3;
 
 #[tokio::main]
@@ -23,7 +23,7 @@ async fn main() -> anyhow::Result<()> {
     let most = Arc::new(AtomicU32::new(0));
 
     let mut workers = Vec::new();
-    for worker in 0..WORKERS {
+    for file in 0..FILES {
         let import = locks.semaphore("import", PERMITS);
         let running = Arc::clone(&running);
         let most = Arc::clone(&most);
@@ -33,7 +33,8 @@ async fn main() -> anyhow::Result<()> {
             let others = running.fetch_add(1, Ordering::SeqCst);
             most.fetch_max(others + 1, Ordering::SeqCst);
 
-            println!("worker {worker} imports shard {}", permit.slot());
+            // Slots are reused, so a slot can choose the account but not the file.
+            println!("importing file {file} as importer-{}", permit.slot());
             tokio::time::sleep(Duration::from_millis(20)).await;
 
             running.fetch_sub(1, Ordering::SeqCst);

@@ -115,7 +115,9 @@ fn once_per_period_repeats_only_the_failed_run() {
 #[ignore = "second tier: needs real time"]
 fn semaphore_lets_three_workers_in_at_a_time() {
     let ran = run(env!("CARGO_BIN_EXE_semaphore"));
-    assert_eq!(ran.stdout.matches(" imports shard ").count(), 10, "{}", ran.stdout);
+    for file in 0..10 {
+        assert_eq!(ran.stdout.matches(&format!("importing file {file} as ")).count(), 1, "{}", ran.stdout);
+    }
     ran.prints_in_order(&["at most 3 at a time"]);
 }
 

@@ -67,7 +67,7 @@ Examples:
   redlock run --once-per 20h --retry-failed -E 0 nightly -- /usr/local/bin/send-report
   redlock run --max-time 1h --stop-timeout 30s backup -- /usr/bin/backup --all
   redlock run -s catalog -- ./export-catalog
-  redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
+  redlock run --slots 3 import -c './import --account importer-$REDLOCK_SLOT orders.csv'
 
 Exit codes: the command's own, 128 + N if signal N ended it, 1 (or -E) the lock is held by another client or the job is not due, 64 usage, \
 69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
@@ -104,8 +104,10 @@ pub(crate) struct Args {
     retry: retry::RetryArgs,
     /// Let this many commands run at the same time: 1 to 64
     ///
-    /// The command gets its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All
-    /// callers must use the same number. A lock with slots and one without do not exclude each other.
+    /// The command gets its slot in REDLOCK_SLOT: a number from 0 that no other running command has.
+    /// Use it to choose a resource, such as an account. It does not divide work, because the next
+    /// command reuses a released slot. All callers must use the same number. A lock with slots and
+    /// one without do not exclude each other.
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32).range(1..=64)))]
     slots: Option<u32>,
     /// The exit code if another client holds the lock

@@ -533,8 +533,9 @@ impl Lock {
     /// the lock is released.
     ///
     /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them. Give each a
-    /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also exit once
-    /// [`Held::stop_requested`] completes, or it keeps the lock forever after this call has ended.
+    /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also
+    /// check for a stop request and for enough [remaining](Held::remaining) time before each step,
+    /// as [`Working`](crate::Working) shows.
     ///
     /// Returns once a majority of the nodes has confirmed the release. A failed release is not an error.
     ///

@@ -17,10 +17,10 @@ use crate::id::slot;
 ///
 /// ```no_run
 /// # async fn example(locks: redlock::Locks) -> Result<(), redlock::AcquireError> {
-/// # async fn import(_shard: u32) {}
-/// // Three workers import at a time, each its own shard.
+/// # async fn import(_file: &str, _account: &str) {}
+/// // Three imports run at a time, and no two of them use the same account.
 /// let permit = locks.semaphore("import", 3).acquire().await?;
-/// import(permit.slot()).await;
+/// import("orders.csv", &format!("importer-{}", permit.slot())).await;
 /// permit.finish().await;
 /// # Ok(())
 /// # }
@@ -138,8 +138,11 @@ impl Permit {
         Self { guard, slot }
     }
 
-    /// The permit's index, which is below the number of permits and unique among current holders. It works
-    /// well as a shard number.
+    /// The permit's index, which is below the number of permits and unique among current holders.
+    /// Use it to choose a resource, such as an account or a port.
+    ///
+    /// **Slots do not divide work.** A released slot is reused, so three callers that come one
+    /// after another may all get slot 0.
     ///
     /// [Fencing tokens](Held::fencing_token) increase among the holders of one slot. A resource that several
     /// slots write to must keep the highest token of each.

@@ -48,6 +48,41 @@ fn one_runs_one_waits_and_the_rest_skip() {
     second.finish().exits(0);
 }
 
+/// The manual's import with slots. It prints its arguments, and runs until its stdin is closed.
+fn import(file: &str, fleet: &RedisFleet, sandbox: &Sandbox) -> Process {
+    let line = COMMANDS.lines().find(|line| line.starts_with("redlock run --slots")).unwrap();
+    let (options, script) = line.split_once(" -c ").unwrap();
+    let script = script.trim_matches('\'').replace("orders.csv", file);
+
+    let words: Vec<&str> = options.split(' ').skip(1).chain(["-c", &script]).collect();
+    Process::start(on(fleet, &words).current_dir(sandbox.path("")))
+}
+
+#[test]
+fn slots_choose_the_account_and_each_file_is_imported() {
+    let fleet = fleet(1);
+    let sandbox = Sandbox::new();
+    let program = sandbox.write("import", "#!/bin/sh\necho \"$2\"; read go; echo \"$3\" >>imported\n");
+    fs::set_permissions(program, Permissions::from_mode(0o755)).unwrap();
+
+    let mut running = ["a", "b", "c"].map(|file| import(file, &fleet, &sandbox));
+    let mut accounts = running.each_mut().map(Process::line);
+    let mut last = import("d", &fleet, &sandbox);
+    running[0].close_stdin();
+    assert_eq!(last.line(), accounts[0], "the released slot is reused");
+    for mut process in running.into_iter().chain([last]) {
+        process.close_stdin();
+        process.finish().exits(0);
+    }
+
+    accounts.sort();
+    assert_eq!(accounts, ["importer-0", "importer-1", "importer-2"]);
+    let imported = fs::read_to_string(sandbox.path("imported")).unwrap();
+    let mut files: Vec<_> = imported.lines().collect();
+    files.sort_unstable();
+    assert_eq!(files, ["a", "b", "c", "d"]);
+}
+
 /// Starts the manual's leader, with a clean-up in a child process.
 fn leader(seconds: u32, fleet: &RedisFleet, sandbox: &Sandbox) -> Process {
     let script = format!("trap 'sleep {seconds} && echo cleaned; exit 0' TERM; echo leads; read go");
