@@ -12,8 +12,12 @@ mod on_memcached;
 mod on_redis;
 mod paused_time;
 mod readme;
+mod replica;
+mod results;
+mod round_trips;
 mod shards;
 mod spawned_work;
+mod stampede;
 mod without_server;
 
 const SOURCES: &str = concat!(
@@ -24,7 +28,10 @@ const SOURCES: &str = concat!(
     include_str!("guide/on_memcached.rs"),
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
+    include_str!("guide/results.rs"),
+    include_str!("guide/shards.rs"),
     include_str!("guide/spawned_work.rs"),
+    include_str!("guide/stampede.rs"),
     include_str!("guide/without_server.rs"),
     include_str!("guide/readme.rs"),
 );

@@ -1,5 +1,7 @@
 //! The recipe for callers that hang up, on paused time.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -15,6 +17,14 @@ async fn handler(locks: &Locks, payment_time: Duration) -> Result<Instant> {
         sleep(payment_time).await;
         anyhow::Ok(began)
     };
+    pay_under_lock(locks, pay).await
+}
+
+async fn pay_under_lock<T, F>(locks: &Locks, pay: impl FnOnce() -> F + Send + 'static) -> Result<T>
+where
+    T: Send + 'static,
+    F: Future<Output = Result<T>> + Send,
+{
     let guard = locks.lock("order:7").wait_at_most(Duration::from_secs(5)).acquire().await?;
     let payment = tokio::spawn(async move {
         let reply = tokio::time::timeout(Duration::from_secs(3), pay()).await;
@@ -56,5 +66,38 @@ async fn timeout_keeps_the_lock_until_it_expires() -> Result<()> {
     let (locks, began) = hang_up(60 * SECOND).await?;
     let _next = locks.lock("order:7").wait_at_most(15 * SECOND).acquire().await?;
     assert!(began.elapsed() >= 10 * SECOND);
+    Ok(())
+}
+
+/// Charges an order unless it is paid. The provider completes a charge even if nobody waits for it.
+async fn charge_unless_paid(charges: Arc<AtomicU32>, payment_time: Duration) -> Result<()> {
+    if charges.load(Ordering::SeqCst) > 0 {
+        return Ok(());
+    }
+
+    let provider = tokio::spawn(async move {
+        sleep(payment_time).await;
+        charges.fetch_add(1, Ordering::SeqCst);
+    });
+    Ok(provider.await?)
+}
+
+#[tokio::test(start_paused = true)]
+async fn retries_charge_the_order_once() -> Result<()> {
+    // The second payment outlasts the recipe's timeout.
+    for payment_time in [SECOND, 6 * SECOND] {
+        let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
+        let charges = Arc::new(AtomicU32::new(0));
+        let request = || {
+            let charges = Arc::clone(&charges);
+            pay_under_lock(&locks, move || charge_unless_paid(charges, payment_time))
+        };
+
+        assert!(timeout(SECOND / 5, request()).await.is_err());
+        timeout(60 * SECOND, async { while request().await.is_err() {} }).await?;
+        sleep(payment_time).await;
+
+        assert_eq!(charges.load(Ordering::SeqCst), 1, "{payment_time:?}");
+    }
     Ok(())
 }

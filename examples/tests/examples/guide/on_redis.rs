@@ -1,6 +1,6 @@
 //! The recipes of the guide, on real servers.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::time::Duration;
 
@@ -160,9 +160,8 @@ async fn several_locks_come_in_the_order_of_the_arguments() -> Result<()> {
 async fn a_permit_has_a_slot() -> Result<()> {
     let (_servers, locks) = fresh_redis().await?;
     let permit = locks.semaphore("import", 3).acquire().await?;
-    let shard = permit.slot(); // 0, 1 or 2. No other holder has the same slot.
-    assert!(shard < 3);
-    assert_ne!(locks.semaphore("import", 3).acquire().await?.slot(), shard);
+    assert!(permit.slot() < 3);
+    assert_ne!(locks.semaphore("import", 3).acquire().await?.slot(), permit.slot());
     Ok(())
 }
 
@@ -238,12 +237,15 @@ fn blocking_code_needs_no_runtime() -> Result<()> {
     let urls = server.url();
     let other = client(&[server.url()]).init_blocking()?;
     let files = ["a", "b"];
+    let copied = RefCell::new(Vec::new());
     let copy = |file| {
         ensure!(other.lock("backup").try_acquire()?.is_none(), "{file} is copied without the lock");
+        copied.borrow_mut().push(file);
         Ok(())
     };
     let locks = Locks::builder().nodes(urls.split(',')).build_blocking()?;
     super::spawned_work::back_up(&locks, files, copy)?;
+    assert_eq!(copied.take(), files);
     other.lock("backup").acquire()?.finish();
     Ok(())
 }

@@ -1,100 +1,346 @@
-//! The recipe that spreads shards over replicas, on a real server.
+//! The recipe that spreads shards over replicas.
 //!
-//! Number the replicas from 0, for example by the ordinal of a StatefulSet. Each shard then has a home replica, which
-//! campaigns with a higher priority. Any other leader is a substitute, and resigns after `substitute_time`. The
-//! recipe needs the crate `futures`.
-//!
-//! * A replica that starts gets its shards within `substitute_time`. One that has lost them in an outage has no
-//!   priority, so each other replica may take a turn first.
-//! * While a replica is down, the work of its shards is cancelled and restarted at that interval. One substitute may
-//!   get all of them.
-//! * Choose about five minutes. Below two minutes, the changes can raise the alert `RedlockLeaderFlaps`.
-//! * Priorities need Redis or Valkey nodes. Wrong or repeated replica numbers spoil the balance, but never give a
-//!   shard two leaders.
-//! * Each election adds about 20 series to the metrics of each replica.
+//! The work of a shard is to process numbered items, and to record each in the shard's journal. It
+//! reads its position only when a term starts, so two workers at a time would repeat an item.
 
-use std::future::pending;
-use std::sync::{Arc, Mutex};
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{env, thread};
 
 use anyhow::Result;
+use futures::executor::block_on;
+use redlock::backend::memory::MemoryNode;
+use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::servers::RedisFleet;
 use redlock::{Locks, Term};
-use redlock_testkit::support::{self, eventually};
-use tokio::runtime::Runtime;
+use redlock_testkit::child::Process;
+use redlock_testkit::support::{LIMIT, eventually};
+use tempfile::TempDir;
+use tokio::time::sleep;
 
-const REPLICAS: usize = 3;
+use super::replica::{self, Timeouts};
+use crate::client;
 
-/// The latest replica and term of each shard.
-type Leaders = Arc<Mutex<Vec<Option<(usize, Term)>>>>;
+const SHARDS: usize = 48;
+/// The time that one item takes.
+const STEP: Duration = Duration::from_millis(100);
+/// The default TTL.
+const TTL: Duration = Duration::from_secs(10);
+/// The limit for moving shards between live replicas.
+const MOVE_LIMIT: Duration = Duration::from_secs(5);
 
-async fn run_replica(
-    locks: Locks,
-    replica: usize,
-    leaders: Leaders,
-    substitute_time: Duration,
-) -> Result<()> {
-    let replicas = REPLICAS;
-    let shards = leaders.lock().unwrap().len();
-    let serve_shard = |shard: usize, term| {
-        leaders.lock().unwrap()[shard] = Some((replica, term));
-        pending::<Result<()>>()
-    };
-
-    let elections = (0..shards).map(|shard| {
-        let is_home = shard % replicas == replica;
-        let election = locks.election(format!("shard:{shard}")).priority(u64::from(is_home));
-        election.keep_running(move |term| async move {
-            tokio::select! {
-                result = serve_shard(shard, term) => result,
-                () = tokio::time::sleep(substitute_time), if !is_home => Ok(()),
-            }
-        })
-    });
-    futures::future::try_join_all(elections).await?;
-    Ok(())
-}
-
-/// Whether each shard has a valid leader, and `is_right` accepts the shard and its replica.
-fn are_led(leaders: &Leaders, is_right: fn(usize, usize) -> bool) -> bool {
-    leaders.lock().unwrap().iter().enumerate().all(|(shard, leader)| {
-        leader.as_ref().is_some_and(|(replica, term)| term.is_valid() && is_right(shard, *replica))
+/// All replicas must agree on this hash. `DefaultHasher` can change with the Rust version.
+fn score(replica: &str, shard: usize) -> u64 {
+    format!("{shard}/{replica}/{shard}").bytes().fold(0, |hash, byte| {
+        let hash = (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        hash ^ (hash >> 32)
     })
 }
 
-fn is_home(shard: usize, replica: usize) -> bool {
-    shard % REPLICAS == replica
-}
+async fn serve_shards(locks: &Locks, my_name: &str, journals: &Journals) -> Result<()> {
+    let shard_count = SHARDS;
+    let serve_shard = |shard, _: Term| journals.process_items(shard, my_name);
 
-fn spread_and_fail_over(shards: usize, substitute_time: Duration) {
-    let fleet = RedisFleet::start(1).unwrap();
-    let runtime = Runtime::new().unwrap();
-    let leaders = Leaders::new(Mutex::new(vec![None; shards]));
-    let start = |replica| {
-        runtime.spawn(run_replica(support::connect(&fleet), replica, Arc::clone(&leaders), substitute_time))
+    let mut elections = Vec::new();
+    let mut workers = Vec::new();
+    for shard in 0..shard_count {
+        let election = locks.election(format!("shard:{shard}"));
+        election.set_eligible(false);
+        workers.push(election.keep_running(move |term| serve_shard(shard, term)));
+        elections.push(election);
+    }
+
+    let membership = locks.lock("replicas").shared().description(my_name);
+    let mut member = membership.acquire().await?;
+    let assign_shards = async {
+        loop {
+            if !member.is_valid() {
+                // After an error, the next round tries again.
+                member = membership.acquire().await.unwrap_or(member);
+            }
+
+            let readers = locks.look("replicas").await?.readers();
+            let current = readers.into_iter().filter(|reader| !reader.is_revoked);
+            let names: Vec<_> = current.filter_map(|reader| Some(reader.holder?.text)).collect();
+
+            // In an outage the list is empty, and the last assignment stays.
+            if names.iter().any(|name| name == my_name) {
+                for (shard, election) in elections.iter().enumerate() {
+                    let owner = names.iter().max_by_key(|name| score(name, shard));
+                    election.set_eligible(owner.is_some_and(|name| name == my_name));
+                }
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     };
 
-    let first = start(0);
-    eventually("the first replica has all shards", || are_led(&leaders, |_, replica| replica == 0));
+    tokio::select! {
+        result = futures::future::try_join_all(workers) => Ok(result.map(drop)?),
+        result = assign_shards => result,
+    }
+}
 
-    start(1);
-    start(2);
-    eventually("the shards are spread", || are_led(&leaders, is_home));
+/// A folder with one file for each shard. Each line names an item and the replica that processed it.
+#[derive(Clone)]
+struct Journals(PathBuf);
 
-    first.abort();
-    eventually("the others take over", || are_led(&leaders, |_, replica| replica != 0));
+impl Journals {
+    fn create(folder: &Path) -> Result<Self> {
+        let journals = Self(folder.to_owned());
+        for shard in 0..SHARDS {
+            File::create(journals.path(shard))?;
+        }
+        Ok(journals)
+    }
 
-    start(0);
-    eventually("the shards return", || are_led(&leaders, is_home));
+    fn path(&self, shard: usize) -> PathBuf {
+        self.0.join(shard.to_string())
+    }
+
+    /// The replica of each item. Fails if an item was repeated or skipped.
+    fn read(&self, shard: usize) -> Vec<String> {
+        let text = fs::read_to_string(self.path(shard)).unwrap();
+        let complete = text.split_inclusive('\n').filter_map(|line| line.strip_suffix('\n'));
+
+        let mut replicas = Vec::new();
+        for line in complete {
+            let (item, replica) = line.split_once(' ').unwrap();
+            assert_eq!(item, replicas.len().to_string(), "shard {shard} has had two workers:\n{text}");
+            replicas.push(replica.to_owned());
+        }
+        replicas
+    }
+
+    /// Ignores requests to stop, like the simplest work, so it uses up the whole grace.
+    async fn process_items(&self, shard: usize, replica: &str) -> Result<()> {
+        let mut journal = File::options().append(true).open(self.path(shard))?;
+        for item in self.read(shard).len().. {
+            journal.write_all(format!("{item} {replica}\n").as_bytes())?;
+            sleep(STEP).await;
+        }
+        Ok(())
+    }
+
+    /// The number of processed items of each shard.
+    fn progress(&self) -> Vec<usize> {
+        (0..SHARDS).map(|shard| self.read(shard).len()).collect()
+    }
+
+    /// Whether each shard has got beyond `progress`, and is now with its owner among `replicas`.
+    fn are_served_by(&self, replicas: &[&str], progress: &[usize]) -> bool {
+        (0..SHARDS).all(|shard| {
+            let journal = self.read(shard);
+            journal[progress[shard]..].last().is_some_and(|replica| replica == owner(replicas, shard))
+        })
+    }
+}
+
+fn owner<'a>(replicas: &[&'a str], shard: usize) -> &'a str {
+    replicas.iter().max_by_key(|replica| score(replica, shard)).unwrap()
+}
+
+/// The program of each process. It shuts down when its stdin is closed.
+async fn serve_until_stopped(locks: Locks) -> Result<()> {
+    let name = env::var("NAME")?;
+    let journals = Journals(env::var("JOURNALS")?.into());
+    let stop = async {
+        tokio::task::spawn_blocking(|| io::stdin().lines().count()).await?;
+        Ok(locks.shutdown(LIMIT).await)
+    };
+
+    let ((), report) = tokio::try_join!(serve_shards(&locks, &name, &journals), stop)?;
+    assert_eq!(report.open_guards, 0);
+    Ok(())
+}
+
+/// Replicas in processes of their own, on three servers.
+struct Service {
+    replicas: BTreeMap<&'static str, Process>,
+    servers: RedisFleet,
+    timeouts: Timeouts,
+    journals: Journals,
+    _folder: TempDir,
+}
+
+impl Service {
+    /// Returns when these replicas serve their shares.
+    fn start(names: &[&'static str], timeouts: Timeouts) -> Result<Self> {
+        let servers = RedisFleet::start(3)?;
+        block_on(client(&servers.urls()).init())?;
+        let folder = tempfile::tempdir()?;
+        let journals = Journals::create(folder.path())?;
+
+        let mut service = Self { replicas: BTreeMap::new(), servers, timeouts, journals, _folder: folder };
+        for name in names {
+            service.add(name);
+        }
+        service.wait_until_spread();
+        Ok(service)
+    }
+
+    fn add(&mut self, name: &'static str) {
+        let mut command = replica::command(&self.servers, self.timeouts);
+        command.env("NAME", name).env("JOURNALS", &self.journals.0);
+        self.replicas.insert(name, Process::start(command));
+    }
+
+    fn stop(&mut self, name: &str) {
+        let mut process = self.replicas.remove(name).unwrap();
+        process.close_stdin();
+        process.finish().exits(0);
+    }
+
+    fn kill(&mut self, name: &str) {
+        self.replicas.remove(name).unwrap().kill();
+    }
+
+    /// Waits until each shard makes progress on its owner among the running replicas.
+    #[track_caller]
+    fn wait_until_spread(&self) {
+        let names: Vec<_> = self.replicas.keys().copied().collect();
+        let progress = self.journals.progress();
+        eventually("each replica serves its share", || self.journals.are_served_by(&names, &progress));
+    }
+
+    #[track_caller]
+    fn assert_spreads_within(&mut self, limit: Duration, change: impl FnOnce(&mut Self)) {
+        let start = Instant::now();
+        change(self);
+        self.wait_until_spread();
+
+        let elapsed = start.elapsed();
+        println!("{:?} have their shares after {elapsed:.1?}", self.replicas.keys());
+        assert!(elapsed < limit, "{elapsed:?}");
+    }
 }
 
 #[test]
-fn shards_spread_and_fail_over() {
-    spread_and_fail_over(6, Duration::from_secs(1));
+fn scores_give_each_replica_a_fair_share() {
+    let replicas = ["web-0", "web-1", "web-2", "web-3", "web-4"];
+    let shares = |shards| {
+        replicas.map(|replica| (0..shards).filter(|&shard| owner(&replicas, shard) == replica).count())
+    };
+
+    assert!(shares(SHARDS).iter().all(|share| (5..=15).contains(share)), "{:?}", shares(SHARDS));
+    assert!(shares(5_000).iter().all(|share| (900..=1_100).contains(share)), "{:?}", shares(5_000));
+}
+
+#[test]
+fn shards_move_to_a_new_replica_and_back() -> Result<()> {
+    replica::run_if_child(serve_until_stopped);
+    let mut service = Service::start(&["web-0"], Timeouts::Generous)?;
+
+    service.add("web-1");
+    service.wait_until_spread();
+
+    service.stop("web-1");
+    service.wait_until_spread();
+    Ok(())
+}
+
+/// Two replicas on paused time, which share a memory node.
+struct PausedService {
+    links: [Arc<FaultyNode>; 2],
+    operator: Locks,
+    journals: Journals,
+    _folder: TempDir,
+}
+
+impl PausedService {
+    const REPLICAS: [&str; 2] = ["web-0", "web-1"];
+
+    async fn start() -> Result<Self> {
+        let env = redlock::testing::tokio_env();
+        let store = MemoryNode::new("memory", env.clone());
+        let folder = tempfile::tempdir()?;
+        let journals = Journals::create(folder.path())?;
+
+        let links = Self::REPLICAS.map(|_| FaultyNode::new(store.clone(), env.clone()));
+        for (name, link) in Self::REPLICAS.into_iter().zip(&links) {
+            let locks = Locks::builder().node(link.clone()).env(env.clone()).build().await?;
+            let journals = journals.clone();
+            tokio::spawn(async move { serve_shards(&locks, name, &journals).await.unwrap() });
+        }
+
+        let operator = Locks::builder().node(store).env(env).build().await?;
+        let service = Self { links, operator, journals, _folder: folder };
+        assert!(service.is_served_after(MOVE_LIMIT, &Self::REPLICAS).await);
+        Ok(service)
+    }
+
+    async fn is_served_after(&self, time: Duration, replicas: &[&str]) -> bool {
+        sleep(time).await;
+        let progress = self.journals.progress();
+        sleep(2 * STEP).await;
+        self.journals.are_served_by(replicas, &progress)
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn replica_that_was_cut_off_gets_its_share_back() -> Result<()> {
+    let service = PausedService::start().await?;
+
+    service.links[0].set(Fault::refuse());
+    assert!(service.is_served_after(TTL + Duration::from_secs(1), &["web-1"]).await);
+
+    service.links[0].set(Fault::none());
+    assert!(service.is_served_after(MOVE_LIMIT, &PausedService::REPLICAS).await);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn revoked_replicas_rejoin() -> Result<()> {
+    let service = PausedService::start().await?;
+
+    assert!(service.operator.revoke("replicas").await?.is_some());
+
+    assert!(service.is_served_after(MOVE_LIMIT, &PausedService::REPLICAS).await);
+    assert_eq!(service.operator.look("replicas").await?.readers().len(), 2);
+    Ok(())
 }
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn many_shards_spread_and_fail_over() {
-    spread_and_fail_over(256, Duration::from_secs(5));
+fn new_replicas_get_their_shares_promptly_in_a_rolling_deployment() -> Result<()> {
+    replica::run_if_child(serve_until_stopped);
+    let mut service = Service::start(&["old-0"], Timeouts::Default)?;
+
+    for name in ["old-1", "old-2", "old-3"] {
+        service.assert_spreads_within(MOVE_LIMIT, |service| service.add(name));
+    }
+
+    for (old, new) in [("old-0", "new-0"), ("old-1", "new-1"), ("old-2", "new-2"), ("old-3", "new-3")] {
+        service.assert_spreads_within(MOVE_LIMIT, |service| service.add(new));
+        service.assert_spreads_within(MOVE_LIMIT, |service| service.stop(old));
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn shards_survive_a_kill_and_an_outage_of_the_majority() -> Result<()> {
+    replica::run_if_child(serve_until_stopped);
+    let mut service = Service::start(&["web-0", "web-1", "web-2", "web-3"], Timeouts::Default)?;
+
+    service.assert_spreads_within(TTL + MOVE_LIMIT, |service| service.kill("web-0"));
+
+    // All work stops, and stays stopped until each replica has also lost its membership.
+    service.servers.server(0).pause()?;
+    service.servers.server(1).pause()?;
+    thread::sleep(TTL);
+    let progress = service.journals.progress();
+    thread::sleep(Duration::from_secs(2));
+    assert_eq!(service.journals.progress(), progress);
+
+    service.servers.server(0).resume()?;
+    service.servers.server(1).resume()?;
+    service.wait_until_spread();
+
+    // Only a replica that has rejoined notices a newcomer, and gives shards up.
+    service.assert_spreads_within(MOVE_LIMIT, |service| service.add("web-4"));
+    Ok(())
 }

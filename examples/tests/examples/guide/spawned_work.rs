@@ -1,9 +1,10 @@
 //! The recipes for blocking work, and for state that lasts across terms.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use futures::FutureExt as _;
 use futures::future::try_join_all;
 use redlock::testing::servers::RedisFleet;
@@ -245,6 +246,33 @@ async fn no_step_begins_after_a_loss() -> Result<()> {
 }
 
 #[tokio::test]
+async fn queue_is_consumed_once_although_its_consumers_are_cancelled() -> Result<()> {
+    let servers = RedisFleet::start(1)?;
+    let position = Arc::new(AtomicUsize::new(0));
+    let (sender, mut consumed) = mpsc::unbounded_channel();
+    let consume_next = move || {
+        let item = position.load(Ordering::SeqCst);
+        sender.send(item)?;
+        std::thread::sleep(Duration::from_millis(20));
+        position.store(item + 1, Ordering::SeqCst);
+        Ok(())
+    };
+    let clients = [support::connect(&servers), support::connect(&servers)];
+
+    // Each consumer is cancelled during a step, and the next one starts immediately.
+    let mut items = Vec::new();
+    for locks in clients.iter().cycle().take(6) {
+        tokio::select! {
+            result = consume(locks, consume_next.clone()) => bail!("the consumer has ended: {result:?}"),
+            item = tokio::time::timeout(TIMEOUT, consumed.recv()) => items.extend(item?),
+        }
+    }
+
+    assert_eq!(items, [0, 1, 2, 3, 4, 5]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn leader_starts_no_job_after_a_request_to_stop() -> Result<()> {
     let locks = Locks::builder().memory().build().await?;
     let election = locks.election("compactor").grace(TIMEOUT);
@@ -302,6 +330,9 @@ async fn state_lasts_across_terms() -> Result<()> {
     };
 
     let (index, _) = tokio::join!(run_indexer(&locks), stop);
-    assert!(matches!(index?.lock().await.epochs[..], [first, second] if first < second));
+    let index = index?;
+    let index = index.lock().await;
+    assert!(matches!(index.epochs[..], [first, second] if first < second));
+    assert!(index.steps > 3, "the second term has not continued the work");
     Ok(())
 }
