@@ -5,6 +5,7 @@ mod local;
 pub(crate) mod variables;
 
 use std::env;
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -29,14 +30,6 @@ const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 
 /// The variable that stands for `--trust-aof`.
 const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
-
-/// The note on the key prefix if the nodes come from a list of URLs.
-const PREFIX_OF_URLS: &str = "Only the key prefix \"redlock\" was checked. Tables such as [lock.redis] \
-                              default to \"due:lock\", so pass --config if the clients use a file.";
-
-/// The note on the key prefix if the nodes come from a file.
-const PREFIX_OF_FILE: &str = "Only the file's key prefix was checked. Unless the file sets one, it is \
-                              \"redlock\" in [lock.redlock], as with URLs, and \"due:lock\" in other tables.";
 
 /// The help of `--nodes`, with the schemes that this build has.
 fn nodes_help() -> String {
@@ -238,13 +231,39 @@ impl LockSource {
     }
 
     /// Says under which key prefix a query has found nothing. The default differs between URLs and
-    /// tables, so an operator can easily miss a holder. `None` for local locks, which have one prefix.
-    pub(crate) fn prefix_note(&self) -> Option<&'static str> {
+    /// tables, so an operator can easily miss a holder. Local locks have one prefix, and no note.
+    ///
+    /// Only a terminal gets the advice, because scripts search the output for words such as "due".
+    pub(crate) fn prefix_note(&self, out: &impl IsTerminal) -> Option<String> {
         if self.local {
             return None;
         }
 
-        Some(if self.source.is_file() { PREFIX_OF_FILE } else { PREFIX_OF_URLS })
+        let (fact, advice) = if self.source.is_file() {
+            (
+                "Only the file's key prefix was checked.",
+                "Unless the file sets one, it is \"redlock\" in [lock.redlock], as with URLs, and \
+                 \"due:lock\" in other tables.",
+            )
+        } else {
+            (
+                "Only the key prefix \"redlock\" was checked.",
+                "Tables such as [lock.redis] default to \"due:lock\", so pass --config if the clients \
+                 use a file.",
+            )
+        };
+        Some(if out.is_terminal() { format!("{fact} {advice}") } else { fact.to_owned() })
+    }
+
+    /// Prints the [note](Self::prefix_note) on stderr if that is a terminal. Finding nothing is
+    /// normal in a cron job, and cron would mail the note each time.
+    pub(crate) fn report_prefix(&self) {
+        let stderr = io::stderr();
+        if stderr.is_terminal()
+            && let Some(note) = self.prefix_note(&stderr)
+        {
+            log::info(note);
+        }
     }
 
     /// Allows this minimum hold time or takeover delay. Local locks have no other clients to agree with on

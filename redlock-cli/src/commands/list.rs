@@ -64,9 +64,7 @@ impl Args {
             output::print(table(found));
         } else if listed.is_ok() {
             output::line("No lock is held.");
-            if let Some(note) = self.source.prefix_note() {
-                log::info(note);
-            }
+            self.source.report_prefix();
         }
 
         match periods {

@@ -100,9 +100,7 @@ impl Args {
             output::line("nobody holds the lock");
         }
 
-        if let Some(note) = self.source.prefix_note() {
-            log::info(note);
-        }
+        self.source.report_prefix();
         Ok(())
     }
 

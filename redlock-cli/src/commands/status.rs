@@ -99,14 +99,11 @@ impl Args {
     }
 
     fn print_tables(&self, view: &FleetView) {
-        let width = terminal::width(&std::io::stdout());
-        output::print(table::render(view, width));
-        output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
+        let stdout = std::io::stdout();
+        let has_unused_name = view.locks.iter().any(|lock| is_unused(lock, view));
+        let note = if has_unused_name { self.source.prefix_note(&stdout) } else { None };
 
-        if view.locks.iter().any(|lock| is_unused(lock, view))
-            && let Some(note) = self.source.prefix_note()
-        {
-            output::line(format_args!("\n{}", terminal::wrap(note, width, "")));
-        }
+        output::print(table::render(view, note.as_deref(), terminal::width(&stdout)));
+        output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
     }
 }

@@ -13,7 +13,7 @@ use crate::terminal::wrap;
 const MAX_HOLDER_WIDTH: usize = 24;
 
 /// `width` is that of the terminal. Without one, lines are not wrapped.
-pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
+pub(super) fn render(view: &FleetView, prefix_note: Option<&str>, width: Option<usize>) -> String {
     let mut text = format!(
         "Nodes: {} of {} reached, {} needed\n",
         view.reached(),
@@ -32,6 +32,11 @@ pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
         if is_reached {
             text += &format!("  {obstacle}\n");
         }
+    }
+
+    // The note belongs with the nodes, so that scripts find nothing but locks after the blank line.
+    if let Some(note) = prefix_note {
+        text += &format!("{}\n", wrap(note, width, ""));
     }
 
     for lock in &view.locks {

@@ -1,10 +1,13 @@
 //! A query that finds nothing says which key prefix it has checked.
 
+use std::process::Command;
+
 use redlock::config::Config;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, lock_keys, poll};
 
 use crate::support::{Finished, Sandbox, client, finish, fleet, on, redlock};
+use crate::terminal::Terminal;
 
 /// A `[lock.redis]` table for this server, without a prefix.
 fn table(server: &RedisServer) -> String {
@@ -15,9 +18,20 @@ fn table(server: &RedisServer) -> String {
     )
 }
 
+/// Runs a command on a wide terminal. All that it has shown is returned as its stdout.
+fn on_terminal(mut command: Command) -> Finished {
+    let terminal = Terminal::new(1_000);
+    command.stdout(terminal.stdio()).stderr(terminal.stdio());
+
+    let mut ran = finish(command);
+    ran.stdout = terminal.finish().written;
+    ran
+}
+
 /// A list of URLs has the default timeouts, which a busy machine can miss.
-fn with_url(server: &RedisServer, arguments: &[&str]) -> Finished {
-    let query = || finish(redlock(arguments).args(["--nodes", &server.admin_url()]));
+fn with_url(server: &RedisServer, arguments: &[&str], run: fn(Command) -> Finished) -> Finished {
+    let url = server.admin_url();
+    let query = || run(redlock([arguments, &["--nodes", url.as_str()]].concat()));
     poll(LIMIT, query, |ran| ran.code != Some(69)).exits(0)
 }
 
@@ -29,26 +43,60 @@ fn url_and_table_point_to_each_other() {
     let file = sandbox.write("lock.toml", &table(server));
     let of_url = client(&fleet.admin_urls()).init_blocking().unwrap();
     let of_table = Config::from_file(&file).unwrap().into_builder().unwrap().build_blocking().unwrap();
-    let with_url = |arguments: &[&str]| with_url(server, arguments);
-    let with_table = |arguments: &[&str]| finish(redlock(arguments).arg("--config").arg(&file)).exits(0);
+    let with_url = |arguments: &[&str]| with_url(server, arguments, on_terminal);
+    let with_table = |arguments: &[&str]| {
+        let mut command = redlock(arguments);
+        command.arg("--config").arg(&file);
+        on_terminal(command).exits(0)
+    };
 
     let guard = of_table.lock("job").acquire().unwrap();
     assert_eq!(lock_keys(server), ["due:lock:job"]);
     let note = "Only the key prefix \"redlock\" was checked. Tables such as [lock.redis] default to \
                 \"due:lock\", so pass --config";
-    with_url(&["status", "job"]).prints("job: free\n").prints(note);
-    with_url(&["list"]).prints("No lock is held.").reports(note);
-    with_url(&["revoke", "job"]).prints("nobody holds the lock").reports(note);
-    with_url(&["revoke", "--slot", "0", "job"]).prints("nobody holds the lock").reports(note);
+    with_url(&["status", "job"]).prints("job: free").prints(note);
+    with_url(&["list"]).prints("No lock is held.").prints(note);
+    with_url(&["revoke", "job"]).prints("nobody holds the lock").prints(note);
+    with_url(&["revoke", "--slot", "0", "job"]).prints("nobody holds the lock").prints(note);
     with_table(&["status", "job"]).prints("job: held by ");
     guard.finish();
 
     let _guard = of_url.lock("job").acquire().unwrap();
     assert_eq!(lock_keys(server), ["redlock:job"]);
     let note = "\"redlock\" in [lock.redlock], as with URLs, and \"due:lock\" in other tables";
-    with_table(&["status", "job"]).prints("job: free\n").prints(note);
-    with_table(&["list"]).reports(note);
-    with_table(&["revoke", "job"]).reports(note);
+    with_table(&["status", "job"]).prints("job: free").prints(note);
+    with_table(&["list"]).prints(note);
+    with_table(&["revoke", "job"]).prints(note);
+}
+
+#[test]
+fn list_and_revoke_give_cron_nothing_to_mail() {
+    let fleet = fleet(1);
+
+    let list = finish(on(&fleet, &["list"])).exits(0);
+    let revoke = finish(on(&fleet, &["revoke", "job"])).exits(0);
+
+    assert_eq!(list.stdout, "No lock is held.\n");
+    assert_eq!(revoke.stdout, "nobody holds the lock\n");
+    for ran in [list, revoke] {
+        assert!(!ran.stderr.contains("key prefix"), "{ran}");
+    }
+}
+
+#[test]
+fn status_names_the_prefix_without_misleading_scripts() {
+    let fleet = fleet(1);
+
+    let of_url = with_url(fleet.server(0), &["status", "job"], finish);
+    let of_file = finish(on(&fleet, &["status", "job"])).exits(0);
+
+    let of_url = of_url.prints("Only the key prefix \"redlock\" was checked.\n\njob: free\n");
+    let of_file = of_file.prints("Only the file's key prefix was checked.\n\njob: free\n");
+    for ran in [of_url, of_file] {
+        // This word means that a job has already run in its period.
+        assert!(!ran.stdout.contains("due"), "{ran}");
+        assert!(ran.stdout.lines().last().is_some_and(|line| line.contains("free")), "{ran}");
+    }
 }
 
 #[test]
