@@ -20,7 +20,7 @@ use redlock::{Locks, Term};
 use redlock_testkit::child::Process;
 use redlock_testkit::support::{LIMIT, eventually};
 use tempfile::TempDir;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::replica::{self, Timeouts};
 use crate::client;
@@ -44,6 +44,9 @@ fn score(replica: &str, shard: usize) -> u64 {
 async fn serve_shards(locks: &Locks, my_name: &str, journals: &Journals) -> Result<()> {
     let shard_count = SHARDS;
     let serve_shard = |shard, _: Term| journals.process_items(shard, my_name);
+
+    // The nodes would shorten a long name, and nobody would serve its shards.
+    anyhow::ensure!(my_name.len() <= 64, "the name {my_name} is longer than 64 bytes");
 
     let mut elections = Vec::new();
     let mut workers = Vec::new();
@@ -300,6 +303,18 @@ async fn revoked_replicas_rejoin() -> Result<()> {
 
     assert!(service.is_served_after(MOVE_LIMIT, &PausedService::REPLICAS).await);
     assert_eq!(service.operator.look("replicas").await?.readers().len(), 2);
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+async fn replica_with_a_long_name_is_refused() -> Result<()> {
+    let service = PausedService::start().await?;
+    let name = "w".repeat(65);
+
+    let result = timeout(TTL, serve_shards(&service.operator, &name, &service.journals)).await?;
+
+    assert!(result.is_err_and(|error| error.to_string().contains("longer than 64 bytes")));
+    assert!(service.is_served_after(MOVE_LIMIT, &PausedService::REPLICAS).await);
     Ok(())
 }
 
