@@ -6,7 +6,7 @@ use redlock::config::Config;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, lock_keys, poll};
 
-use crate::support::{Finished, Sandbox, client, finish, fleet, on, redlock};
+use crate::support::{Finished, Sandbox, at, client, finish, fleet, on, redlock};
 use crate::terminal::Terminal;
 
 /// A `[lock.redis]` table for this server, without a prefix.
@@ -73,7 +73,7 @@ fn url_and_table_point_to_each_other() {
 fn list_and_revoke_give_cron_nothing_to_mail() {
     let fleet = fleet(1);
 
-    let list = finish(on(&fleet, &["list"])).exits(0);
+    let list = finish(at(&fleet.admin_urls(), &["list"])).exits(0);
     let revoke = finish(on(&fleet, &["revoke", "job"])).exits(0);
 
     assert_eq!(list.stdout, "No lock is held.\n");
