@@ -253,7 +253,8 @@ fn abort_reaches_the_service_and_frees_the_lock() {
     let sandbox = Sandbox::new();
     // The service hangs behind a wrapper, and has no handler for the watchdog's signal.
     let script = "ulimit -c 0; ./service -c 'trap \"\" TERM; echo $$; kill -STOP $$; sleep 1000'; exit";
-    finish(Command::new("cp").arg("/bin/dash").arg(sandbox.path("service"))).exits(0);
+    finish(Command::new("sh").args(["-c", r#"cp "$(command -v dash)" "$0""#]).arg(sandbox.path("service")))
+        .exits(0);
     for subcommand in ["run", "elect"] {
         let mut leader =
             Process::start(sandbox.redlock(subcommand, &["--ttl", "30", "a", "sh", "-c", script]));

@@ -34,7 +34,9 @@ pub(super) enum Step {
 
 /// Writes the programs. A child of another test could inherit a file that this process writes, and keep it from being executed.
 const SET_UP: &str = r#"
-program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; }
+# `sh` may be bash, which ignores SIGQUIT.
+dash=$(command -v dash)
+program() { printf '#!%s\n%s\n' "$dash" "$2" >"$1"; }
 program locked 'echo $$ >pid; exec $WRAPPER "$@"'
 program work 'echo "$1 runs"; while read -r word && [ "$word" != end ]; do echo "fed $word"; done <food; echo "$1 ends"'
 program ask 'stty -echo </dev/tty; printf password: >/dev/tty; read -r word </dev/tty; echo "got $word"'
