@@ -251,9 +251,6 @@ impl Obstacle {
             FindingKind::Unreachable { error } | FindingKind::Unusable { error } => {
                 return Some(Self::failed(error));
             }
-            FindingKind::MemoryNearlyFull { used, maxmemory } if used >= maxmemory => {
-                (NodeErrorKind::ReadOnly, "memory is full (maxmemory)".to_owned())
-            }
             FindingKind::Slow { median, timeout } if median > timeout => {
                 (NodeErrorKind::Timeout, finding.kind.to_string())
             }

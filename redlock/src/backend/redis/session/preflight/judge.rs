@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
+use super::check::WriteTest;
+use super::memory::Memory;
 use super::{Readings, SETTINGS, aof};
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
+use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, has_reason};
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::dropped_commands;
 use crate::id::Readable;
 use crate::node::{
-    Cause, Examination, FindingKind, Forecast, Hazard, Level, NodeErrorKind, Persistence, Severity,
-    is_this_machine,
+    Cause, Examination, FindingKind, Forecast, Level, NodeErrorKind, Persistence, Severity, is_this_machine,
 };
+
+const MEMORY_IS_FULL: &str = "memory is full (maxmemory)";
 
 /// Why something could not be read, in the server's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,11 +73,13 @@ pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unre
 }
 
 pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Examination {
+    let memory = Memory::from_info(&readings.info);
     let mut judgement =
         Judgement { info: &readings.info, found: Vec::new(), forecasts: Vec::new(), unread: Vec::new() };
     judgement.topology();
-    judgement.memory();
-    judgement.writes(readings.refusal.as_ref());
+    judgement.eviction();
+    judgement.memory(memory.as_ref());
+    judgement.writes(&readings.write, memory.as_ref());
     judgement.persistence(readings, client);
     judgement.disk_failures(readings);
     judgement.replay(readings);
@@ -131,14 +136,18 @@ impl Judgement<'_> {
         }
     }
 
-    /// Reports a server that takes no writes. `refusal` is its error reply to one.
-    fn writes(&mut self, refusal: Option<&Failure>) {
-        if let Some(refusal) = refusal
-            && refuses_all_writes(refusal)
-        {
-            let setting = (refusal.cause == Cause::NoReplicas).then(|| NEEDED_REPLICAS.to_owned());
-            self.found.push(FindingKind::RefusesWrites { reason: refusal.detail.clone(), setting });
-            return;
+    /// Reports a server that takes no writes.
+    fn writes(&mut self, write: &WriteTest, memory: Option<&Memory<'_>>) {
+        match write {
+            WriteTest::Refused(refusal) if refuses_all_writes(refusal) => {
+                return self.found.push(refused_write(refusal));
+            }
+            // The server's own rule stands in for the test only where that could not run.
+            WriteTest::Untried if memory.is_some_and(Memory::is_exhausted) => {
+                let reason = MEMORY_IS_FULL.to_owned();
+                self.found.push(FindingKind::RefusesWrites { reason, setting: None });
+            }
+            _ => {}
         }
 
         // INFO has this line only while the setting is in force. Early releases of Redis 6 let scripts
@@ -148,7 +157,7 @@ impl Judgement<'_> {
         }
     }
 
-    fn memory(&mut self) {
+    fn eviction(&mut self) {
         let Some(policy) = eviction_policy(self.info) else { return self.not_in_info("maxmemory_policy") };
         let maxmemory = self.number("maxmemory");
         match (policy, maxmemory) {
@@ -159,18 +168,13 @@ impl Judgement<'_> {
             }
             (_, None) => self.found.push(FindingKind::MayEvict { policy: policy.to_owned() }),
         }
+    }
 
-        let Some((used, maxmemory)) = self.number("used_memory").zip(maxmemory) else { return };
-        let finding = FindingKind::MemoryNearlyFull { used, maxmemory };
-        let forecast = Forecast::new(Hazard::Memory, Level::of_usage(used, maxmemory), finding);
-        self.found.extend(forecast.finding.clone());
+    fn memory(&mut self, memory: Option<&Memory<'_>>) {
+        let Some(memory) = memory else { return };
 
-        // A cache that evicts is normally full, and keeps granting locks.
-        self.forecasts.push(if policy == "noeviction" {
-            forecast
-        } else {
-            Forecast::harmless(Hazard::Memory)
-        });
+        self.found.extend(memory.finding());
+        self.forecasts.push(memory.forecast());
     }
 
     /// Reports whether locks survive a restart.
@@ -198,7 +202,8 @@ impl Judgement<'_> {
 
     /// Reports a failed write to disk, if it makes the server refuse locks.
     fn disk_failures(&mut self, readings: &Readings) {
-        if self.has_failed("aof_last_write_status") {
+        // The status outlasts `appendonly no`, but the server then ignores it.
+        if field(self.info, "aof_enabled") != Some("0") && self.has_failed("aof_last_write_status") {
             self.found.push(FindingKind::DiskFails { file: "append only file" });
         }
         if !self.has_failed("rdb_last_bgsave_status") {
@@ -296,12 +301,21 @@ impl Judgement<'_> {
             (None, Err(why)) => return self.unread.push(("maxclients".to_owned(), why.clone())),
         };
 
-        let Some((connected, limit)) = self.number("connected_clients").zip(limit) else {
+        let Some((clients, limit)) = self.number("connected_clients").zip(limit) else {
             return self.not_in_info("connected_clients");
         };
 
+        // The server also counts its replicas, and its links to the other members of a Cluster.
+        let replicas = self.number("connected_slaves").unwrap_or(0);
+        let links = self.number("cluster_connections").unwrap_or(0);
+        let connected = clients.saturating_add(replicas).saturating_add(links);
         let forecast = Forecast::of_connections(connected, limit);
-        self.found.extend(forecast.finding.clone());
+
+        // Those must not stop a strict client, so the report has only a note if they tip the balance.
+        let has_many_clients = Level::of_usage(clients, limit).is_above();
+        if let Some(finding) = forecast.finding.clone() {
+            self.found.push(if has_many_clients { finding } else { as_note(&finding) });
+        }
         self.forecasts.push(forecast);
     }
 
@@ -380,6 +394,20 @@ impl Judgement<'_> {
 /// A missing permission is no such error. It has its own finding.
 fn refuses_all_writes(refusal: &Failure) -> bool {
     refusal.kind == NodeErrorKind::ReadOnly || refusal.cause == Cause::ClusterDown
+}
+
+fn refused_write(refusal: &Failure) -> FindingKind {
+    let reason = if has_reason(&refusal.detail, "OOM") {
+        format!("{MEMORY_IS_FULL}: {}", refusal.detail)
+    } else {
+        refusal.detail.clone()
+    };
+    let setting = (refusal.cause == Cause::NoReplicas).then(|| NEEDED_REPLICAS.to_owned());
+    FindingKind::RefusesWrites { reason, setting }
+}
+
+fn as_note(finding: &FindingKind) -> FindingKind {
+    FindingKind::Other { severity: Severity::Note, what: finding.to_string(), advice: finding.advice() }
 }
 
 /// The finding for a server that syncs each write.

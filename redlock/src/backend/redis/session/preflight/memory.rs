@@ -1,0 +1,186 @@
+//! Reads from INFO how full a server is, and whether it can make room. Pure code without I/O.
+
+use crate::backend::redis::codec::server_info::field;
+use crate::node::{FindingKind, Forecast, Hazard, Level};
+
+/// Locks and fencing counters have a TTL too, so this many such keys do not show that there is a
+/// cache.
+const FEW_KEYS: u64 = 16;
+/// Until a server has evicted keys, it counts as a cache if one key in this many has a TTL.
+const MAX_KEYS_PER_EXPIRING: u64 = 10;
+
+const NO_CACHE_ADVICE: &str = "its policy evicts only keys with a TTL, and few of its keys have one, \
+    so raise maxmemory, or move the data without a TTL elsewhere";
+
+/// The memory of one server.
+pub(super) struct Memory<'a> {
+    policy: &'a str,
+    /// The bytes that count towards the limit.
+    used: u64,
+    /// Zero if there is no limit.
+    limit: u64,
+    has_evicted: bool,
+    /// `None` if the server does not report them.
+    keys: Option<KeyCounts>,
+}
+
+/// The keys of all databases.
+#[derive(Default, Clone, Copy)]
+struct KeyCounts {
+    all: u64,
+    expiring: u64,
+}
+
+impl<'a> Memory<'a> {
+    /// `None` if the server does not report its policy, its usage or its limit.
+    pub(super) fn from_info(info: &'a str) -> Option<Self> {
+        let number = |name| field(info, name)?.parse::<u64>().ok();
+
+        // The server does not count the buffers for its replicas and its AOF, which can be large.
+        let buffers = number("mem_not_counted_for_evict").unwrap_or(0);
+        Some(Self {
+            policy: field(info, "maxmemory_policy")?,
+            used: number("used_memory")?.saturating_sub(buffers),
+            limit: number("maxmemory")?,
+            has_evicted: number("evicted_keys").is_some_and(|count| count > 0),
+            keys: KeyCounts::from_info(info),
+        })
+    }
+
+    /// The warning of a report, which a cache gets too, because it can evict locks.
+    pub(super) fn finding(&self) -> Option<FindingKind> {
+        self.usage().finding
+    }
+
+    /// Rates how close the server is to refusing locks.
+    pub(super) fn forecast(&self) -> Forecast {
+        if self.policy == "noeviction" {
+            return self.usage();
+        }
+        if self.evicts_only_expiring() && !self.has_expiring_data() {
+            return Forecast { fitted_advice: Some(NO_CACHE_ADVICE), ..self.usage() };
+        }
+
+        // A cache that evicts is normally full, and keeps granting locks.
+        Forecast::harmless(Hazard::Memory)
+    }
+
+    /// The server's own rule for refusing writes: it is above its limit, and has nothing to evict.
+    pub(super) fn is_exhausted(&self) -> bool {
+        if self.limit == 0 || self.used <= self.limit {
+            return false;
+        }
+        if self.policy == "noeviction" {
+            return true;
+        }
+
+        let Some(keys) = self.keys else { return false };
+        let evictable = if self.evicts_only_expiring() { keys.expiring } else { keys.all };
+        evictable == 0
+    }
+
+    fn usage(&self) -> Forecast {
+        let finding = FindingKind::MemoryNearlyFull { used: self.used, maxmemory: self.limit };
+        Forecast::new(Hazard::Memory, Level::of_usage(self.used, self.limit), finding)
+    }
+
+    fn evicts_only_expiring(&self) -> bool {
+        self.policy.starts_with("volatile-")
+    }
+
+    /// Whether evicting keys with a TTL is likely to make room. INFO has only their number, not
+    /// their size, so doubtful cases count as a cache: a false alert is worse than a missing one.
+    fn has_expiring_data(&self) -> bool {
+        let Some(keys) = self.keys else { return true };
+        if keys.expiring <= FEW_KEYS {
+            return false;
+        }
+
+        self.has_evicted || keys.expiring >= keys.all / MAX_KEYS_PER_EXPIRING
+    }
+}
+
+impl KeyCounts {
+    /// Adds up lines such as `db0:keys=3,expires=1,avg_ttl=9000`. An empty database has no line.
+    fn from_info(info: &str) -> Option<Self> {
+        let (_, section) = info.split_once("# Keyspace")?;
+
+        let mut counts = Self::default();
+        for line in section.lines().filter(|line| line.starts_with("db")) {
+            counts.all = counts.all.saturating_add(count(line, "keys=")?);
+            counts.expiring = counts.expiring.saturating_add(count(line, "expires=")?);
+        }
+        Some(counts)
+    }
+}
+
+fn count(line: &str, name: &str) -> Option<u64> {
+    line.split([':', ',']).find_map(|pair| pair.strip_prefix(name))?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A server with a limit of 1,000 bytes, and `more` at the end of its INFO.
+    fn memory(policy: &str, used: u64, more: &str) -> Memory<'static> {
+        let info = format!("maxmemory_policy:{policy}\r\nused_memory:{used}\r\nmaxmemory:1000\r\n{more}");
+        Memory::from_info(info.leak()).unwrap()
+    }
+
+    fn keyspace(keys: u64, expiring: u64) -> String {
+        format!("# Keyspace\r\ndb0:keys={keys},expires={expiring},avg_ttl=0\r\n")
+    }
+
+    #[test]
+    fn buffers_do_not_count() {
+        let buffering = memory("noeviction", 5_000, "mem_not_counted_for_evict:4500\r\n");
+
+        assert!(buffering.finding().is_none() && !buffering.is_exhausted());
+        assert_eq!(buffering.forecast().level, Level::WellBelow);
+    }
+
+    #[test]
+    fn volatile_policy_needs_data_with_a_ttl() {
+        for (evicted, keys, expiring, warns) in [
+            (0, 3, 2, true),
+            (5, 60, 2, true),
+            (0, 100_000, 200, true),
+            (5, 100_000, 200, false),
+            (0, 60, 30, false),
+        ] {
+            let more = format!("evicted_keys:{evicted}\r\n{}", keyspace(keys, expiring));
+
+            let warning = memory("volatile-lru", 990, &more).forecast().finding;
+
+            assert_eq!(warning.is_some(), warns, "{more}");
+            assert!(memory("allkeys-lru", 990, &more).forecast().finding.is_none());
+        }
+    }
+
+    #[test]
+    fn cache_in_another_database_counts() {
+        let more = keyspace(3, 2) + "db7:keys=500,expires=500,avg_ttl=0,subexpiry=0\r\n";
+        assert!(memory("volatile-ttl", 990, &more).forecast().finding.is_none());
+    }
+
+    #[test]
+    fn hidden_keyspace_counts_as_a_cache() {
+        let hidden = memory("volatile-lru", 1_001, "");
+        assert!(hidden.forecast().finding.is_none() && !hidden.is_exhausted());
+    }
+
+    #[test]
+    fn memory_is_exhausted_only_without_keys_to_evict() {
+        for (policy, used, keys, is_exhausted) in [
+            ("noeviction", 1_000, keyspace(5, 5), false),
+            ("noeviction", 1_001, keyspace(5, 5), true),
+            ("volatile-lru", 1_001, keyspace(5, 1), false),
+            ("volatile-lru", 1_001, keyspace(5, 0), true),
+            ("allkeys-lru", 1_001, keyspace(5, 0), false),
+            ("allkeys-lru", 1_001, "# Keyspace\r\n".to_owned(), true),
+        ] {
+            assert_eq!(memory(policy, used, &keys).is_exhausted(), is_exhausted, "{policy}: {keys}");
+        }
+    }
+}
