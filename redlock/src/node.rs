@@ -54,6 +54,7 @@ pub(crate) use examination::Diagnosis;
 pub use examination::Examination;
 pub(crate) use examination::{AofSetup, LockDurations, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
+pub(crate) use finding::CLOCK_ADVICE;
 #[cfg(feature = "redis")]
 pub(crate) use finding::ON_KEYS;
 #[cfg(feature = "etcd")]

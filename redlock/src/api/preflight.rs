@@ -32,7 +32,8 @@
 //! the warning about a no-break space or a similar character in `prefix` or `directory`.
 //!
 //! With the restart guard, a clock is reported once it is half of the drift allowance away from the others, because new
-//! clients then ignore its vote. `strict` only refuses an offset above the whole allowance.
+//! clients then ignore its vote. It is also reported if they would do so while another node is down. `strict` only
+//! refuses an offset from the median above the whole allowance.
 
 pub use crate::engine::fleet::voting::preflight::{Report, RestartCost, RestartEffect};
 pub use crate::node::{Finding, FindingKind, Persistence, Severity};

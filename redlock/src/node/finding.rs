@@ -175,7 +175,7 @@ pub enum FindingKind {
     },
     /// Error: the node refuses every write, and so every lock.
     RefusesWrites {
-        /// The node's own error message.
+        /// The cause, with the node's own error message if there is one.
         reason: String,
         /// The setting that causes it. `None` if it is caused by the node's state, which may change by
         /// itself.
@@ -188,7 +188,7 @@ pub enum FindingKind {
     },
     /// Warning: the node's memory is full or nearly full.
     MemoryNearlyFull {
-        /// The used memory in bytes.
+        /// The used memory in bytes, without the buffers that do not count towards the limit.
         used: u64,
         /// Its `maxmemory` in bytes.
         maxmemory: u64,
@@ -416,12 +416,10 @@ impl FindingKind {
             Self::PlainText => "use TLS (rediss://, zookeepers://), or a network that nobody else can read",
             Self::NoPassword => "set requirepass or ACL users there, and log in",
             Self::UnusedPassword => "set requirepass there, or leave the password out here",
-            Self::ClockOff { .. } => {
-                "synchronise the clocks: let NTP slew them on all nodes. A step can give a lock two holders, so if you \
-                 need one, first make sure that the other nodes can grant locks, then stop this server, and with \
-                 trustAof delete its data"
+            Self::ClockOff { .. } => CLOCK_ADVICE,
+            Self::Slow { .. } => {
+                "set nodeTimeout to five times the round trip or more, and keep the TTL well above it; or use closer nodes"
             }
-            Self::Slow { .. } => "raise the node timeout and the TTL, or use closer nodes",
             Self::SameServer { .. } => {
                 "every node must be a separate server, and the members of one ensemble share one URL: etcd://A,B,C or \
                  zookeeper://A,B,C/PATH"
@@ -448,8 +446,13 @@ impl FindingKind {
     }
 }
 
+pub(crate) const CLOCK_ADVICE: &str = "synchronise the clocks: let NTP slew them on all nodes. A step can \
+    give a lock two holders, so if you need one, first make sure that the other nodes can grant locks, then \
+    stop this server, and with trustAof delete its data";
+
 const SCHEME_ADVICE: &str = "the port is open, so check the server's log and the URL: rediss://, memcacheds://, \
-    etcds:// and zookeepers:// use TLS, and the schemes without the last s do not";
+    etcds:// and zookeepers:// use TLS, and the schemes without the last s do not. A TLS port also closes \
+    new connections if the server has reached its connection limit (Redis: maxclients)";
 
 /// The advice for a server whose failure may pass. One that has replied, or has accepted a connection, runs already.
 pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {

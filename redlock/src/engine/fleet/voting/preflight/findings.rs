@@ -29,7 +29,8 @@ pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Findin
     findings
 }
 
-/// Replaces a clock finding with a warning if the clock is so far off that a new client would ignore the node's votes.
+/// Replaces a clock finding with a warning if the clock is so far off that a new client would ignore the node's votes,
+/// now or while another node is down.
 ///
 /// Votes are ignored beyond half the drift allowance. If the clock is still within the full allowance, the warning is
 /// marked as tolerated, so that it does not keep a strict client from starting.

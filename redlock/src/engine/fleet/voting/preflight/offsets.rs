@@ -7,16 +7,18 @@
 #[cfg(test)]
 mod tests;
 
+use std::ptr;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode};
-use crate::node::{ClockReading, FindingKind, Forecast, Hazard, Level};
+use crate::node::{CLOCK_ADVICE, ClockReading, FindingKind, Forecast, Hazard, Level, Severity};
 
 const TIE_ADVICE: &str = "the clocks that could be read are evenly split, so either side may be wrong. Keep the \
     servers running, and synchronise the clocks: let NTP slew them on all nodes";
 
-/// Rates how close a node's clock is to the offset at which new clients ignore its votes. `None` if the node's votes do
-/// not depend on its clock, or if fewer than a quorum of clocks are known.
+/// Rates how close a node's clock is to the offset at which new clients ignore its votes, now or
+/// once another node is down. `None` if the node's votes do not depend on its clock, or if fewer
+/// than a quorum of clocks are known.
 pub(super) fn forecast(
     node: &ExaminedNode,
     examined: &[ExaminedNode],
@@ -28,14 +30,82 @@ pub(super) fn forecast(
         return None;
     }
 
-    let certain = certain_distance(own, &clocks).saturating_sub(drift_between(&clocks, criteria));
-    let estimate = estimated_lead(own, &clocks);
-    let off = Duration::from_micros(estimate.unsigned_abs());
+    // A clock that is wrong already would make the correct ones lose their votes in an outage too.
+    // It is blamed alone.
+    let present = forecast_with_all(own, &clocks, criteria);
+    if clocks.iter().any(|&clock| level(clock, &clocks, criteria).is_above()) {
+        return Some(present);
+    }
 
-    // Use the same limit that `Clocks::trust` applies to votes: half the drift allowance.
-    let allowance = criteria.drift.allowance(criteria.ttl) / 2;
+    let mut worst = present;
+    for down in examined.iter().filter(|other| !ptr::eq(*other, node)) {
+        if let Some(forecast) = forecast_without(down, own, examined, criteria)
+            && forecast.level > worst.level
+        {
+            worst = forecast;
+        }
+    }
+    Some(worst)
+}
+
+fn forecast_with_all(own: ClockReading, clocks: &[ClockReading], criteria: Criteria) -> Forecast {
+    let lead = estimated_lead(own, clocks);
+    let allowance = permitted_offset(criteria);
+
+    let finding =
+        FindingKind::ClockOff { off: Duration::from_micros(lead.unsigned_abs()), ahead: lead > 0, allowance };
+    let fitted_advice = is_tie(clocks, allowance).then_some(TIE_ADVICE);
+    Forecast { fitted_advice, ..Forecast::new(Hazard::Clock, level(own, clocks, criteria), finding) }
+}
+
+/// Rates a clock as a new client would while the node `down` does not reply, which moves the median.
+/// `None` if that outage leaves too few clocks, or if another clock is to blame.
+fn forecast_without(
+    down: &ExaminedNode,
+    own: ClockReading,
+    examined: &[ExaminedNode],
+    criteria: Criteria,
+) -> Option<Forecast> {
+    let others = examined.iter().filter(|node| !ptr::eq(*node, down));
+    let remaining: Vec<_> = others.filter_map(settable_clock).collect();
+    if remaining.len() < criteria.quorum.size() {
+        return None;
+    }
+
+    // Two clocks that disagree both lose their votes. One of them is innocent if the other is more
+    // than twice as far from the median of all.
+    let all: Vec<_> = examined.iter().filter_map(settable_clock).collect();
+    let lead = estimated_lead(own, &remaining);
+    if estimated_lead(own, &all).unsigned_abs() < lead.unsigned_abs() / 3 {
+        return None;
+    }
+
+    let what = format!(
+        "its clock is {:.1?} {} another node's, so new clients would ignore its vote while {} is down; \
+         {:.1?} are allowed for drift",
+        Duration::from_micros(lead.unsigned_abs()),
+        if lead > 0 { "ahead of" } else { "behind" },
+        down.address,
+        permitted_offset(criteria),
+    );
+    let advice = Some(CLOCK_ADVICE.to_owned());
+    let finding = FindingKind::Other { severity: Severity::Warning, what, advice };
+    Some(Forecast::new(Hazard::Clock, level(own, &remaining, criteria), finding))
+}
+
+/// The limit that `Clocks::trust` applies to votes: half the drift allowance.
+fn permitted_offset(criteria: Criteria) -> Duration {
+    criteria.drift.allowance(criteria.ttl) / 2
+}
+
+/// Rates a clock's distance from the median of `clocks`, which include it.
+fn level(own: ClockReading, clocks: &[ClockReading], criteria: Criteria) -> Level {
+    let certain = certain_distance(own, clocks).saturating_sub(drift_between(clocks, criteria));
+    let off = Duration::from_micros(estimated_lead(own, clocks).unsigned_abs());
+
+    let allowance = permitted_offset(criteria);
     let margin = allowance / 4;
-    let level = if certain > allowance && off > allowance + margin {
+    if certain > allowance && off > allowance + margin {
         Level::WellAbove
     } else if certain > allowance {
         Level::JustAbove
@@ -45,11 +115,7 @@ pub(super) fn forecast(
         Level::JustBelow
     } else {
         Level::WellBelow
-    };
-
-    let finding = FindingKind::ClockOff { off, ahead: estimate > 0, allowance };
-    let fitted_advice = is_tie(&clocks, allowance).then_some(TIE_ADVICE);
-    Some(Forecast { fitted_advice, ..Forecast::new(Hazard::Clock, level, finding) })
+    }
 }
 
 /// Whether one half of the clocks disagrees with the other, so that no majority shows the correct time.

@@ -33,17 +33,44 @@ fn first_level(nodes: &[ExaminedNode]) -> Level {
     forecast(&nodes[0], nodes, criteria(nodes.len())).unwrap().level
 }
 
+/// The nodes whose clocks a new client distrusts, while the node `down` does not reply.
+fn distrusted(offsets: &[i64], down: Option<usize>) -> Vec<usize> {
+    let Criteria { quorum, max_ttl, ttl, drift, .. } = criteria(offsets.len());
+    let now = Instant::default();
+    let up = (0..offsets.len()).filter(|&node| Some(node) != down);
+
+    let mut clocks = Clocks::new(quorum, max_ttl.get(), ttl, drift);
+    for node in up.clone() {
+        clocks.observe(node, offsets[node], offsets[node], now);
+    }
+    up.filter(|&node| clocks.trust(node, now) != Trust::Trusted).collect()
+}
+
+fn blamed(offsets: &[i64]) -> Vec<usize> {
+    let nodes = exact(offsets);
+    let level = |node| forecast(&nodes[node], &nodes, criteria(nodes.len())).unwrap().level;
+    (0..nodes.len()).filter(|&node| level(node).is_above()).collect()
+}
+
 proptest! {
     #[test]
     fn check_agrees_with_the_votes_of_a_new_client(offsets in vec(-2 * LIMIT..2 * LIMIT, 1..8)) {
-        let Criteria { quorum, max_ttl, ttl, drift, .. } = criteria(offsets.len());
-        let now = Instant::default();
-        let mut clocks = Clocks::new(quorum, max_ttl.get(), ttl, drift);
-        for (node, &offset) in offsets.iter().enumerate() {
-            clocks.observe(node, offset, offset, now);
+        let ignored_now = distrusted(&offsets, None);
+        if !ignored_now.is_empty() || offsets.len() < 3 {
+            prop_assert_eq!(blamed(&offsets), ignored_now);
+            return Ok(());
         }
 
-        prop_assert_eq!(first_level(&exact(&offsets)).is_above(), clocks.trust(0, now) != Trust::Trusted);
+        let outages: Vec<_> = (0..offsets.len()).map(|down| distrusted(&offsets, Some(down))).collect();
+        prop_assert!(blamed(&offsets).iter().all(|node| outages.concat().contains(node)));
+    }
+
+    #[test]
+    fn no_outage_of_one_node_stops_locks_unannounced(offsets in vec(0..2 * LIMIT, 3..8)) {
+        let quorum = criteria(offsets.len()).quorum;
+        let stops_locks = |down| quorum.blocked_by(1 + distrusted(&offsets, Some(down)).len());
+
+        prop_assert!(!(0..offsets.len()).any(stops_locks) || !blamed(&offsets).is_empty());
     }
 
     #[test]
@@ -66,6 +93,29 @@ fn level_follows_the_distance_in_both_directions() {
             [38_000, LIMIT, LIMIT + 1, 64_000].map(|offset| first_level(&exact(&[sign * offset, 0, 0])));
         assert_eq!(levels, [Level::WellBelow, Level::JustBelow, Level::JustAbove, Level::WellAbove]);
     }
+}
+
+#[test]
+fn clocks_far_from_each_other_are_blamed() {
+    assert_eq!(blamed(&[0, 40_000, 80_000]), [0, 2]);
+    assert_eq!(blamed(&[0, 25_000, LIMIT]), [0; 0]);
+}
+
+#[test]
+fn one_wrong_clock_is_blamed_alone() {
+    for offsets in [[0, 0, 90_000], [0, 10_000, 55_000], [0, 35_000, 90_000]] {
+        assert_eq!(blamed(&offsets), [2], "{offsets:?}");
+    }
+}
+
+#[test]
+fn strict_client_starts_with_clocks_far_from_each_other() {
+    let nodes = exact(&[0, LIMIT, 2 * LIMIT]);
+
+    let report = Report::new(criteria(3).quorum, &nodes, findings::judge(&nodes, criteria(3)));
+
+    assert_eq!(report.of(Severity::Warning).count(), 2);
+    assert!(report.refused(true).is_empty());
 }
 
 #[test]
