@@ -15,8 +15,8 @@ const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
-/// A certificate with a shorter lifetime than this is assumed to be renewed automatically.
-const SHORT_LIFETIME: u64 = 10 * DAY;
+/// No certificate is reported earlier than this before its end.
+const MAX_NOTICE: u64 = 14 * DAY;
 
 /// The shortest time between two handshakes that only fetch a server's certificate.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(HOUR);
@@ -42,19 +42,27 @@ impl Validity {
     /// The warning about this certificate, if it expires soon. `subject` begins the sentence.
     pub(crate) fn warning(self, subject: &str, now: u64) -> Option<FindingKind> {
         let remaining = self.remaining_if_short(now)?;
-        let (what, advice) = if now > self.end {
-            (format!("{subject} has expired"), "renew it; no new connection succeeds until then")
+        let what = if now > self.end {
+            format!("{subject} has expired")
         } else {
-            (format!("{subject} expires in {remaining}"), "renew it; no new connection succeeds after that")
+            format!("{subject} expires in {remaining}")
         };
+
+        // A server need not ask for the client's certificate, so its expiry may stop nothing.
+        let advice = "renew it; once it has expired, each new connection that verifies it fails";
         Some(FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) })
     }
 
     /// Whether it should have been renewed by now, so that a running client warns.
     pub(crate) fn is_overdue(self, now: u64) -> bool {
-        // Automation may wait until only a tenth of the lifetime is left, which must not raise an alert every day.
-        let notice = if self.lifetime() < SHORT_LIFETIME { self.lifetime() / 20 } else { self.notice() };
+        // Automation may wait until only a tenth of the lifetime is left, which must not raise an
+        // alert in every cycle.
+        let notice = (self.lifetime() / 20).min(MAX_NOTICE);
         self.end.saturating_sub(now) <= notice
+    }
+
+    pub(super) fn includes(self, date: u64) -> bool {
+        (self.start..=self.end).contains(&date)
     }
 
     fn lifetime(self) -> u64 {
@@ -63,7 +71,7 @@ impl Validity {
 
     /// How long before its end a check reports it.
     fn notice(self) -> u64 {
-        (self.lifetime() / 5).min(14 * DAY)
+        (self.lifetime() / 5).min(MAX_NOTICE)
     }
 
     /// The remaining time, if it is within the notice or only minutes are left.

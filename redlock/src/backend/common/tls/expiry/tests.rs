@@ -1,6 +1,6 @@
 use super::*;
 
-/// Its warning is due from day 86 on.
+/// Its warning is due from day 95 on.
 const OLD: Validity = Validity { start: 0, end: 100 * DAY };
 const NEW: Validity = Validity { start: 0, end: 900 * DAY };
 
@@ -46,8 +46,23 @@ fn certificate_for_minutes_is_not_overdue_from_the_start() {
 }
 
 #[test]
+fn renewal_in_the_last_tenth_is_never_overdue() {
+    for days in [1, 9, 10, 30, 90, 365] {
+        let validity = Validity { start: 0, end: days * DAY };
+        assert!(!validity.is_overdue(validity.end / 100 * 94), "{days} days");
+        assert!(validity.is_overdue(validity.end / 100 * 97), "{days} days");
+    }
+}
+
+#[test]
+fn certificate_for_two_years_is_overdue_14_days_ahead() {
+    let validity = Validity { start: 0, end: 730 * DAY };
+    assert_eq!([715, 716].map(|day| validity.is_overdue(day * DAY)), [false, true]);
+}
+
+#[test]
 fn timely_renewal_costs_one_handshake_and_no_warning() {
-    assert_eq!(follow(|date| Some(if date < 70 * DAY { OLD } else { NEW })), (vec![86 * DAY], vec![]));
+    assert_eq!(follow(|date| Some(if date < 70 * DAY { OLD } else { NEW })), (vec![95 * DAY], vec![]));
 }
 
 #[test]
@@ -67,20 +82,20 @@ fn forgotten_daily_certificate_warns_an_hour_ahead() {
 
 #[test]
 fn hourly_handshake_finds_a_late_renewal() {
-    let (rechecks, changes) = follow(|date| Some(if date < 87 * DAY { OLD } else { NEW }));
+    let (rechecks, changes) = follow(|date| Some(if date < 96 * DAY { OLD } else { NEW }));
     assert_eq!(rechecks.len(), 25);
-    assert_eq!(changes, [86 * DAY, 87 * DAY]);
+    assert_eq!(changes, [95 * DAY, 96 * DAY]);
 }
 
 #[test]
 fn warning_outlasts_a_failed_handshake_and_the_expiry() {
-    let (_, changes) = follow(|date| (date != 90 * DAY).then_some(OLD));
-    assert_eq!(changes, [86 * DAY]);
+    let (_, changes) = follow(|date| (date != 98 * DAY).then_some(OLD));
+    assert_eq!(changes, [95 * DAY]);
 }
 
 #[test]
 fn removed_server_is_forgotten() {
-    let (rechecks, changes) = follow(|date| (date <= 90 * DAY).then_some(OLD));
-    assert_eq!(changes, [86 * DAY, 90 * DAY + 3 * HOUR]);
+    let (rechecks, changes) = follow(|date| (date <= 98 * DAY).then_some(OLD));
+    assert_eq!(changes, [95 * DAY, 98 * DAY + 3 * HOUR]);
     assert_eq!(rechecks.last(), Some(&(100 * DAY + HOUR)));
 }
