@@ -43,11 +43,15 @@ pub(super) fn finding(address: &str) -> Option<Finding> {
         count => format!(" and {count} more"),
     };
 
-    let (severity, user) = match geteuid() {
-        user if user.is_root() => (Severity::Warning, top.uid()),
-        user => (Severity::Error, user.as_raw()),
+    // Root judges by the owners and modes alone, so it must allow for other ways of access.
+    let (severity, user, condition) = match geteuid() {
+        user if user.is_root() => {
+            (Severity::Warning, top.uid(), ", unless another group or an ACL grants access")
+        }
+        user => (Severity::Error, user.as_raw(), ""),
     };
-    let what = format!("user {user} cannot use {}{more}, so locks that need them fail", names.join(", "));
+    let names = names.join(", ");
+    let what = format!("user {user} cannot use {names}{more}, so locks that need them fail{condition}");
     let kind = FindingKind::Other { severity, what, advice: Some(remedy(&directory, &top)) };
     Some(Finding::new(Some(address.into()), kind))
 }

@@ -32,12 +32,25 @@ const MEANINGS: &[(&[&str], &str)] = &[
          issue one for the server",
     ),
     (&["UnsupportedCertVersion"], "a certificate has X.509 version 1; issue it again as version 3"),
+    (
+        &["IntermediateOutOfDate"],
+        "an intermediate certificate that the server sends has expired or is not valid yet, although the \
+         server's own is valid; renew the chain in the server's certificate file",
+    ),
     (&["NotValidYet", "not valid yet"], "the server's certificate is not valid yet; compare the clocks"),
-    (&["alert: CertificateExpired"], "the certificate of this client has expired (certFile)"),
+    (
+        &["alert: CertificateExpired", "AlertReceived(CertificateExpired"],
+        "the certificate of this client, or one that has issued it, has expired (certFile)",
+    ),
+    (
+        &["alert: UnsupportedCertificate", "AlertReceived(UnsupportedCertificate"],
+        "the server does not accept this client's certificate (certFile) for this purpose; issue it \
+         with the extended key usage clientAuth",
+    ),
     (&["Expired", "certificate expired"], "the server's certificate has expired"),
     (
         &["CertificateRequired", "BadCertificate", "UnknownCa", "UnknownCA", "alert: DecryptError"],
-        "the server requires a trusted client certificate (certFile, keyFile)",
+        "the server requires a trusted client certificate (certFile, keyFile) that allows clientAuth",
     ),
 ];
 
@@ -53,7 +66,14 @@ pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Failure {
         return failure("the server does not speak TLS on this port").with_cause(Cause::PlainText);
     }
 
-    failure(error)
+    // Redis closes a connection that exceeds its limit before the handshake, and so cannot say why.
+    // This also happens to settings that have worked before, so it is no part of the question.
+    let reason = if kind == NodeErrorKind::Unreachable {
+        format!("{error}; the server may be restarting, or at its connection limit (Redis: maxclients)")
+    } else {
+        error.to_owned()
+    };
+    failure(&reason)
         .with_tls_question("does the server speak TLS, and do both sides trust each other's certificates?")
 }
 

@@ -5,6 +5,11 @@ use zookeeper_client::Error;
 use crate::backend::common::failure::Failure;
 use crate::node::{Effect, NodeErrorKind};
 
+/// The client library has one error for a refused login and for a missing one.
+pub(super) const LOGIN_REQUIRED: &str = "the server requires a kind of login that this client has not \
+    given; only a user and a password (the scheme `digest`) are supported, so the server must allow \
+    them, and must not require SASL or Kerberos";
+
 impl From<Error> for Failure {
     /// A refusal by the server means that nothing has changed.
     fn from(error: Error) -> Self {
@@ -17,11 +22,7 @@ impl From<Error> for Failure {
                 "the server denied access: the znodes below the prefix belong to another user; give the \
                  user and password that created them, or another prefix",
             ),
-            Error::AuthFailed => (
-                Kind::Denied,
-                Effect::Unknown,
-                "the server refuses these credentials; it must allow the scheme `digest`",
-            ),
+            Error::AuthFailed => (Kind::Denied, Effect::Unknown, LOGIN_REQUIRED),
             Error::InvalidAcl => (
                 Kind::Denied,
                 Effect::None,

@@ -11,6 +11,7 @@ use futures::FutureExt as _;
 use zookeeper_client::SessionState;
 
 use super::attempts::until_closed;
+use super::failure::LOGIN_REQUIRED;
 use super::moves::until_moved;
 use super::session::Session;
 use super::silence::until_silent;
@@ -188,7 +189,7 @@ async fn until_disconnected(session: &Session) -> End {
 
     let reason = match state {
         SessionState::Expired => "the session has ended: it was disconnected for too long",
-        SessionState::AuthFailed => "the server refuses the credentials",
+        SessionState::AuthFailed => LOGIN_REQUIRED,
         SessionState::Closed => "the session was closed",
         _ => {
             let reason = "the connection broke; trying another member";

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, SignatureScheme};
 
 use super::expiry::{ServerCertificate, Validity};
 use crate::env::lock;
@@ -35,6 +35,12 @@ impl Aliases {
         names.chain(&self.configured).filter_map(|name| ServerName::try_from(name.clone()).ok()).collect()
     }
 }
+
+/// The server's own certificate is valid now, but one that has issued it is not. Failed handshakes
+/// are explained by this name.
+#[derive(Debug, thiserror::Error)]
+#[error("IntermediateOutOfDate")]
+struct IntermediateOutOfDate;
 
 /// Verifies as usual, and also accepts pinned certificates and aliases.
 #[derive(Debug, Clone)]
@@ -67,6 +73,10 @@ impl ServerCertVerifier for Verifier {
 
         // webpki checks the dates first, so they also hold for a pinned certificate.
         if is_date_error(error) {
+            // The error does not say which certificate of the chain it is about.
+            if validity.is_some_and(|own| own.includes(now.as_secs())) {
+                return Err(CertificateError::Other(OtherError(Arc::new(IntermediateOutOfDate))).into());
+            }
             return verified;
         }
 

@@ -20,7 +20,11 @@ pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
         ErrorKind::Timeout => {
             Failure::new(NodeErrorKind::Unreachable, "no reply in time").with_cause(Cause::Silent)
         }
-        ErrorKind::IO => of_io(&restore_io_error(text), tls),
+        ErrorKind::IO => match restore_io_error(text) {
+            // fred does not say whether the TLS handshake was over.
+            error if tls && is_closed(&error) => handshake::of_io(&error),
+            error => of_io(&error, tls),
+        },
         #[cfg(feature = "_tls")]
         ErrorKind::Tls => Failure::new(NodeErrorKind::Tls, text),
         // The disk is full. Unlike a replica, the server works again once it can write.
