@@ -96,7 +96,7 @@ fn doctor_names_files_that_were_left_as_root() {
     // Clients up to 0.2.2 have left such files.
     machine.root("chown 0:0 home/state/locks/clock-*/locks/*a home/state/locks/periods").exits(0);
     machine.user("./redlock run a true").exits(78).reports("`redlock doctor` names");
-    machine.root("./redlock doctor").exits(1).prints("user 65534 cannot use");
+    machine.root("./redlock doctor").exits(1).prints("user 65534 cannot use").prints(" ACL");
     let report = machine.user("./redlock doctor --json --fail-on error").exits(1).json();
     let error =
         report["findings"].as_array().unwrap().iter().find(|finding| finding["severity"] == "error").unwrap();

@@ -11,6 +11,7 @@ mod directories;
 mod doctor;
 mod doctor_screen;
 mod doctor_try;
+mod findings;
 mod first_list;
 mod full_directory;
 mod hints;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use redlock::testing::servers::{ClockStep, MemcachedServer, RedisFleet, RedisSentinels, RedisServer};
 use redlock_testkit::clock_shim;
+use redlock_testkit::network::Network;
 use redlock_testkit::support::{Certificates, steady_sentinels};
 
 use crate::page;
@@ -31,9 +32,15 @@ fn scheduled_check() -> String {
 
 /// Runs a script whose configuration is this table.
 fn run_with(script: &str, table: &str) -> Finished {
+    run_with_exactly(
+        script,
+        &format!("{table}\nnodeTimeout = '3s'\nconnectTimeout = '20s'\nmaxExpiration = '10s'"),
+    )
+}
+
+fn run_with_exactly(script: &str, configuration: &str) -> Finished {
     let folder = tempfile::tempdir().unwrap();
-    let limits = "nodeTimeout = '3s'\nconnectTimeout = '20s'\nmaxExpiration = '10s'";
-    fs::write(folder.path().join("lock.toml"), format!("{table}\n{limits}")).unwrap();
+    fs::write(folder.path().join("lock.toml"), configuration).unwrap();
 
     finish(shell(script, folder.path()).env("REDLOCK_CONFIG", "lock.toml"))
 }
@@ -70,6 +77,43 @@ fn scheduled_check_fails_before_each_outage() {
 
     server.step_clock(ClockStep::Forward(Duration::from_secs(2))).unwrap();
     run(&check, &plain).exits(1).prints("synchronise the clocks");
+}
+
+#[test]
+fn scheduled_check_needs_the_ttl_of_the_jobs() {
+    let options = RedisServer::options().persistent().clock_shim(clock_shim());
+    let fleet = RedisFleet::start_with(3, &options).unwrap();
+    let limits = "nodeTimeout = '5s'\nconnectTimeout = '20s'\nmaxExpiration = '300s'\ndriftFactor = 0.1";
+    let run = |script: &str, ttl: &str| {
+        let table = format!("[lock.redlock]\nnodes = {:?}\n{limits}\nexpiration = '{ttl}'", fleet.urls());
+        run_with_exactly(script, &table)
+    };
+    run("redlock init --yes", "300s").exits(0);
+
+    // The leader's TTL permits an offset of 15 s, and that of the jobs 3 s.
+    fleet.server(0).step_clock(ClockStep::Forward(Duration::from_secs(9))).unwrap();
+
+    // By default, `wait` would give up only after minutes.
+    let check = scheduled_check().replace("wait", "wait --timeout 0");
+    run(&check, "300s").exits(0);
+    run(&check, "60s").exits(1).prints("synchronise the clocks");
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn higher_node_timeout_lets_the_check_pass_with_a_distant_node() {
+    let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
+    let addresses: Vec<_> = fleet.iter().map(RedisServer::address).collect();
+    let network = Network::start(&addresses, 1).unwrap();
+    let table = format!("[lock.redlock]\nnodes = {:?}\nconnectTimeout = '20s'", network.reached_at(0));
+    let advised = format!("{table}\nnodeTimeout = '1s'");
+    run_with_exactly("redlock init --yes", &advised).exits(0);
+
+    let one_way = Duration::from_millis(75);
+    network.proxy(0, 2).delay(Some(one_way..one_way + Duration::from_millis(1)), 0);
+
+    run_with_exactly(&scheduled_check(), &table).exits(1).prints("set nodeTimeout to five times");
+    run_with_exactly(&scheduled_check(), &advised).exits(0);
 }
 
 /// Follows the runbook's advice for a set-up that `doctor` always warns about.

@@ -4,7 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
+};
 use redlock::backend::redis::TlsFiles;
 use redlock::testing::servers;
 use tempfile::TempDir;
@@ -26,12 +28,12 @@ impl Certificates {
 
     /// The same for a server with this name or IP address, and no other.
     pub fn for_server(name: &str) -> Self {
-        Self::for_names(vec![name.to_owned()], None)
+        Self::for_names(vec![name.to_owned()], |_, _| {})
     }
 
     /// The same for a legacy server certificate that has only a common name.
     pub fn without_names() -> Self {
-        Self::for_names(Vec::new(), None)
+        Self::for_names(Vec::new(), |_, _| {})
     }
 
     /// The server has a self-signed certificate without host names, as `openssl req -x509` makes it.
@@ -48,15 +50,54 @@ impl Certificates {
 
     /// The certificates of server and client expire after this time.
     pub fn expiring_in(time: Duration) -> Self {
-        Self::for_names(vec!["127.0.0.1".to_owned()], Some(SystemTime::now() + time))
+        Self::with_lifetime(Duration::from_secs(730 * 24 * 3_600), time)
     }
 
-    fn for_names(names: Vec<String>, end: Option<SystemTime>) -> Self {
+    /// The certificates of server and client last for `lifetime` in all, of which `left` remains.
+    pub fn with_lifetime(lifetime: Duration, left: Duration) -> Self {
+        let now = rcgen::date_time_ymd(1970, 1, 1) + SystemTime::UNIX_EPOCH.elapsed().unwrap();
+        Self::for_names(vec!["127.0.0.1".to_owned()], |_, params| {
+            params.not_after = now + left;
+            params.not_before = params.not_after - lifetime;
+        })
+    }
+
+    /// The client's certificate lists its purposes: `serverAuth`, and `clientAuth` if it is allowed.
+    pub fn with_client_auth(is_allowed: bool) -> Self {
+        Self::for_names(vec!["127.0.0.1".to_owned()], |file, params| {
+            params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
+            if file == "client" && is_allowed {
+                params.extended_key_usages.push(ExtendedKeyUsagePurpose::ClientAuth);
+            }
+        })
+    }
+
+    /// The server sends its certificate with an intermediate one. They expire in these years.
+    pub fn with_intermediate(intermediate_expiry_year: i32, server_expiry_year: i32) -> Self {
+        let root =
+            CertifiedIssuer::self_signed(authority("test root"), KeyPair::generate().unwrap()).unwrap();
+        let mut params = authority("test intermediate");
+        params.not_after = rcgen::date_time_ymd(intermediate_expiry_year, 1, 1);
+        let intermediate = CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(vec!["127.0.0.1".to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(server_expiry_year, 1, 1);
+        let server = params.signed_by(&key, &intermediate).unwrap();
+
+        // The client keeps its certificate from the usual authority.
+        let made = Self::new();
+        let trusted = fs::read_to_string(made.path("ca.crt")).unwrap();
+        fs::write(made.path("ca.crt"), trusted + &root.pem()).unwrap();
+        fs::write(made.path("server.crt"), server.pem() + &intermediate.pem()).unwrap();
+        fs::write(made.path("server.key"), key.serialize_pem()).unwrap();
+        made
+    }
+
+    /// `adjust` changes the certificates `server` and `client`.
+    fn for_names(names: Vec<String>, adjust: impl Fn(&str, &mut CertificateParams)) -> Self {
         let made = Self { directory: TempDir::new().unwrap() };
-        let mut params = CertificateParams::new(Vec::new()).unwrap();
-        // OpenSSL takes a certificate with its issuer's name for a self-signed one.
-        params.distinguished_name.push(DnType::CommonName, "test authority");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let params = authority("test authority");
         let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
         // Java detects the format by the file extension.
         for file in ["ca.crt", "ca.pem"] {
@@ -65,10 +106,7 @@ impl Certificates {
         for (file, names) in [("server", names), ("client", vec!["locker".to_owned()])] {
             let key = KeyPair::generate().unwrap();
             let mut params = CertificateParams::new(names).unwrap();
-            if let Some(end) = end {
-                params.not_after =
-                    rcgen::date_time_ymd(1970, 1, 1) + end.duration_since(SystemTime::UNIX_EPOCH).unwrap();
-            }
+            adjust(file, &mut params);
             let certificate = params.signed_by(&key, &authority).unwrap();
             let (key, certificate) = (key.serialize_pem(), certificate.pem());
             fs::write(made.path(&format!("{file}.key")), &key).unwrap();
@@ -100,4 +138,12 @@ impl Certificates {
     pub fn mutual(&self) -> TlsFiles {
         self.trusting().cert(self.path("client.crt")).key(self.path("client.key"))
     }
+}
+
+fn authority(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::new(Vec::new()).unwrap();
+    // OpenSSL takes a certificate with its issuer's name for a self-signed one.
+    params.distinguished_name.push(DnType::CommonName, name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params
 }

@@ -135,6 +135,16 @@ scenarios! {
         redis_certificates_expire,
         #[ignore = "second tier: needs real time"]
         certificates_of_other_stores_expire,
+        #[ignore = "second tier: needs real time"]
+        overdue_monthly_certificates_warn,
+        #[ignore = "second tier: needs real time"]
+        monthly_certificates_before_their_renewal_raise_no_warning,
+        #[ignore = "second tier: needs real time"]
+        volatile_policy_without_data_to_evict_warns,
+        #[ignore = "second tier: needs real time"]
+        full_caches_raise_no_warning,
+        #[ignore = "second tier: needs real time"]
+        clocks_far_from_each_other_warn,
     }
 }
 

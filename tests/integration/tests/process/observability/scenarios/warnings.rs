@@ -4,9 +4,10 @@ use std::fs;
 use std::net::TcpStream;
 use std::time::Duration;
 
+use futures::executor::block_on;
 use redlock::backend::memcached::MemcachedConfig;
 use redlock::backend::redis::RedisConfig;
-use redlock::testing::servers::{MemcachedServer, RedisCluster, RedisFleet, RedisServer};
+use redlock::testing::servers::{ClockStep, MemcachedServer, RedisCluster, RedisFleet, RedisServer};
 use redlock_testkit::clock_shim;
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::{
@@ -18,6 +19,7 @@ use super::Stage;
 const BEGINS: &str = "node needs attention";
 const ENDS: &str = "warning about node has ended";
 const HOUR: Duration = Duration::from_secs(3_600);
+const DAY: Duration = Duration::from_secs(24 * 3_600);
 const CERTIFICATES: [(&str, &str); 2] = [("certificate", "renew it"), ("client_certificate", "renew it")];
 
 /// Waits until the gauge has this value, and returns the advice of the only such event.
@@ -210,4 +212,100 @@ pub(super) fn renewal_under_an_open_connection_raises_no_warning(stage: &Stage) 
 
     assert_eq!(stage.said(BEGINS, "node", renewed), 0);
     assert_eq!(stage.said("node is down", "node", renewed), 0);
+}
+
+pub(super) fn overdue_monthly_certificates_warn(stage: &Stage) {
+    let files = Certificates::with_lifetime(30 * DAY, DAY);
+    let server = RedisServer::options().tls(files.server(true)).start().unwrap();
+
+    let locks = stage.init(patient().nodes(server.tls_url()).tls(files.mutual()));
+
+    for (reason, _) in CERTIFICATES {
+        await_change(stage, locks.nodes()[0].address(), reason, 1.0, BEGINS);
+    }
+}
+
+/// Automation may wait until a tenth of the lifetime is left.
+pub(super) fn monthly_certificates_before_their_renewal_raise_no_warning(stage: &Stage) {
+    let files = Certificates::with_lifetime(30 * DAY, 3 * DAY);
+    let server = RedisServer::options().tls(files.server(true)).start().unwrap();
+    let locks = stage.init(patient().nodes(server.tls_url()).tls(files.mutual()));
+    let node = locks.nodes()[0].address();
+
+    // A warning about memory shows that the node has been checked several times.
+    nearly_fill(&server, Filler::Permanent);
+    await_change(stage, node, "memory", 1.0, BEGINS);
+
+    assert_eq!(stage.said(BEGINS, "node", node), 1);
+}
+
+#[derive(PartialEq)]
+enum Filler {
+    Permanent,
+    Expiring,
+}
+
+/// Stores 64 large values, and leaves the server 4 % of its memory.
+fn nearly_fill(server: &RedisServer, filler: Filler) {
+    for number in 0..64 {
+        let key = format!("filler{number}");
+        server.command(&["SETRANGE", &key, "1000000", "x"]).unwrap();
+        if filler == Filler::Expiring {
+            server.command(&["EXPIRE", &key, "3600"]).unwrap();
+        }
+    }
+
+    let info = server.command(&["INFO", "memory"]).unwrap();
+    let used = info.text().unwrap().lines().find_map(|line| line.strip_prefix("used_memory:"));
+    let used: u64 = used.unwrap().parse().unwrap();
+    set(server, "maxmemory", &(used / 96 * 100).to_string());
+}
+
+pub(super) fn volatile_policy_without_data_to_evict_warns(stage: &Stage) {
+    let server = RedisServer::options().arg("--maxmemory-policy", "volatile-lru").start().unwrap();
+    let locks = stage.init(patient().nodes([server.url()]).allow_eviction(true));
+
+    // The keys of this lock have a TTL, but evicting them would make no room.
+    let _guard = block_on(locks.lock(stage.name("leader")).acquire()).unwrap();
+    nearly_fill(&server, Filler::Permanent);
+
+    assert_episodes(stage, &[&server.address()], &[("memory", "data without a TTL")], || {
+        set(&server, "maxmemory", "128mb");
+    });
+}
+
+/// The last server cannot evict anything. Its warning shows that the others have been checked too.
+pub(super) fn full_caches_raise_no_warning(stage: &Stage) {
+    let fleet = RedisFleet::start(3).unwrap();
+    let contents = [
+        ("volatile-lru", Filler::Expiring),
+        ("allkeys-lru", Filler::Permanent),
+        ("volatile-lru", Filler::Permanent),
+    ];
+    for (server, (policy, filler)) in fleet.iter().zip(contents) {
+        set(server, "maxmemory-policy", policy);
+        nearly_fill(server, filler);
+    }
+
+    let _locks = stage.init(patient().nodes(fleet.urls()).allow_eviction(true));
+    await_change(stage, &fleet.server(2).address(), "memory", 1.0, BEGINS);
+
+    assert_eq!(stage.recorder.value("redlock_node_warnings", &[]), 1.0);
+}
+
+/// Votes allow an offset of 1.5 s, so only the outage of the middle node would cost any.
+pub(super) fn clocks_far_from_each_other_warn(stage: &Stage) {
+    let fleet = RedisFleet::start_with(3, &RedisServer::options().clock_shim(clock_shim())).unwrap();
+    let _locks = stage.init(patient().nodes(fleet.urls()).ttl(Duration::from_secs(30)).drift_factor(0.1));
+    let outer = [fleet.server(0), fleet.server(2)];
+    let step = Duration::from_millis(1_200);
+
+    outer[0].step_clock(ClockStep::Back(step)).unwrap();
+    outer[1].step_clock(ClockStep::Forward(step)).unwrap();
+
+    let [behind, ahead] = outer.map(RedisServer::address);
+    assert_episodes(stage, &[&behind, &ahead], &[("clock", "synchronise the clocks")], || {
+        outer[0].step_clock(ClockStep::Forward(step)).unwrap();
+        outer[1].step_clock(ClockStep::Back(step)).unwrap();
+    });
 }
