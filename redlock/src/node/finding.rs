@@ -175,7 +175,7 @@ pub enum FindingKind {
     },
     /// Error: the node refuses every write, and so every lock.
     RefusesWrites {
-        /// The cause, with the node's own error message if there is one.
+        /// The node's own error message.
         reason: String,
         /// The setting that causes it. `None` if it is caused by the node's state, which may change by
         /// itself.
@@ -188,7 +188,8 @@ pub enum FindingKind {
     },
     /// Warning: the node's memory is full or nearly full.
     MemoryNearlyFull {
-        /// The used memory in bytes, without the buffers that do not count towards the limit.
+        /// The used memory in bytes, without the buffers that do not count towards the limit. It
+        /// stays below `maxmemory` while the node has keys to evict.
         used: u64,
         /// Its `maxmemory` in bytes.
         maxmemory: u64,

@@ -13,6 +13,7 @@ const CLUSTER: &str = "allowEviction = true\ncluster = true";
 
 on_every_redis!(
     full_server_fails_wait_and_doctor,
+    full_server_is_found_without_the_test_write,
     each_full_master_of_a_cluster_fails_wait_and_doctor,
     buffer_for_a_stalled_replica_is_not_full_memory,
     full_cache_with_a_replica_grants_locks,
@@ -55,6 +56,16 @@ fn full_server_fails_wait_and_doctor(redis: RedisKind) {
 
         assert_outage_is_reported(&server.url(), CACHE, "memory is full");
     }
+}
+
+/// The check does not write to its key while a lock has that name.
+fn full_server_is_found_without_the_test_write(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    server.command(&["SET", "redlock:preflight", "held"]).unwrap();
+
+    set(&server, "maxmemory", "1");
+
+    assert_outage_is_reported(&server.url(), "", "memory is full");
 }
 
 /// The test write reaches only the master that has its key.

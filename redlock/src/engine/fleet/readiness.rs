@@ -251,6 +251,11 @@ impl Obstacle {
             FindingKind::Unreachable { error } | FindingKind::Unusable { error } => {
                 return Some(Self::failed(error));
             }
+            // The test write can miss this: it reaches only one master of a Cluster, and is skipped
+            // if its key exists.
+            FindingKind::MemoryNearlyFull { used, maxmemory } if used >= maxmemory => {
+                (NodeErrorKind::ReadOnly, "memory is full (maxmemory)".to_owned())
+            }
             FindingKind::Slow { median, timeout } if median > timeout => {
                 (NodeErrorKind::Timeout, finding.kind.to_string())
             }

@@ -29,7 +29,7 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::{ClockReading, Examination, FindingKind};
-use check::{CheckResult, WriteTest};
+use check::CheckResult;
 pub(crate) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
 pub(crate) use replicated::adapt_to_replication;
@@ -68,7 +68,7 @@ pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
     let config = check::read(&config.ok()?)?;
     let acl = check::read(&acl.ok()?)?;
     let may = config.may.zip(acl.may).map(|(config, acl)| [config, acl].concat());
-    Some(Checked { write: WriteTest::Untried, may })
+    Some(Checked { refusal: None, may })
 }
 
 /// Takes the readings of a [`Preview`]. All commands are sent at the first poll.
@@ -92,7 +92,8 @@ pub(crate) struct Readings {
     loads_truncated_aof: bool,
     /// Whether it cuts a damaged end from its AOF when it starts.
     repairs_aof: bool,
-    write: WriteTest,
+    /// The error reply with which it refuses every write, if it does.
+    refusal: Option<Failure>,
     /// The permissions that the scripts need and the ACL denies.
     missing: Result<Vec<String>, Unread>,
     /// Whether the ACL certainly forbids `CLIENT TRACKING`.
@@ -247,9 +248,9 @@ fn read<'a>(
         let missing = permissions::missing(&needed, &checked);
         let may_track = checked.may().and_then(|may| may.get(needed.len()));
         let must_poll = may_track == Some(&check::May::No);
-        let write = match checked {
-            CheckResult::ScriptReply(checked) => checked.write,
-            CheckResult::Lacks(_) | CheckResult::Unread(_) => WriteTest::Untried,
+        let refusal = match checked {
+            CheckResult::ScriptReply(checked) => checked.refusal,
+            CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
         };
 
         Ok(Readings {
@@ -257,7 +258,7 @@ fn read<'a>(
             settings,
             loads_truncated_aof: truncated.as_deref() == Ok("yes"),
             repairs_aof: repair_limit.is_ok_and(|bytes| bytes != "0"),
-            write,
+            refusal,
             missing,
             must_poll,
             open: user.open,

@@ -34,19 +34,11 @@ pub(super) enum May {
     NoSuchCommand,
 }
 
-/// The result of a write that changes nothing.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum WriteTest {
-    Accepted,
-    Refused(Failure),
-    /// The check had no key that it could write, as on most masters of a Cluster.
-    Untried,
-}
-
 /// A server's reply to the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Checked {
-    pub(super) write: WriteTest,
+    /// The error reply to a write that would have changed nothing.
+    pub(super) refusal: Option<Failure>,
     /// In the order of the commands; `None`: it cannot test them (Redis 6).
     pub(super) may: Option<Vec<May>>,
 }
@@ -73,7 +65,7 @@ impl CheckResult {
                 Err(Failure::new(NodeErrorKind::Unsupported, failure.detail))
             }
             _ if failure.cause == Cause::ClusterDown => {
-                Ok(Self::ScriptReply(Checked { write: WriteTest::Refused(failure), may: None }))
+                Ok(Self::ScriptReply(Checked { refusal: Some(failure), may: None }))
             }
             _ => Ok(Self::Unread(super::judge::unread(&failure))),
         }
@@ -104,7 +96,7 @@ pub(super) fn check<'a>(
                 Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
             };
 
-        let failure = match reply {
+        let failure = match reply.map(|frame| read(&frame)) {
             Ok(Some(checked)) => return Ok(CheckResult::ScriptReply(checked)),
             Ok(None) => return Ok(CheckResult::Unread(Unread::new("its reply to a script is malformed"))),
             Err(failure) => failure,
@@ -114,26 +106,24 @@ pub(super) fn check<'a>(
         if let Some(refusal) = connection.script_refusal()
             && failure.kind == NodeErrorKind::NotReady
         {
-            return Ok(CheckResult::ScriptReply(Checked { write: WriteTest::Refused(refusal), may: None }));
+            return Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal), may: None }));
         }
         CheckResult::of(failure, "EVALSHA")
     })
 }
 
-/// Returns `None` if the reply is malformed.
 async fn call(
     connection: &Connection,
     hash: Str,
     key: &Value,
     commands: &[Vec<Value>],
-) -> Result<Option<Checked>, Failure> {
+) -> Result<Resp3Frame, Failure> {
     match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
         // The key is forbidden, or belongs to another master. The permissions can be checked without it.
         Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
-            let frame = connection.command("EVALSHA", arguments(&hash, None, commands)).await?;
-            Ok(read(&frame).map(|checked| Checked { write: WriteTest::Untried, ..checked }))
+            connection.command("EVALSHA", arguments(&hash, None, commands)).await
         }
-        reply => Ok(read(&reply?)),
+        reply => reply,
     }
 }
 
@@ -157,7 +147,7 @@ pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {
     let may = codes.iter().map(parse_permission).collect::<Option<Vec<_>>>()?;
 
     Some(Checked {
-        write: if refusal.is_empty() { WriteTest::Accepted } else { WriteTest::Refused(verbatim(refusal)) },
+        refusal: if refusal.is_empty() { None } else { Some(verbatim(refusal)) },
         may: if may.is_empty() { None } else { Some(may) },
     })
 }

@@ -2,19 +2,16 @@
 
 use std::time::Duration;
 
-use super::check::WriteTest;
 use super::memory::Memory;
 use super::{Readings, SETTINGS, aof};
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, has_reason};
+use crate::backend::redis::codec::failure::NEEDED_REPLICAS;
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::dropped_commands;
 use crate::id::Readable;
 use crate::node::{
     Cause, Examination, FindingKind, Forecast, Level, NodeErrorKind, Persistence, Severity, is_this_machine,
 };
-
-const MEMORY_IS_FULL: &str = "memory is full (maxmemory)";
 
 /// Why something could not be read, in the server's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,13 +70,12 @@ pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unre
 }
 
 pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Examination {
-    let memory = Memory::from_info(&readings.info);
     let mut judgement =
         Judgement { info: &readings.info, found: Vec::new(), forecasts: Vec::new(), unread: Vec::new() };
     judgement.topology();
     judgement.eviction();
-    judgement.memory(memory.as_ref());
-    judgement.writes(&readings.write, memory.as_ref());
+    judgement.memory();
+    judgement.writes(readings.refusal.as_ref());
     judgement.persistence(readings, client);
     judgement.disk_failures(readings);
     judgement.replay(readings);
@@ -136,18 +132,14 @@ impl Judgement<'_> {
         }
     }
 
-    /// Reports a server that takes no writes.
-    fn writes(&mut self, write: &WriteTest, memory: Option<&Memory<'_>>) {
-        match write {
-            WriteTest::Refused(refusal) if refuses_all_writes(refusal) => {
-                return self.found.push(refused_write(refusal));
-            }
-            // The server's own rule stands in for the test only where that could not run.
-            WriteTest::Untried if memory.is_some_and(Memory::is_exhausted) => {
-                let reason = MEMORY_IS_FULL.to_owned();
-                self.found.push(FindingKind::RefusesWrites { reason, setting: None });
-            }
-            _ => {}
+    /// Reports a server that takes no writes. `refusal` is its error reply to one.
+    fn writes(&mut self, refusal: Option<&Failure>) {
+        if let Some(refusal) = refusal
+            && refuses_all_writes(refusal)
+        {
+            let setting = (refusal.cause == Cause::NoReplicas).then(|| NEEDED_REPLICAS.to_owned());
+            self.found.push(FindingKind::RefusesWrites { reason: refusal.detail.clone(), setting });
+            return;
         }
 
         // INFO has this line only while the setting is in force. Early releases of Redis 6 let scripts
@@ -170,8 +162,8 @@ impl Judgement<'_> {
         }
     }
 
-    fn memory(&mut self, memory: Option<&Memory<'_>>) {
-        let Some(memory) = memory else { return };
+    fn memory(&mut self) {
+        let Some(memory) = Memory::from_info(self.info) else { return };
 
         self.found.extend(memory.finding());
         self.forecasts.push(memory.forecast());
@@ -394,16 +386,6 @@ impl Judgement<'_> {
 /// A missing permission is no such error. It has its own finding.
 fn refuses_all_writes(refusal: &Failure) -> bool {
     refusal.kind == NodeErrorKind::ReadOnly || refusal.cause == Cause::ClusterDown
-}
-
-fn refused_write(refusal: &Failure) -> FindingKind {
-    let reason = if has_reason(&refusal.detail, "OOM") {
-        format!("{MEMORY_IS_FULL}: {}", refusal.detail)
-    } else {
-        refusal.detail.clone()
-    };
-    let setting = (refusal.cause == Cause::NoReplicas).then(|| NEEDED_REPLICAS.to_owned());
-    FindingKind::RefusesWrites { reason, setting }
 }
 
 fn as_note(finding: &FindingKind) -> FindingKind {

@@ -65,22 +65,23 @@ impl<'a> Memory<'a> {
         Forecast::harmless(Hazard::Memory)
     }
 
-    /// The server's own rule for refusing writes: it is above its limit, and has nothing to evict.
-    pub(super) fn is_exhausted(&self) -> bool {
-        if self.limit == 0 || self.used <= self.limit {
+    /// Whether the server makes room at its limit, instead of refusing writes.
+    fn can_evict(&self) -> bool {
+        if self.policy == "noeviction" {
             return false;
         }
-        if self.policy == "noeviction" {
-            return true;
-        }
 
-        let Some(keys) = self.keys else { return false };
+        let Some(keys) = self.keys else { return true };
         let evictable = if self.evicts_only_expiring() { keys.expiring } else { keys.all };
-        evictable == 0
+        evictable > 0
     }
 
     fn usage(&self) -> Forecast {
-        let finding = FindingKind::MemoryNearlyFull { used: self.used, maxmemory: self.limit };
+        // A usage that reaches the limit means that the node grants no locks. A cache exceeds it
+        // only until it has evicted, so its excess is left out.
+        let used = if self.can_evict() { self.used.min(self.limit.saturating_sub(1)) } else { self.used };
+
+        let finding = FindingKind::MemoryNearlyFull { used, maxmemory: self.limit };
         Forecast::new(Hazard::Memory, Level::of_usage(self.used, self.limit), finding)
     }
 
@@ -132,11 +133,15 @@ mod tests {
         format!("# Keyspace\r\ndb0:keys={keys},expires={expiring},avg_ttl=0\r\n")
     }
 
+    fn is_reported_as_full(memory: &Memory<'_>) -> bool {
+        matches!(memory.finding(), Some(FindingKind::MemoryNearlyFull { used, maxmemory }) if used >= maxmemory)
+    }
+
     #[test]
     fn buffers_do_not_count() {
         let buffering = memory("noeviction", 5_000, "mem_not_counted_for_evict:4500\r\n");
 
-        assert!(buffering.finding().is_none() && !buffering.is_exhausted());
+        assert!(buffering.finding().is_none());
         assert_eq!(buffering.forecast().level, Level::WellBelow);
     }
 
@@ -167,20 +172,20 @@ mod tests {
     #[test]
     fn hidden_keyspace_counts_as_a_cache() {
         let hidden = memory("volatile-lru", 1_001, "");
-        assert!(hidden.forecast().finding.is_none() && !hidden.is_exhausted());
+        assert!(hidden.forecast().finding.is_none() && !is_reported_as_full(&hidden));
     }
 
     #[test]
     fn memory_is_exhausted_only_without_keys_to_evict() {
         for (policy, used, keys, is_exhausted) in [
-            ("noeviction", 1_000, keyspace(5, 5), false),
+            ("noeviction", 999, keyspace(5, 5), false),
             ("noeviction", 1_001, keyspace(5, 5), true),
             ("volatile-lru", 1_001, keyspace(5, 1), false),
             ("volatile-lru", 1_001, keyspace(5, 0), true),
             ("allkeys-lru", 1_001, keyspace(5, 0), false),
             ("allkeys-lru", 1_001, "# Keyspace\r\n".to_owned(), true),
         ] {
-            assert_eq!(memory(policy, used, &keys).is_exhausted(), is_exhausted, "{policy}: {keys}");
+            assert_eq!(is_reported_as_full(&memory(policy, used, &keys)), is_exhausted, "{policy}: {keys}");
         }
     }
 }

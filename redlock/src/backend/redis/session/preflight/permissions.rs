@@ -121,7 +121,7 @@ fn untestable() -> Unread {
 
 #[cfg(test)]
 mod tests {
-    use super::super::check::{Checked, WriteTest};
+    use super::super::check::Checked;
     use super::*;
 
     fn config() -> RedisConfig {
@@ -136,7 +136,7 @@ mod tests {
             false => May::No,
         });
         let may = Some(may.collect());
-        missing(&needed, &CheckResult::ScriptReply(Checked { write: WriteTest::Untried, may })).unwrap()
+        missing(&needed, &CheckResult::ScriptReply(Checked { refusal: None, may })).unwrap()
     }
 
     #[test]
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn possibly_denied_command_is_not_sent() {
-        let checked = |may| CheckResult::ScriptReply(Checked { write: WriteTest::Untried, may });
+        let checked = |may| CheckResult::ScriptReply(Checked { refusal: None, may });
         let is_sent = |config: &RedisConfig, may| may_send(config, &checked(may), 0, CONFIG_GET).is_ok();
         assert!(
             is_sent(&config(), Some(vec![May::Yes])) && is_sent(&config(), Some(vec![May::NoSuchCommand]))

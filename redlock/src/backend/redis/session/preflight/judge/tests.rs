@@ -37,7 +37,7 @@ fn readings(info: String) -> Readings {
         settings,
         loads_truncated_aof: false,
         repairs_aof: false,
-        write: WriteTest::Accepted,
+        refusal: None,
         missing: Ok(Vec::new()),
         must_poll: false,
         open: None,
@@ -85,7 +85,7 @@ fn empty_info_is_only_unknown() {
         settings: [(); 5].map(|()| Err(denied())),
         loads_truncated_aof: false,
         repairs_aof: false,
-        write: WriteTest::Accepted,
+        refusal: None,
         missing: Err(Unread::new("ERR unknown subcommand")),
         must_poll: false,
         open: None,
@@ -139,15 +139,6 @@ fn full_cache_is_not_heading_for_an_outage() {
         let forecasts = judge(&readings(full), &HERE).forecasts;
         assert_eq!(forecasts.iter().any(|forecast| forecast.level.is_above()), warns);
     }
-}
-
-#[test]
-fn accepted_write_outweighs_the_used_memory() {
-    let refuses = |write| {
-        let readings = Readings { write, ..readings(info(&[("used_memory", "101"), ("maxmemory", "100")])) };
-        bad(&readings, &HERE).iter().any(|kind| matches!(kind, FindingKind::RefusesWrites { .. }))
-    };
-    assert!(!refuses(WriteTest::Accepted) && refuses(WriteTest::Untried));
 }
 
 #[test]
@@ -229,7 +220,7 @@ fn config_reply_must_name_the_setting() {
 fn write_refusal_names_the_setting() {
     let refuses = |text: &str| {
         let mut readings = readings(info(&[]));
-        readings.write = WriteTest::Refused(verbatim(text));
+        readings.refusal = Some(verbatim(text));
         let kinds = bad(&readings, &HERE);
         kinds.first().map(|kind| (kind.severity(), format!("{kind}; {}", kind.advice().unwrap())))
     };
@@ -269,7 +260,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, write: WriteTest::Accepted, missing: may, must_poll: false, open: None, may_replay: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
         let kinds = judge(&readings, &HERE).findings;
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");
