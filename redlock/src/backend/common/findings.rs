@@ -10,7 +10,8 @@ pub(crate) fn merge(servers: &[(impl AsRef<str>, Vec<FindingKind>)]) -> Vec<Find
     let mut merged: Vec<FindingKind> = Vec::new();
     for finding in servers.iter().flat_map(|(_, findings)| findings) {
         let text = finding.to_string();
-        let is_known = merged.iter().any(|known| known.to_string() == text);
+        let is_known =
+            merged.iter().any(|known| known.to_string() == text && is_full(known) == is_full(finding));
         if is_known {
             continue;
         }
@@ -25,6 +26,11 @@ pub(crate) fn merge(servers: &[(impl AsRef<str>, Vec<FindingKind>)]) -> Vec<Find
         }
     }
     merged
+}
+
+/// Whether the finding means that its server grants no locks. Its text has only rounded numbers.
+fn is_full(finding: &FindingKind) -> bool {
+    matches!(finding, FindingKind::MemoryNearlyFull { used, maxmemory } if used >= maxmemory)
 }
 
 /// The addresses of the servers with a finding like this one.
@@ -55,4 +61,14 @@ fn one_evicting_server_fails_the_check_and_is_named() {
     ]);
     let [FindingKind::Durable, FindingKind::Evicts { .. }, note] = &merged[..] else { panic!("{merged:?}") };
     assert!(note.to_string().starts_with("only on b:1: "), "{note}");
+}
+
+#[test]
+fn nearly_full_server_does_not_hide_a_full_one() {
+    let maxmemory = 16 << 20;
+    let usage = |used| vec![FindingKind::MemoryNearlyFull { used, maxmemory }];
+
+    let merged = merge(&[("a:1", usage(maxmemory - 1)), ("b:1", usage(maxmemory + 1))]);
+
+    assert!(merged.iter().any(is_full), "{merged:?}");
 }
