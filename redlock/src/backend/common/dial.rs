@@ -38,6 +38,9 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// server before it tries the next one.
 const LOOKUP_FACTOR: u32 = 3;
 
+/// Starts one attempt to connect.
+pub(crate) type Connect<'a, T> = &'a (dyn Fn() -> BoxFuture<'a, Result<T, Failure>> + Sync);
+
 /// Connects to the servers of one node.
 pub(crate) struct Dialer {
     pub(crate) env: Arc<dyn Env>,
@@ -132,6 +135,26 @@ impl Dialer {
 
     /// As [`open`](Self::open), for a name that is resolved already.
     pub(crate) fn open_at<'a>(
+        &'a self,
+        server: &'a Endpoint,
+        addresses: Vec<SocketAddr>,
+    ) -> BoxFuture<'a, Result<(Stream, SocketAddr), Failure>> {
+        Box::pin(
+            async move { self.retry_without_resumption(&|| self.open_once(server, addresses.clone())).await },
+        )
+    }
+
+    /// Runs `connect`, and repeats it once if the server has rejected a resumed TLS session.
+    pub(crate) async fn retry_without_resumption<T>(&self, connect: Connect<'_, T>) -> Result<T, Failure> {
+        #[cfg(feature = "_tls")]
+        if let Some(tls) = &self.tls {
+            return tls.retry_without_resumption(connect).await;
+        }
+
+        connect().await
+    }
+
+    fn open_once<'a>(
         &'a self,
         #[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "no TLS"))] server: &'a Endpoint,
         addresses: Vec<SocketAddr>,

@@ -4,6 +4,7 @@ mod expiry;
 mod verifier;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use rustls::client::{Resumption, WebPkiServerVerifier};
@@ -17,6 +18,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::crypto::provider;
+use super::dial::Connect;
 use super::endpoint::Endpoint;
 use super::failure::{Failure, lacks_descriptors};
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
@@ -36,6 +38,9 @@ pub(crate) const KEY: &str = "the private key of the client's certificate";
 /// The first byte of a binary certificate or key.
 const DER_SEQUENCE: u8 = 0x30;
 
+/// The text of OpenSSL's alert for a session that it cannot resume. fred passes on only the text.
+const REJECTED_RESUMPTION: &str = "alert: InternalError";
+
 /// Sentinels and Clusters can keep announcing new servers, so only this many are remembered.
 const MAX_SERVERS: usize = 256;
 
@@ -47,6 +52,8 @@ pub(crate) struct Tls {
     current: Mutex<Arc<LoadedTls>>,
     /// The servers that were dialled, with the most recent one last.
     servers: Mutex<Vec<TlsServer>>,
+    /// Whether a server has aborted a handshake in the way that it rejects a resumed session.
+    is_resumption_rejected: AtomicBool,
 }
 
 /// A server with a verifier of its own, because rustls does not tell a verifier which port a certificate came from.
@@ -84,7 +91,14 @@ impl Tls {
         let aliases = Arc::new(Aliases::new(profile.aliases.clone()));
         let current = Mutex::new(TlsPems::read(files)?.load(&profile, &aliases)?);
         let [ca, cert, key] = files.paths().map(|path| path.map(small_file::absolute));
-        Ok(Self { files: TlsFiles { ca, cert, key }, profile, aliases, current, servers: Mutex::default() })
+        Ok(Self {
+            files: TlsFiles { ca, cert, key },
+            profile,
+            aliases,
+            current,
+            servers: Mutex::default(),
+            is_resumption_rejected: AtomicBool::new(false),
+        })
     }
 
     /// Reads the files again; blocks the thread meanwhile. After an error the last valid version stays.
@@ -117,13 +131,34 @@ impl Tls {
             Some(outdated) => TlsServer::new(outdated.endpoint, outdated.certificate, files),
             None => TlsServer::new(endpoint.clone(), Arc::default(), files),
         };
-        let config = Arc::clone(&server.config);
+        let mut config = Arc::clone(&server.config);
+        if self.is_resumption_rejected.load(Ordering::Relaxed) {
+            Arc::make_mut(&mut config).resumption = Resumption::disabled();
+        }
 
         if servers.len() == MAX_SERVERS {
             servers.remove(0);
         }
         servers.push(server);
         config
+    }
+
+    /// Runs `connect`, and repeats it once if the server has rejected a resumed session. The node
+    /// then makes only full handshakes.
+    ///
+    /// OpenSSL aborts each resumption if its server asks for client certificates but caches no
+    /// sessions, and rustls would offer the same session again. A client without a certificate can
+    /// meet such a server too, as with `tls-auth-clients optional`.
+    pub(super) async fn retry_without_resumption<T>(&self, connect: Connect<'_, T>) -> Result<T, Failure> {
+        let may_resume = !self.is_resumption_rejected.load(Ordering::Relaxed);
+
+        match connect().await {
+            Err(failure) if may_resume && failure.detail.contains(REJECTED_RESUMPTION) => {}
+            result => return result,
+        }
+
+        self.is_resumption_rejected.store(true, Ordering::Relaxed);
+        connect().await
     }
 
     pub(crate) fn servers(&self) -> Vec<TlsServer> {
@@ -208,7 +243,9 @@ impl TlsPems {
         };
 
         config.alpn_protocols.extend(profile.alpn.map(Vec::from));
-        if profile.no_resumption {
+
+        // A Redis that verifies clients rejects every resumption under `tls-session-caching no`.
+        if profile.no_resumption || self.identity.is_some() {
             config.resumption = Resumption::disabled();
         }
 

@@ -4,6 +4,7 @@ mod builder;
 mod dead_ends;
 mod dns_outage;
 mod moves;
+mod resumption;
 mod rotation;
 mod same_server;
 mod slow;
