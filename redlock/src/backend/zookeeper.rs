@@ -110,6 +110,10 @@ use state::ZooKeeperState;
 /// ignored. If no ensemble has a majority then, requests fail.
 ///
 /// # A slow or full ensemble
+/// An acquire can wait for about five flushes of the servers' disks. Set the
+/// [node timeout](crate::LocksBuilder::node_timeout) to six times the slowest flush, if that is
+/// longer than the default.
+///
 /// A session is a write to the servers' disks, so the node requests at most one at a time from each address. It tests
 /// a silent connection with the command `srvr`, and stays while its member is working on a backlog. It leaves after
 /// an eighth of the session timeout, and after 10 s at the latest, unless its timeouts are longer.
@@ -136,6 +140,9 @@ use state::ZooKeeperState;
 /// waiter keeps its place until its client's next acquire has got its reply, or for half a second. Clients that
 /// acquire without waiting may come first. If waiters die or hang, those behind them delete their znodes once the lock
 /// has been free for 1 to 1.5 s.
+///
+/// [Observers](crate::Election::observe) stay out of the queue. They only read, once in each
+/// [`poll_interval`](crate::Election::poll_interval).
 ///
 /// # Counters
 /// Counters follow the leader's clock, which is seen with every write. Clients remove the expired counters of
@@ -237,6 +244,7 @@ impl Node for ZooKeeperNode {
             settable_clock: false,
             descriptions: true,
             outlives_holder: false,
+            watch_joins_queue: true,
             ..Abilities::default()
         }
     }

@@ -40,6 +40,9 @@ pub struct Abilities {
     pub(crate) awaits_replicas: bool,
     /// Whether a lost fencing counter has no floor, and the store's clock shows only whole seconds.
     pub(crate) counts_from_coarse_clock: bool,
+    /// Whether a watch takes a place among the waiters for the name. Only a caller that wants the
+    /// lock may start one.
+    pub(crate) watch_joins_queue: bool,
 }
 
 /// The effect of a restart of the store on its locks.
@@ -86,6 +89,7 @@ impl Default for Abilities {
             wakes_when_answered: false,
             awaits_replicas: false,
             counts_from_coarse_clock: false,
+            watch_joins_queue: false,
         }
     }
 }

@@ -158,6 +158,8 @@ impl Election {
     /// Within one stream, neither epochs nor the values of one leader go backwards. A leadership that is
     /// shorter than a query of the nodes may be missed.
     ///
+    /// ZooKeeper does not notify observers, so they see its changes only when they poll.
+    ///
     /// The observer queries the nodes when a node reports that the leader's lock is free, and every
     /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8 observers of one
     /// election, the later ones share their queries.
@@ -427,6 +429,11 @@ impl ObserverState {
 
         for (index, node) in self.locks.nodes().iter().enumerate() {
             if self.unwatched.contains(&index) {
+                continue;
+            }
+
+            // A place in the queue costs writes, and delays the candidates behind it.
+            if node.abilities().watch_joins_queue {
                 continue;
             }
 

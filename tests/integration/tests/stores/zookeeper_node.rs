@@ -8,6 +8,7 @@ mod access;
 mod addresses;
 mod delayed;
 mod ends;
+mod observers;
 mod overload;
 mod prefixes;
 mod queue;
