@@ -12,6 +12,10 @@ use crate::network::Fault;
 pub(crate) const CROWD_SIZE: usize = 20;
 /// The number of connections that each server accepts from them.
 pub(crate) const CONNECTION_LIMIT: usize = CROWD_SIZE / 2;
+/// A request that waits for two flushes looks like a silent connection.
+pub(crate) const SLOW_FLUSH_TIME: Duration = Duration::from_millis(800);
+/// The manual advises a timeout of this many flushes for ZooKeeper.
+const FLUSHES_PER_TIMEOUT: u32 = 6;
 
 const LAYOUTS: [Layout; 8] = [
     Layout::ThreeRedis,
@@ -63,6 +67,8 @@ pub(crate) enum Event {
     StalledDisk,
     /// All servers flush each write, and for a while each flush takes most of a second.
     SlowDisk,
+    /// The same, but the clients of ZooKeeper keep their default timeout, which most calls exceed.
+    SlowDiskDefaults,
     /// All masters or members are killed, and return without their data. For a single server, that is `Killed`.
     Emptied,
     ShorterOutage,
@@ -117,9 +123,16 @@ fn cells_of(layout: Layout) -> impl Iterator<Item = Cell> {
         Layout::ThreeMemcached => &[Emptied],
         Layout::OneMemcached | Layout::Directory => &[],
         Layout::Etcd => &[ReplicaVanishes, Failover, FailoverRelease, StalledDisk, SlowDisk, Emptied],
-        Layout::ZooKeeper => {
-            &[ReplicaVanishes, MemberFrozen, ShorterOutage, FailoverRelease, StalledDisk, SlowDisk, Emptied]
-        }
+        Layout::ZooKeeper => &[
+            ReplicaVanishes,
+            MemberFrozen,
+            ShorterOutage,
+            FailoverRelease,
+            StalledDisk,
+            SlowDisk,
+            SlowDiskDefaults,
+            Emptied,
+        ],
     };
     common.iter().chain(special).map(move |&event| Cell { layout, event, has_tls: false })
 }
@@ -152,6 +165,7 @@ impl Event {
             Self::Created => "created",
             Self::StalledDisk => "stalled-disk",
             Self::SlowDisk => "slow-disk",
+            Self::SlowDiskDefaults => "slow-disk-defaults",
             Self::Emptied => "emptied",
             Self::ShorterOutage => "shorter-outage",
             Self::Outage => "outage",
@@ -182,7 +196,11 @@ impl Event {
     }
 
     pub(crate) fn slows_disk(self) -> bool {
-        matches!(self, Self::StalledDisk | Self::SlowDisk)
+        self == Self::StalledDisk || self.slows_each_flush()
+    }
+
+    pub(crate) fn slows_each_flush(self) -> bool {
+        matches!(self, Self::SlowDisk | Self::SlowDiskDefaults)
     }
 
     /// Whether the clients are short jobs instead of services.
@@ -316,7 +334,7 @@ impl Cell {
             Event::ReplicaFrozen => 20,
             Event::MemberFrozen => 12,
             Event::Network(Fault::IsolatedFollower) if self.layout == Layout::ZooKeeper => 12,
-            Event::StalledDisk | Event::SlowDisk => 7,
+            Event::StalledDisk | Event::SlowDisk | Event::SlowDiskDefaults => 7,
             _ => 1,
         }
     }
@@ -326,10 +344,16 @@ impl Cell {
         self.event.slows_disk() || (self.event.is_on_network() && self.running_clients() > 1)
     }
 
+    /// The `nodeTimeout` that the manual advises for this cell's servers, if the default is too short.
+    pub(crate) fn advised_timeout(self) -> Option<Duration> {
+        let is_advised = self.layout == Layout::ZooKeeper && self.event == Event::SlowDisk;
+        is_advised.then(|| SLOW_FLUSH_TIME * FLUSHES_PER_TIMEOUT)
+    }
+
     /// The TTL of leaders, and `expiration`.
     pub(crate) fn leader_ttl(self) -> Duration {
         // With the default, a slow disk stops most leaders of every release. That would hide a difference.
-        Duration::from_secs(if self.event == Event::SlowDisk { 20 } else { 10 })
+        Duration::from_secs(if self.event.slows_each_flush() { 20 } else { 10 })
     }
 
     /// The TTL of the long lock, and `maxExpiration`.

@@ -63,6 +63,9 @@ impl Player<'_> {
         if cell.event == Event::Crowd {
             lines.push(CROWD_TIMEOUTS.to_owned());
         }
+        if let Some(timeout) = cell.advised_timeout() {
+            lines.push(format!("nodeTimeout = '{}ms'", timeout.as_millis()));
+        }
 
         let mut command = site.command(&self.build.program, role);
         command.env("ROLE", format!("{role:?}").to_lowercase());

@@ -30,7 +30,11 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         Figure::ClockWarnings => Some(0.0),
         Figure::LeadersStopped if serves_again_soon(cell) => Some(0.0),
         // Only further sessions make this ensemble too slow for a renewal.
-        Figure::LeadersStopped if cell.matches("zookeeper/slow-disk") => Some(0.0),
+        Figure::LeadersStopped if cell.layout == Layout::ZooKeeper && cell.event.slows_each_flush() => {
+            Some(0.0)
+        }
+        // With the advised timeout, a slow disk delays calls, but does not stop the grants.
+        Figure::GrantsResume => cell.advised_timeout().map(|timeout| timeout.as_secs_f64()),
         // The margin of a cautious leader leaves less than a second for a renewal.
         Figure::CautiousStopped if serves_throughout(cell) => Some(0.0),
         // Only a running client knows that an empty ensemble has had locks, and waits for their end.
@@ -85,6 +89,6 @@ fn serves_throughout(cell: Cell) -> bool {
         ReplicaVanishes => !cell.layout.is_ensemble(),
         Killed | Frozen | Restarted | Network(Fault::PowerLoss) => cell.layout.is_fleet(),
         Gateway | Failover | FailoverDistant | FailoverRelease | MemberFrozen | Crowd | Created
-        | StalledDisk | SlowDisk | Emptied | ShorterOutage | Outage | Network(_) => false,
+        | StalledDisk | SlowDisk | SlowDiskDefaults | Emptied | ShorterOutage | Outage | Network(_) => false,
     }
 }

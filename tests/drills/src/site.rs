@@ -16,7 +16,7 @@ use anyhow::{Context as _, Result};
 use redlock_testkit::servers::{Layout, Options, Server, Servers, wait_until};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::cell::{CONNECTION_LIMIT, Cell, Event};
+use crate::cell::{CONNECTION_LIMIT, Cell, Event, SLOW_FLUSH_TIME};
 use crate::process::Role;
 use crate::testbed::Testbed;
 use disk::Disk;
@@ -27,8 +27,6 @@ pub(crate) use zookeeper::Sessions;
 const RESTART_TIME: Duration = Duration::from_millis(500);
 /// No other server can replace a single one, so it returns after this time.
 const ABSENCE_TIME: Duration = Duration::from_millis(1_500);
-/// A request that waits for two flushes looks like a silent connection.
-const SLOW_FLUSH_TIME: Duration = Duration::from_millis(800);
 const SLOW_DISK_TIME: Duration = Duration::from_secs(12);
 const DISK_STALL_TIME: Duration = Duration::from_millis(3_500);
 /// More writes than all clients make in a round after their quarantine.
@@ -149,7 +147,7 @@ impl Testbed for Site {
                 self.route.interrupt(event);
                 Ok(())
             }
-            (SlowDisk, _) => self.disk.slow_down(SLOW_FLUSH_TIME, SLOW_DISK_TIME),
+            (SlowDisk | SlowDiskDefaults, _) => self.disk.slow_down(SLOW_FLUSH_TIME, SLOW_DISK_TIME),
             (StalledDisk, _) => self.disk.slow_down(DISK_STALL_TIME, DISK_STALL_TIME),
             (Restarted, _) => self.restart_leader(),
             (Emptied, servers) => {

@@ -132,6 +132,13 @@ pub(crate) fn breaks_exclusion(cell: Cell, figures: &Figures) -> bool {
 }
 
 fn is_compared(cell: Cell, figure: Figure) -> bool {
+    // Chance decides which calls end just before their timeout, and so how long the gaps are.
+    let depends_on_grants =
+        matches!(figure, Figure::FailedCalls | Figure::GrantsResume | Figure::ContendedGap);
+    if cell.event == Event::SlowDiskDefaults && depends_on_grants {
+        return false;
+    }
+
     if !matches!(figure, Figure::Connections | Figure::SessionRequests) {
         return true;
     }

@@ -31,6 +31,14 @@ fn small_difference_passes_in_one_round() {
 }
 
 #[test]
+fn slow_disk_with_the_default_timeout_judges_safety_but_not_gaps() {
+    let cell = "zookeeper/slow-disk-defaults";
+
+    assert_eq!(judge(cell, &repeated(GrantsResume, [12.0, 3.0, 3.0])), Verdict::default());
+    assert!(judge(cell, &[round(TwoHolders, [1.0, 0.0, 0.0])]).breaks_exclusion);
+}
+
+#[test]
 fn broken_promise_fails_although_the_releases_break_it_too() {
     let cases = [
         ("etcd/gateway", LeadersStopped, 0.0),
@@ -39,6 +47,9 @@ fn broken_promise_fails_although_the_releases_break_it_too() {
         ("zookeeper/shorter-outage", SecondStop, 1.5),
         ("zookeeper/slow-disk", SessionsLeft, 0.0),
         ("zookeeper/slow-disk", Figure::SessionRequests, 36.0),
+        ("zookeeper/slow-disk", GrantsResume, 4.8),
+        ("zookeeper/slow-disk-defaults", LeadersStopped, 0.0),
+        ("zookeeper/slow-disk-defaults", SessionsLeft, 0.0),
         ("etcd/emptied", Figure::IdleClient, 8.0),
         ("cluster/failover", Figure::IdleClient, 3.0),
         ("cluster/created", FailedJobs, 0.0),
