@@ -182,6 +182,7 @@ mod alarm {
     use std::os::fd::OwnedFd;
     use std::sync::Once;
 
+    use rustix::io::Errno;
     use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 
     use super::TimerFailed;
@@ -194,9 +195,19 @@ mod alarm {
         report_once: Once,
     }
 
+    /// Names the call unless it failed for a shortage, which callers may detect by the error's code.
+    fn name_refused_call(error: Errno) -> io::Error {
+        if matches!(error, Errno::MFILE | Errno::NFILE | Errno::NOMEM) {
+            return error.into();
+        }
+
+        io::Error::new(error.kind(), format!("timerfd_create with CLOCK_BOOTTIME: {error}"))
+    }
+
     impl Alarm {
         pub(super) fn new(failed: TimerFailed) -> io::Result<Self> {
-            let timer = rustix::time::timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?;
+            let timer = rustix::time::timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)
+                .map_err(name_refused_call)?;
             Ok(Self { timer, failed, report_once: Once::new() })
         }
 

@@ -153,14 +153,29 @@ pub enum BuildError {
         /// The findings, each with its node and advice.
         findings: Vec<Finding>,
     },
-    /// The process lacks threads or file descriptors. Another attempt may succeed.
-    #[error(
-        "the client lacks threads or file descriptors: {0}; try again, or raise the limit (ulimit -u, ulimit -n)"
-    )]
+    /// The process lacks threads or file descriptors, in which case another attempt may succeed.
+    /// Or a sandbox refuses a system call that the client's threads need.
+    #[error("{}", explain_failed_start(.0))]
     Threads(Arc<io::Error>),
 }
 
 debug_as_message!(BuildError);
+
+fn explain_failed_start(error: &io::Error) -> String {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+
+    if matches!(error.kind(), PermissionDenied | Unsupported | InvalidInput) {
+        return format!(
+            "the system refuses a call that the client needs: {error}; allow it in the system call \
+             filter of the sandbox or container"
+        );
+    }
+
+    format!(
+        "the client lacks threads or file descriptors: {error}; try again, or raise the limit \
+         (ulimit -u, ulimit -n)"
+    )
+}
 
 impl BuildError {
     /// Adds the position of a malformed URL. The URL itself may contain a password.

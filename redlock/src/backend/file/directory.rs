@@ -265,10 +265,20 @@ fn this_machine(path: &Path) -> Result<Machine> {
             return cannot_io("open", path)(error);
         }
 
-        let advice = if cfg!(target_os = "linux") { "; mount /proc" } else { "" };
-        let problem = format!("cannot read this machine's boot id: {error}{advice}");
+        let problem = format!("cannot read this machine's boot id: {error}{}", boot_id_advice());
         Failure::new(NodeErrorKind::Unsupported, problem)
     })
+}
+
+fn boot_id_advice() -> &'static str {
+    if !cfg!(target_os = "linux") {
+        return "";
+    }
+    if !Path::new("/proc/self").exists() {
+        return "; mount /proc";
+    }
+
+    "; allow access to /proc/sys/kernel/random/boot_id. Under systemd, set ProcSubset=all"
 }
 
 /// Opens the folder of this clock for a reader. `None`: no client has finished setting it up during this boot.
