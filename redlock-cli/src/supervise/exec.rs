@@ -31,15 +31,23 @@ pub(crate) struct Args {
 /// Becomes the command. Returns only if that fails.
 pub(crate) fn exec(args: Args) -> ExitCode {
     let Some((program, arguments)) = args.command_line.split_first() else { return ExitCode::FAILURE };
-    let error = match prepare(&args) {
-        // `exec` keeps ignored signals ignored, and restores SIGPIPE to what it was when this program started.
-        Ok(()) => Command::new(program).args(arguments).exec(),
-        Err(error) => error,
-    };
+    if let Err(error) = prepare(&args) {
+        return fail(
+            format!("cannot prepare the process for {}: {error}", program.display()),
+            CANNOT_EXECUTE,
+        );
+    }
 
+    // `exec` keeps ignored signals ignored, and restores SIGPIPE to what it was when this program started.
+    let error = Command::new(program).args(arguments).exec();
+    let code = if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE };
+    fail(format!("{}: {error}", program.display()), code)
+}
+
+fn fail(message: String, code: u8) -> ExitCode {
     log::start_writer();
-    log::info(format_args!("{}: {error}", program.display()));
-    ExitCode::from(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE })
+    log::info(message);
+    ExitCode::from(code)
 }
 
 /// Ties the life of this process to the keeper's, and sets up the signals and the stdin of the command.

@@ -80,6 +80,7 @@ async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Sig
     let grouping = options.grouping()?;
     grouping.validate(workload)?;
 
+    // The keeper makes the same request, and warns if it is refused.
     adopt_orphans();
 
     // Signals wait until both the witness and this process can record them.
@@ -321,7 +322,8 @@ impl Front {
         self.reclaim_terminal();
 
         if refused.is_empty() {
-            log::warn("the process that held the lock was killed, and the command with it");
+            let caveat = descendants::kill_caveat();
+            log::warn(format!("the process that held the lock was killed, and the command with it{caveat}"));
         } else {
             log::warn(descendants::cannot_kill(&refused));
         }

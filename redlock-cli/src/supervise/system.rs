@@ -27,12 +27,13 @@ pub(crate) use linux::*;
 #[cfg(not(linux_side))]
 pub(crate) use portable::*;
 
-/// Whether orphans stay below this process. Otherwise the death of a parent cuts the way to its children.
-pub(super) const ADOPTS_ORPHANS: bool = cfg!(linux_side);
-/// Whether the signals that another process catches or ignores are known.
-pub(super) const SHOWS_HANDLERS: bool = cfg!(linux_side);
 /// Whether [`die_with_parent`] has an effect.
 pub(super) const KILLS_WITH_PARENT: bool = cfg!(linux_side);
+
+/// Whether orphans stay below this process. Otherwise the death of a parent cuts the way to its children.
+pub(super) fn adopts_orphans() -> bool {
+    cfg!(linux_side) && adoption_error().is_none()
+}
 
 /// A command that starts this program again.
 pub(crate) fn this_program() -> std::io::Result<Command> {

@@ -18,8 +18,12 @@ mod outages;
 mod outliving;
 mod priority;
 mod probes;
+#[cfg(linux_side)] // Only that side sees that a shell ignores the signal.
+mod quit;
 mod readers;
 mod retry;
+#[cfg(linux_side)] // The sandboxes are those of Linux.
+mod sandboxes;
 mod sharing;
 mod signal_table;
 mod signals;

@@ -1,5 +1,7 @@
 //! Shows the caller what a terminal has done to the command: the front relays its keys, is suspended with it, and dies of its Ctrl-C.
 
+use std::io;
+
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
 use super::Front;
@@ -12,14 +14,22 @@ use crate::supervise::system::signals::{ignoring, with_default_action};
 use crate::supervise::system::{self, descendants, tty};
 use crate::supervise::terminal::listener;
 
-/// A shell ends a loop only if its child has died of Ctrl-C. Returns only in the first process of a PID namespace.
+/// A shell ends a loop only if its child has died of Ctrl-C. Returns only in the first process of a
+/// PID namespace, or if the signal could cause a core dump.
 pub(super) fn die_of(signal: Signal) {
     // A core dump would hold passwords.
-    let no_core = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
-    let _ = rustix::process::setrlimit(rustix::process::Resource::Core, no_core);
-    system::forbid_piped_core_dump();
+    let dumps_core = matches!(signal, Signal::QUIT | Signal::ABORT);
+    if dumps_core && forbid_core_dump().is_err() {
+        return;
+    }
 
     with_default_action(signal, || signal_self(signal));
+}
+
+fn forbid_core_dump() -> io::Result<()> {
+    let no_core = rustix::process::Rlimit { current: Some(0), maximum: Some(0) };
+    rustix::process::setrlimit(rustix::process::Resource::Core, no_core)?;
+    system::forbid_piped_core_dump()
 }
 
 fn signal_self(signal: Signal) {

@@ -51,7 +51,9 @@ impl FrontLink {
         tty::sigttou().thread_block().map_err(io::Error::from)?;
         // The command reads the front's stdin, and the configuration may come from there.
         let socket = channel::receive_stdin()?;
-        Ok(Self {
+        require_death_signal()?;
+
+        let mut link = Self {
             channel: Channel::new(socket)?,
             pid: std::os::unix::process::parent_id(),
             is_alive: true,
@@ -65,7 +67,19 @@ impl FrontLink {
             reported: None,
             signals: Signals::catch_handled()?,
             by_name: ByName::default(),
-        })
+        };
+        link.warn_if_orphans_escape();
+        Ok(link)
+    }
+
+    fn warn_if_orphans_escape(&mut self) {
+        let Some(error) = system::adoption_error() else { return };
+
+        self.warn(format!(
+            "processes that the command starts can outlive the lock, because this system does not let \
+             redlock adopt orphans (prctl PR_SET_CHILD_SUBREAPER: {error}); in a script, start the \
+             service with `exec`"
+        ));
     }
 
     /// Returns what `work` returns, unless the front dies or a signal ends the wait. While the front is stopped, the work is
@@ -141,7 +155,7 @@ impl FrontLink {
         }
 
         let Some(command) = command.and_then(descendants::find) else { return true };
-        !system::SHOWS_HANDLERS || command.is_hidden || command.ignored.contains(signal)
+        !system::shows_handlers() || command.is_hidden || command.ignored.contains(signal)
     }
 
     /// The next message of the front; `None` once it is dead. Cancel safe.
@@ -254,4 +268,14 @@ impl FrontLink {
         let leads_its_group = u32::try_from(Pid::as_raw(self.group)) == Ok(self.pid);
         leads_its_group && env::var_os(LOCK_NAME).is_none()
     }
+}
+
+/// Refuses a system on which no command could start, before the lock or its period is used.
+fn require_death_signal() -> Result<(), CliError> {
+    let Err(error) = system::check_die_with_parent() else { return Ok(()) };
+
+    Err(CliError::Misconfigured(format!(
+        "this system refuses prctl PR_SET_PDEATHSIG: {error}; redlock needs it to end the command if \
+         redlock itself is killed. Allow prctl in the system call filter of the sandbox or container"
+    )))
 }

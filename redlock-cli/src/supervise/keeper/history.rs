@@ -27,6 +27,8 @@ pub(super) struct History {
     pub(super) was_stop_requested: bool,
     /// The forwarded signals that count as a request to stop if the command dies of them.
     pub(super) fatal_signals: SignalSet,
+    /// The forwarded signals that were meant as a message to the service.
+    pub(super) reload_signals: SignalSet,
     /// The time of the latest request to stop, if that was a key.
     pub(super) interrupted_at: Option<Instant>,
     /// When to say which processes keep the lock after a key.
@@ -56,7 +58,8 @@ impl History {
             }
             Meaning::Suspend => self.suspension = Some(Suspension::Forwarded),
             Meaning::Resume => self.suspension = None,
-            Meaning::Reload | Meaning::Ignored | Meaning::Notice => {}
+            Meaning::Reload => self.reload_signals = self.reload_signals.with(received.signal),
+            Meaning::Ignored | Meaning::Notice => {}
         }
     }
 

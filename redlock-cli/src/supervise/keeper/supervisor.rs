@@ -11,7 +11,7 @@ use super::stop::{Alive, Limit, Scope, Stage};
 use super::tree::Tree;
 use crate::exit;
 use crate::supervise::ipc::messages::{Received, Target, ToFront};
-use crate::supervise::signal_rule::{Meaning, Workload};
+use crate::supervise::signal_rule::{self, Meaning, Workload};
 use crate::supervise::system::descendants::{self, Delivery};
 use crate::supervise::system::{self, process::Process};
 
@@ -64,8 +64,12 @@ impl Supervisor<'_> {
     fn kill(&mut self, notice: Option<KillNotice>) {
         let Delivery { mut signalled, refused } = self.tree.kill();
         if let Some(KillNotice::Loss(reason)) = notice {
-            let killed = if refused.is_empty() { "; the command was killed" } else { "" };
-            self.front.warn(format!("the lock was lost: {reason}{killed}"));
+            let mut warning = format!("the lock was lost: {reason}");
+            if refused.is_empty() {
+                warning += "; the command was killed";
+                warning += descendants::kill_caveat();
+            }
+            self.front.warn(warning);
         }
         self.handle(Event::Killed { has_hit_any: !signalled.is_empty(), refused });
 
@@ -110,7 +114,7 @@ impl Supervisor<'_> {
         }
 
         // The background jobs of a script ignore Ctrl-C, and may look like processes that clean up.
-        let may_be_deaf = !system::SHOWS_HANDLERS && self.lifecycle.stop_signal != Some(Signal::TERM);
+        let may_be_deaf = !system::shows_handlers() && self.lifecycle.stop_signal != Some(Signal::TERM);
         // A handler is no promise to exit either: many servers take SIGHUP for a reload.
         if may_be_deaf || self.history.is_unattended { Alive::Straggler } else { Alive::Service }
     }
@@ -213,6 +217,8 @@ impl Supervisor<'_> {
 
     /// Stops the processes of a command that died of a forwarded signal. It was probably their wrapper.
     pub(super) fn command_died_of(&mut self, signal: Signal) {
+        self.explain_fatal_reload(signal);
+
         // A signal such as SIGUSR1 becomes a request to stop only now. The other processes get the usual one.
         if self.lifecycle.stop.stage() == Stage::Running && self.history.fatal_signals.contains(signal) {
             self.history.was_stop_requested = true;
@@ -224,6 +230,24 @@ impl Supervisor<'_> {
         if was_only_recipient && self.lifecycle.stop.is_up_to_service() {
             self.stop_service(signal);
         }
+    }
+
+    /// Warns if a reload signal has ended a wrapper, because the service behind it was not found.
+    fn explain_fatal_reload(&mut self, signal: Signal) {
+        if system::shows_handlers() || !self.history.reload_signals.take(signal) {
+            return;
+        }
+
+        // A command that leaves nothing behind was the service itself.
+        if self.tree.processes().is_empty() {
+            return;
+        }
+
+        self.front.warn(format!(
+            "the command died of SIG{}. This system does not show which processes have handlers, so \
+             the signal cannot reach a service behind a script; start the service with `exec`",
+            signal_rule::name(signal)
+        ));
     }
 
     fn stop_service(&mut self, signal: Signal) {

@@ -51,7 +51,7 @@ impl Tree {
     /// Sends SIGKILL to every process.
     pub(super) fn kill(&mut self) -> Delivery {
         // The search for orphans comes before the signal to their group, so that it finds their names.
-        if !self.has_exited && system::ADOPTS_ORPHANS {
+        if !self.has_exited && system::adopts_orphans() {
             self.signal_led_group(Signal::KILL);
         }
         let delivery = self.killer.kill_all();

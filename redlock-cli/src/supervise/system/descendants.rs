@@ -38,6 +38,15 @@ pub(crate) fn cannot_kill(refused: &[String]) -> String {
     )
 }
 
+/// The words that must follow the report of a kill. Empty unless orphans may have escaped it.
+pub(crate) fn kill_caveat() -> &'static str {
+    if system::adoption_error().is_none() {
+        return "";
+    }
+
+    ", but processes that it has started may still run"
+}
+
 /// Collects every child that has ended. Returns whether a child is left.
 pub(crate) fn reap(options: WaitOptions, mut on_change: impl FnMut(Pid, WaitStatus)) -> bool {
     system::forget_empty_groups();
@@ -74,9 +83,9 @@ pub(crate) fn kill() -> Delivery {
                 }
                 delivery.signalled.push(process);
             }
-            Err(Errno::PERM) => delivery.refused.push(process.to_string()),
             // The process has ended.
-            Err(_) => {}
+            Err(Errno::SRCH) => {}
+            Err(_) => delivery.refused.push(process.to_string()),
         }
     }
 
@@ -118,7 +127,7 @@ pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
     let mut killer = Killer::default();
     loop {
         if let Some(group) = group
-            && system::ADOPTS_ORPHANS
+            && system::adopts_orphans()
         {
             system::signal_group(group, Signal::KILL);
         }

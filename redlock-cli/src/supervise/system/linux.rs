@@ -3,6 +3,8 @@
 //! So no process drops out of the tree, which is empty exactly when we have no child. Only `wait` decides that, because
 //! `/proc` may hide processes. A hidden child of a hidden process is found once its parent has died.
 //!
+//! A sandbox may refuse the adoption. Orphans are then out of reach, and the keeper warns of that.
+//!
 //! `/proc` may belong to an outer PID namespace, as after `unshare --pid` without a new mount. Its ids then
 //! differ from those that system calls take. All fields have the ids of `/proc`; [`Process::local_pid`] translates.
 //!
@@ -11,8 +13,10 @@
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::{LazyLock, OnceLock};
 use std::{fmt, fs, io};
 
+use rustix::io::Errno;
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, kill_process_group, waitid};
 
 use super::process::{Process, below};
@@ -24,10 +28,19 @@ pub(crate) fn own_executable() -> io::Result<PathBuf> {
     Ok("/proc/self/exe".into())
 }
 
-/// Makes this process the parent of orphans below it.
+/// The error with which the system has refused [`adopt_orphans`].
+static ADOPTION_ERROR: OnceLock<Errno> = OnceLock::new();
+
+/// Makes this process the parent of orphans below it. [`adoption_error`] has the result.
 pub(crate) fn adopt_orphans() {
-    // Only kernels before 3.4 refuse.
-    let _ = rustix::process::set_child_subreaper(Some(rustix::process::getpid()));
+    if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
+        ADOPTION_ERROR.get_or_init(|| error);
+    }
+}
+
+/// Why orphans escape from this process, as they do under qemu-user 7.2.
+pub(crate) fn adoption_error() -> Option<Errno> {
+    ADOPTION_ERROR.get().copied()
 }
 
 /// Asks the kernel to kill this process when its parent dies.
@@ -35,9 +48,26 @@ pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?)
 }
 
+/// Checks that the system allows [`die_with_parent`], by withdrawing that request. Call it only in
+/// a process that this program has forked, because no such request survives a fork.
+pub(crate) fn check_die_with_parent() -> io::Result<()> {
+    Ok(rustix::process::set_parent_process_death_signal(None)?)
+}
+
 /// Prevents a core dump to a program. The limit on its size applies only to files.
-pub(crate) fn forbid_piped_core_dump() {
-    let _ = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable);
+pub(crate) fn forbid_piped_core_dump() -> io::Result<()> {
+    Ok(rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable)?)
+}
+
+/// Whether the signals that another process catches or ignores are known. gVisor shows none.
+pub(crate) fn shows_handlers() -> bool {
+    static SHOWS_HANDLERS: LazyLock<bool> = LazyLock::new(|| {
+        // This process has handlers. qemu-user omits them from `/proc/self/stat`, although it shows
+        // those of other processes, so the entry of the thread is read.
+        read_as_shown("thread-self").is_none_or(|own| own.caught != SignalSet::default())
+    });
+
+    *SHOWS_HANDLERS
 }
 
 // Orphans are adopted, so no groups need tracking. The portable side documents these four functions.
@@ -176,21 +206,28 @@ impl Process {
 
     /// Sends a signal, but never to a later process with the same id.
     pub(crate) fn send(&self, signal: Signal) -> rustix::io::Result<()> {
-        let pid = self.local_pid().ok_or(rustix::io::Errno::SRCH)?;
+        let pid = self.local_pid().ok_or(Errno::SRCH)?;
 
-        // The descriptor names one process permanently, so the id cannot change hands between the check and the signal.
-        match rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()) {
-            Ok(file) if self.is_alive() => return rustix::process::pidfd_send_signal(file, signal),
-            Ok(_) => return Err(rustix::io::Errno::SRCH),
-            // Linux before 5.3, or a sandbox that forbids the call.
-            Err(rustix::io::Errno::NOSYS | rustix::io::Errno::PERM) => {}
-            Err(error) => return Err(error),
+        match self.send_by_descriptor(pid, signal) {
+            result @ (Ok(()) | Err(Errno::SRCH)) => return result,
+            // Linux before 5.3 lacks both calls, and a sandbox may refuse either with any error.
+            Err(_) => {}
         }
 
         if !self.is_alive() {
-            return Err(rustix::io::Errno::SRCH);
+            return Err(Errno::SRCH);
         }
         kill_process(pid, signal)
+    }
+
+    fn send_by_descriptor(&self, pid: Pid, signal: Signal) -> rustix::io::Result<()> {
+        // The descriptor names one process permanently, so the id cannot change hands between the check and the signal.
+        let file = rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty())?;
+        if !self.is_alive() {
+            return Err(Errno::SRCH);
+        }
+
+        rustix::process::pidfd_send_signal(file, signal)
     }
 }
 
@@ -217,6 +254,14 @@ fn namespace_ids(entry: impl fmt::Display) -> Vec<i32> {
 
 /// Reads an entry of `/proc`: `self`, or an id.
 fn read(entry: impl fmt::Display) -> Option<Process> {
+    let mut process = read_as_shown(entry)?;
+    if !shows_handlers() {
+        process.caught = Process::assumed_handlers();
+    }
+    Some(process)
+}
+
+fn read_as_shown(entry: impl fmt::Display) -> Option<Process> {
     let stat = fs::read(format!("/proc/{entry}/stat")).ok()?;
     parse(&String::from_utf8_lossy(&stat))
 }

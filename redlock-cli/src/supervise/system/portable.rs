@@ -21,11 +21,25 @@ pub(crate) fn own_executable() -> io::Result<PathBuf> {
 
 pub(crate) fn adopt_orphans() {}
 
+pub(crate) fn adoption_error() -> Option<Errno> {
+    None
+}
+
 pub(crate) fn die_with_parent() -> io::Result<()> {
     Ok(())
 }
 
-pub(crate) fn forbid_piped_core_dump() {}
+pub(crate) fn check_die_with_parent() -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn forbid_piped_core_dump() -> io::Result<()> {
+    Ok(())
+}
+
+pub(crate) fn shows_handlers() -> bool {
+    false
+}
 
 pub(crate) fn why_search_is_incomplete() -> Option<&'static str> {
     Some("only Linux can tell the command's orphans from the caller's processes")

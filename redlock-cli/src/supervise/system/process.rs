@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal};
 
 use super::signals::SignalSet;
 
@@ -46,6 +46,12 @@ impl Process {
             caught: SignalSet::from_mask(!0),
             ..Self::default()
         }
+    }
+
+    /// The signals that count as caught where the system shows no handlers.
+    pub(crate) fn assumed_handlers() -> SignalSet {
+        // Each process may be the service. A wrapper dies of the signal, and the search then goes on below it.
+        SignalSet::default().with(Signal::TERM)
     }
 
     /// Whether both are the same process, seen at any two times.

@@ -134,7 +134,7 @@ pub(crate) fn listener(group: i32) -> ExitCode {
     // The handlers have run before the read returns.
     if io::stdin().read_exact(&mut [0]).is_err() {
         // The keeper has died, and the front may be dead too.
-        if !system::ADOPTS_ORPHANS {
+        if !system::adopts_orphans() {
             // Nobody could find the command's other groups after the death of this one.
             system::track_group(tty::own_group());
             descendants::kill();

@@ -7,10 +7,9 @@ use std::os::unix::process::CommandExt as _;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal};
+use rustix::process::Pid;
 
 use crate::supervise::system::process::Process;
-use crate::supervise::system::signals::SignalSet;
 
 /// The longest silence of ps. The front kills the command if this makes the keeper miss the end of the lock.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -65,8 +64,7 @@ fn parse(line: &str) -> Option<Process> {
         is_zombie: state.starts_with('Z') && !state.contains('l'),
         may_be_stopped: state.starts_with(['T', 'Z']),
         is_busy: state.starts_with(['R', 'D', 'U']),
-        // Each process may be the service. A wrapper dies of the signal, and the search then goes on below it.
-        caught: SignalSet::default().with(Signal::TERM),
+        caught: Process::assumed_handlers(),
         ..Process::default()
     })
 }
