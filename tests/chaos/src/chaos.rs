@@ -22,7 +22,7 @@ use std::path::Path;
 use crate::diagnosis::Explanations;
 use crate::history::History;
 use crate::oracle::{self, Outcome, Verdict};
-use crate::report;
+use crate::{open_files, report};
 use session::Session;
 use summary::Summary;
 
@@ -31,7 +31,8 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 /// Performs a run, and prints its result. `tool` is the path of this command, which starts copies of itself.
 pub fn run(options: &Options, tool: &Path) -> Result<Outcome> {
     let result = record(options, tool)
-        .and_then(|(history, verdict, explanations)| conclude(options, &history, &verdict, &explanations));
+        .and_then(|(history, verdict, explanations)| conclude(options, &history, &verdict, &explanations))
+        .map_err(open_files::add_advice);
 
     if options.json
         && let Err(error) = &result

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use crate::program::keeper;
-use crate::{chaos, worker};
+use crate::{chaos, open_files, worker};
 
 const AFTER_HELP: &str = "\
 The program locks on the Redis URLs in REDLOCK_NODES, with the TTL in CHAOS_TTL_MS.
@@ -94,11 +94,15 @@ fn run(command: Command) -> Result<u8, Box<dyn Error>> {
         Some(Action::Hold(options)) => Ok(hold::run(&options)?),
         Some(Action::Keeper { container: None, command }) => Ok(keeper::run(&command)?),
         Some(Action::Keeper { container: Some(name), command }) => Ok(keeper::run_container(&command, name)?),
-        Some(Action::Scenarios(options)) => scenarios::run(&options).map(exit_code),
+        Some(Action::Scenarios(options)) => {
+            scenarios::run(&options).map(exit_code).map_err(open_files::add_advice)
+        }
         Some(Action::Simulate(options)) => simulate::run(&options).map(exit_code),
         Some(Action::Model(options)) => model::run(&options).map(exit_code),
-        Some(Action::Mutants(options)) => mutants::run(&options).map(exit_code),
-        Some(Action::Soak(options)) => soak::run(&options).map(exit_code),
+        Some(Action::Mutants(options)) => {
+            mutants::run(&options).map(exit_code).map_err(open_files::add_advice)
+        }
+        Some(Action::Soak(options)) => soak::run(&options).map(exit_code).map_err(open_files::add_advice),
         Some(Action::Worker(options)) => worker::run(&options).map(|()| 0),
     }
 }

@@ -9,6 +9,7 @@ pub mod fault;
 pub mod fleet;
 pub mod history;
 pub mod mutants;
+mod open_files;
 pub mod oracle;
 pub mod program;
 pub mod report;

@@ -4,6 +4,7 @@ mod chaos_command;
 mod diagnosis;
 mod fault_schedule;
 mod fleets;
+mod open_files;
 mod oracle;
 mod programs;
 mod proxy;
