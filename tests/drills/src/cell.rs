@@ -344,7 +344,7 @@ impl Cell {
         self.event.slows_disk() || (self.event.is_on_network() && self.running_clients() > 1)
     }
 
-    /// The `nodeTimeout` that the manual advises for this cell's servers, if the default is too short.
+    /// The `nodeTimeout` that the manual advises for this cell, if the default is too short.
     pub(crate) fn advised_timeout(self) -> Option<Duration> {
         let is_advised = self.layout == Layout::ZooKeeper && self.event == Event::SlowDisk;
         is_advised.then(|| SLOW_FLUSH_TIME * FLUSHES_PER_TIMEOUT)

@@ -208,12 +208,12 @@ impl Process {
     pub(crate) fn send(&self, signal: Signal) -> rustix::io::Result<()> {
         let pid = self.local_pid().ok_or(Errno::SRCH)?;
 
-        match self.send_by_descriptor(pid, signal) {
-            result @ (Ok(()) | Err(Errno::SRCH)) => return result,
-            // Linux before 5.3 lacks both calls, and a sandbox may refuse either with any error.
-            Err(_) => {}
+        let result = self.send_by_descriptor(pid, signal);
+        if matches!(result, Ok(()) | Err(Errno::SRCH)) {
+            return result;
         }
 
+        // Linux before 5.3 has no such descriptors, and a sandbox may refuse them with any error.
         if !self.is_alive() {
             return Err(Errno::SRCH);
         }

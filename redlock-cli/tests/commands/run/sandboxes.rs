@@ -139,7 +139,7 @@ fn steps_are_stopped_if_process_descriptors_are_refused() {
     }
 }
 
-/// Sends SIGQUIT to a whole job, as Ctrl-\ does. Returns redlock's exit code, unless it has died of the signal.
+/// Sends SIGQUIT to a whole job, as Ctrl-\ does. Returns redlock's exit code, if it has one.
 fn quit_job(prepare: fn(Command) -> Command) -> Option<i32> {
     let sandbox = Sandbox::new();
     let script = "ulimit -c 0; echo ready; exec sleep 1000";

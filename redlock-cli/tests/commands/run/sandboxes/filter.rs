@@ -45,7 +45,8 @@ fn install(filter: &mut [sock_filter]) -> io::Result<()> {
     let program = libc::sock_fprog { len: filter.len() as u16, filter: filter.as_mut_ptr() };
     let unused: c_ulong = 0;
 
-    // SAFETY: the program outlives the calls. If the first call is needed and fails, so does the second.
+    // SAFETY: the program outlives the calls. If the first call is needed and fails, so does the
+    // second.
     let result = unsafe {
         libc::prctl(libc::PR_SET_NO_NEW_PRIVS, c_ulong::from(true), unused, unused, unused);
         libc::prctl(libc::PR_SET_SECCOMP, c_ulong::from(libc::SECCOMP_MODE_FILTER), &raw const program)

@@ -16,7 +16,8 @@ const VERSIONS: [&str; 2] = ["TLSv1.2", "TLSv1.3"];
 /// Returns the files of a client.
 type Identity = fn(&Certificates) -> TlsFiles;
 
-/// The values of `tls-auth-clients` with which Redis asks for a certificate, each with a client that it accepts.
+/// The values of `tls-auth-clients` with which Redis asks for a certificate, each with a client
+/// that it accepts.
 const VERIFIED_CLIENTS: [(&str, Identity); 2] =
     [("yes", Certificates::mutual), ("optional", Certificates::trusting)];
 
