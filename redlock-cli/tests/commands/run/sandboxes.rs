@@ -1,7 +1,6 @@
 //! Systems that refuse a call, or show less in `/proc`. Each fault has a harmless counterpart.
 
 mod filter;
-#[cfg(target_env = "gnu")] // The fixture replaces a function of glibc.
 mod masks;
 
 use std::os::unix::process::CommandExt as _;
