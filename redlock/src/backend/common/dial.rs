@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use super::access::Access;
 use super::endpoint::Endpoint;
 use super::failure::{Failure, io_cause, io_message};
-use super::task::{Timed, within};
+use super::task::{Connect, Timed, within};
 #[cfg(feature = "_tls")]
 use super::tls::Tls;
 use super::tls_files::{TlsProblem, TlsProfile};
@@ -37,9 +37,6 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// Lookups of names and credentials get this many connect timeouts. A resolver waits 5 s for a silent name
 /// server before it tries the next one.
 const LOOKUP_FACTOR: u32 = 3;
-
-/// Starts one attempt to connect.
-pub(crate) type Connect<'a, T> = &'a (dyn Fn() -> BoxFuture<'a, Result<T, Failure>> + Sync);
 
 /// Connects to the servers of one node.
 pub(crate) struct Dialer {

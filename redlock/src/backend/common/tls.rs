@@ -18,9 +18,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use super::crypto::provider;
-use super::dial::Connect;
 use super::endpoint::Endpoint;
 use super::failure::{Failure, lacks_descriptors};
+use super::task::Connect;
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
 use super::{handshake, small_file, typos};
 use crate::env::lock;
