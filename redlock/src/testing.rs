@@ -32,6 +32,17 @@ pub fn throttled_rounds(locks: &crate::Locks) -> u64 {
     locks.client.driver.dispatcher.arrivals()
 }
 
+/// Where the library locked a mutex under which it then called the user's code, if that has happened
+/// on this thread since the previous call. That would be a bug in the library.
+///
+/// It covers subscribers, recorders, hooks, nodes and the wakers of the virtual environment. The
+/// caller counts as the user's code too, so call it from a waker to check that waker. Without debug
+/// assertions, it always returns `None`.
+pub fn mutex_around_user_code() -> Option<&'static std::panic::Location<'static>> {
+    crate::env::mutex_checks::note_user_code();
+    crate::env::mutex_checks::take_finding()
+}
+
 /// The lock behind a leadership.
 pub fn held_of(term: &crate::Term) -> crate::Held {
     term.held.clone()

@@ -1,11 +1,12 @@
 //! A process-wide default `Locks`. Modelled on `SetMaker`, `GetMaker`, `Make` and `Close` of the Go framework
 //! due.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::api::lock::Lock;
 use crate::api::locks::{Locks, ShutdownReport};
+use crate::env::MutexGuard;
 use crate::id::LockName;
 
 static DEFAULT: Mutex<Option<Locks>> = Mutex::new(None);

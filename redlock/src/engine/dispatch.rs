@@ -11,13 +11,13 @@ mod outage;
 mod submit;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::{Either, select};
 use tokio::sync::Notify;
 
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{Cause, NodeError, NodeErrorKind};
 use crate::protocol::{Departures, Envelope, Flow, Link, NodeMask, Quorum, RequestEnd, Sent};

@@ -12,7 +12,7 @@ use futures::future::maybe_done;
 use tokio::runtime::Handle;
 
 use super::log_thread::EXIT_WAIT;
-use super::{LogThread, lock};
+use super::{LogThread, lock_unchecked};
 
 thread_local! {
     static IS_STAND_IN: Cell<bool> = const { Cell::new(false) };
@@ -88,7 +88,7 @@ struct Signal {
 
 impl Signal {
     fn wait(&self) {
-        let waited = self.woken.wait_while(lock(&self.is_woken), |is_woken| !*is_woken);
+        let waited = self.woken.wait_while(lock_unchecked(&self.is_woken), |is_woken| !*is_woken);
         *waited.unwrap_or_else(PoisonError::into_inner) = false;
     }
 }
@@ -99,7 +99,7 @@ impl Wake for Signal {
     }
 
     fn wake_by_ref(self: &Arc<Self>) {
-        *lock(&self.is_woken) = true;
+        *lock_unchecked(&self.is_woken) = true;
         self.woken.notify_one();
     }
 }

@@ -9,11 +9,11 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
 
 use super::real::start_thread;
-use super::{Process, clock, lock};
+use super::{MutexGuard, Process, clock, lock};
 use crate::id::Instant;
 
 /// Called with the reason if the system refuses to set a timer.
@@ -242,7 +242,8 @@ mod alarm {
     use std::sync::{Condvar, Mutex, PoisonError};
     use std::time::Duration;
 
-    use super::{TimerFailed, clock, lock};
+    use super::{TimerFailed, clock};
+    use crate::env::lock_unchecked;
     use crate::id::Instant;
 
     #[derive(Debug)]
@@ -261,12 +262,12 @@ mod alarm {
         }
 
         pub(super) fn set(&self, at: Instant) {
-            *lock(&self.at) = Some(at);
+            *lock_unchecked(&self.at) = Some(at);
             self.changed.notify_one();
         }
 
         pub(super) fn wait(&self) {
-            let mut at = lock(&self.at);
+            let mut at = lock_unchecked(&self.at);
             loop {
                 let left = at.map(|at| at.saturating_since(clock::now()));
                 at = match left {

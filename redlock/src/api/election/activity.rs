@@ -2,9 +2,9 @@
 
 use std::any::Any;
 use std::fmt;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 
 /// Why a candidate has stopped campaigning.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! One server and what is known of it: its connection, its clock, its marker, and its pending requests.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use super::clock::{MAX_END, Process, ServerClock};
@@ -16,7 +16,7 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::marker_text::MarkerState;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity, ControlRequest};
 use crate::backend::common::silence::Ttls;
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Incarnation, Ttl};
 use crate::node::{Effect, NodeError, NodeErrorKind};
 use crate::protections::Protections;

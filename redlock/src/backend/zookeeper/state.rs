@@ -1,7 +1,7 @@
 //! The state that a node's requests and background tasks use.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join;
@@ -23,7 +23,7 @@ use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::quarantine::Quarantine;
 use crate::backend::common::reconnect::Connectivity;
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, Ttl};
 use crate::node::{ClockReading, Effect, Identity, NodeError, NodeErrorKind};
 use crate::protections::Protections;

@@ -12,7 +12,7 @@ mod tokens;
 mod vote_log;
 
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::Waker;
 use std::time::Duration;
 
@@ -24,7 +24,7 @@ use crate::engine::fleet::report::NodeReport;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::local_queue::ReaderSlot;
 use crate::engine::hold::wait_queue::QueueEntries;
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{LockMode, Ticket};
 use crate::protocol::LostReason;

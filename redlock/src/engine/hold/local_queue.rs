@@ -13,7 +13,7 @@ mod tries;
 
 use std::collections::HashMap;
 use std::future::poll_fn;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
 
 use foldhash::fast::RandomState;
@@ -21,7 +21,7 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use crate::engine::hold::lease::Lease;
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 use crate::id::LockName;
 use crate::node::{LockMode, ReaderEntry};
 use crate::protocol::ReaderWindow;

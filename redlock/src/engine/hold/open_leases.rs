@@ -2,13 +2,13 @@
 //!
 //! A shutdown cannot rely on the acquisitions to release their leases, because their futures may never be polled again.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use slab::Slab;
 
 use crate::engine::hold::lease::{Lease, LockState};
 use crate::engine::hold::renewal::{Renewal, RenewalTicket};
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 use crate::protocol::safety::lease::Event;
 
 /// The open leases, each with its entry in the renewal schedule if it has one. `None` after a shutdown.

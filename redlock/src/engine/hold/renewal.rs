@@ -13,7 +13,7 @@ mod plan;
 
 use std::future::poll_fn;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ use tokio::sync::Notify;
 use crate::engine::fleet::Driver;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::lease::Lease;
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, nanos};
 use crate::protocol::safety::lease::{Event, Length};
 use crate::protocol::{LostReason, NodeMask, RequestKind};

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 pub(super) use std::time::Duration;
 
 pub(super) use super::server::Call;
@@ -10,6 +10,7 @@ use super::server::{Server, State};
 use crate::backend::memory::MemoryNode;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::NodeMonitor;
+use crate::env::MutexGuard;
 use crate::id::Roster;
 pub(super) use crate::node::*;
 pub(super) use crate::protocol::safety::validation::Rejection;

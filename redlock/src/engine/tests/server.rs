@@ -2,12 +2,12 @@
 
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::TryFutureExt;
 
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 use crate::id::LockName;
 use crate::node::*;
 

@@ -1,7 +1,7 @@
 //! Carries a request through its fault to the node, and the reply back.
 
 use std::pin::pin;
-use std::sync::{Arc, MutexGuard};
+use std::sync::Arc;
 
 use futures::channel::oneshot;
 use futures::future::{Either, FutureExt, pending, select};
@@ -9,7 +9,7 @@ use futures::future::{Either, FutureExt, pending, select};
 use super::fault::Fate;
 use super::link::Job;
 use super::{Event, FaultyNode, Op};
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{
     ClockReading, Effect, Incarnation, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,

@@ -11,7 +11,7 @@ use rand::{Rng, SeedableRng};
 
 use super::VirtualEnv;
 use super::client::{ClientClock, StoppableClock};
-use crate::env::lock;
+use crate::env::{lock_unchecked, mutex_checks};
 use crate::id::Instant;
 
 /// The client that a task or timer belongs to. `None` if it belongs to none.
@@ -79,6 +79,9 @@ struct TaskWaker {
 
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
+        // This executor stands in for that of the user.
+        mutex_checks::note_user_code();
+
         if let Some(executor) = self.executor.upgrade() {
             executor.lock().make_ready(self.id);
         }
@@ -105,7 +108,7 @@ impl Executor {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        lock(&self.state)
+        lock_unchecked(&self.state)
     }
 
     pub(super) fn now(&self, owner: Owner) -> Instant {

@@ -1,13 +1,13 @@
 //! Connects a client to a node with a different clock.
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use futures::channel::oneshot;
 use futures::future::{FutureExt, TryFutureExt, select};
 
 use super::executor::Executor;
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 use crate::id::Instant;
 use crate::node::clock::NodeClock;
 use crate::node::wrapper::NodeWrapper;

@@ -51,6 +51,7 @@ const WAITING: &[Promise] = promises![
     ends::minimum_hold_outlasts_the_process,
     ends::revoked_holder_has_time_to_stop,
     waiters::release_reaches_the_waiter,
+    waiters::waker_runs_outside_our_mutexes,
     waiters::queue_serves_every_waiter,
     waiters::cancelled_waiter_is_passed,
     waiters::exited_waiter_is_passed,

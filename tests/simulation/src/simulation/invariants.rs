@@ -18,6 +18,8 @@
 //! | true results | "Not held" and "ended" are never said of a lock that was valid during the whole call. "Held" needs an owner that a quorum stored during the call |
 //! | true warnings | No check of the nodes blames a clock while all clocks are right, whatever the delays |
 //! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress |
+//! | unpolled calls | A call for one lock that is not polled keeps it for one TTL with an unread grant, and for two after a handoff |
+//! | user code | No waker or node runs under a mutex of the library |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
 //! | true end | A leader that stops for lack of renewals reports a loss. One whose renewals were never late or failed reports none |
@@ -52,6 +54,7 @@ mod promises;
 mod queries;
 mod rivals;
 mod spare;
+mod unpolled;
 
 use super::event::Event;
 use super::scene::Scene;
@@ -111,6 +114,8 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("one fleet", Box::new(progress::one_fleet)),
         ("true results", queries::true_results()),
         ("nothing left", Box::new(effects::nothing_left)),
+        ("unpolled calls", unpolled::delay_is_bounded()),
+        ("user code", Box::new(effects::no_user_code_under_mutex)),
         ("no stray write", Box::new(effects::no_stray_write)),
         ("shutdown", Box::new(effects::shutdown)),
     ]

@@ -92,6 +92,11 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if seed % 7 == 6 && of(seed).name == mixed::PLAN.name {
         setting.features.push(Feature::WorkTokens);
     }
+    // No known seed has one of these remainders. A delay of three long TTLs would outlast the run.
+    if matches!(seed % 13, 4 | 5 | 10) && of(seed).name == mixed::PLAN.name && !setting.has(Feature::LongTtl)
+    {
+        setting.features.push(Feature::LatePolls);
+    }
     if seed % PERIOD == 3 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Rushes);
     }

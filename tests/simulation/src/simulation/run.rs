@@ -11,6 +11,7 @@ use futures::FutureExt;
 use futures::channel::oneshot;
 use futures::future::{Either, join, join_all, select};
 use redlock::Protections;
+use redlock::testing::mutex_around_user_code;
 
 use super::call::Action;
 use super::event::Event;
@@ -43,6 +44,10 @@ fn run_with(world: Arc<World>, seed: u64, keeps_journal: bool) -> (Run, String) 
     let plan = plans::of(seed);
     world.ledger.now().journal =
         keeps_journal.then(|| format!("seed {seed}, plan {}\n{}\n", plan.name, world.setting));
+
+    // An earlier run on this thread may have ended before it reported its finding.
+    mutex_around_user_code();
+
     if let Err(panic) = catch_unwind(AssertUnwindSafe(|| play(&world, plan))) {
         world.ledger.violate("no panic", message_of(&*panic));
     }

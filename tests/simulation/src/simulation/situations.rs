@@ -60,6 +60,7 @@ const ALL: &[&str] = &[
     "several locks held",
     "names overlap after a wait",
     "acquired after a stall",
+    "handed over to a caller that is a TTL late",
     "a race lost on healthy nodes",
     "an acquire cancelled",
     "an acquire ended by shutdown",
@@ -159,6 +160,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             }
             new if scene.saw_switch(new.process) => "acquired after a switch of fleets",
             _ if scene.has_stray() => "acquired beside a stray member",
+            new if has_taken_old_offer(scene, new) => "handed over to a caller that is a TTL late",
             new if has_passed_local_waiter(scene, new) => "a late caller passed",
             new if new.handed > 0 && new.handed == scene.setting.clients[new.client].handoff as usize => {
                 "span used up"
@@ -310,6 +312,17 @@ fn has_passed_by_priority(scene: &Scene, new: &Hold) -> bool {
                 && call.wants(&new.name)
                 && is_queued(call)
         })
+}
+
+/// Whether the lease had been on offer for so long that its renewals had stopped.
+fn has_taken_old_offer(scene: &Scene, new: &Hold) -> bool {
+    if new.handed == 0 {
+        return false;
+    }
+
+    let mut of_lease = scene.holds.iter().rev().filter(|hold| hold.owner == new.owner);
+    let Some(previous) = of_lease.nth(1) else { return false };
+    previous.let_go.is_some_and(|at| at + scene.request_of(previous).ttl < scene.now)
 }
 
 /// Whether an earlier writer of the same local queue still waits.

@@ -13,6 +13,7 @@ mod queries;
 mod tokens;
 mod traffic;
 mod waiters;
+mod wakers;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -7,6 +7,7 @@ mod expiring;
 mod handoff;
 mod holding;
 mod interrupted;
+mod late_polls;
 mod least_time;
 mod many_names;
 mod overload;

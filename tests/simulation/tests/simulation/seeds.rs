@@ -105,6 +105,11 @@ fn floods_keep_all_invariants() {
 }
 
 #[test]
+fn late_polls_keep_all_invariants() {
+    assert_seeds_pass_and_reach(&["LatePolls", "Tasks"], "acquired after a stall");
+}
+
+#[test]
 fn loops_with_short_waits_keep_all_invariants() {
     // In the first seed, a gap of the full length would make calls fail.
     let seeds = [802].into_iter().chain(simulation::seeds_with("mixed", &["Loops"]));

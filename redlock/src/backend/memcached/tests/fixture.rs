@@ -1,4 +1,4 @@
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 pub(super) use super::server::Server;
 use super::server::{Item, serve};
@@ -6,7 +6,7 @@ pub(super) use crate::backend::common::fixture::*;
 pub(super) use crate::backend::memcached::clock::MAX_END;
 use crate::backend::memcached::shard::Shard;
 use crate::backend::memcached::{MemcachedConfig, MemcachedNode};
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 pub(super) use crate::node::*;
 
 pub(super) const LOCK: &str = "job";

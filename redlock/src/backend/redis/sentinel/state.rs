@@ -1,6 +1,6 @@
 //! The state that the tasks of a node behind sentinels share.
 
-use std::sync::{Mutex, MutexGuard};
+use std::sync::Mutex;
 use std::time::Duration;
 
 use tokio::sync::Notify;
@@ -12,7 +12,7 @@ use super::releases::NewReleases;
 use super::warnings::Warnings;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::forming::Forming;
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 use crate::protocol::safety::failover::ReplicaSet;
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
 //! A scripted Redis, sentinel or member of a Cluster. It runs no Lua: a script succeeds unless the test says otherwise.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex};
 
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
@@ -13,7 +13,7 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::scripts::code;
 use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::{RedisConfig, RedisNode};
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 use crate::node::{AcquireRequest, ExtendRequest, Node, NodeFuture, Raise, RaiseRequest, Reply};
 
 const FACTS: [(&str, &str); 15] = [

@@ -20,7 +20,7 @@ mod resp;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use fred::bytes_utils::Str;
@@ -39,7 +39,7 @@ use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::node::callback::Callback;
-use crate::env::{Env, lock};
+use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, LockName};
 use crate::node::NodeErrorKind;
 use flush::{Flush, Flusher};

@@ -10,12 +10,12 @@ mod shift;
 mod usage;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock};
 
 use tokio::sync::Notify;
 
 use crate::engine::settings::Settings;
-use crate::env::lock;
+use crate::env::{MutexGuard, lock};
 use crate::id::{Incarnation, Instant};
 use crate::node::Node;
 use crate::protections::Protections;

@@ -1,9 +1,16 @@
 //! A released lock reaches the next waiter, also if an earlier one has gone.
 
+use std::future::poll_fn;
+use std::panic::Location;
+use std::pin::pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Wake, Waker};
 use std::thread;
 use std::time::Duration;
 
+use futures::executor::block_on;
 use redlock::blocking::{LockGuard, Locks};
+use redlock::testing::mutex_around_user_code;
 use redlock::{AcquireError, FencingToken, Instant};
 use redlock_testkit::support::eventually;
 
@@ -22,6 +29,44 @@ pub(super) fn release_reaches_the_waiter(fixture: &Fixture, name: &str) {
     }
 
     assert_next_holder_within(fixture, name, hold(&locks, name), Duration::ZERO, || {});
+}
+
+/// A waker may take a lock of its executor, as PyO3's does with the GIL.
+pub(super) fn waker_runs_outside_our_mutexes(fixture: &Fixture, name: &str) {
+    let guard = hold(&fixture.client(), name);
+    let checks = Checks::default();
+    let mut waiting = pin!(fixture.client().as_async().lock(name).acquire());
+
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            thread::sleep(2 * ARRIVAL_TIME);
+            guard.finish();
+        });
+
+        let acquired = block_on(poll_fn(|context| {
+            let waker = CheckedWaker { task: context.waker().clone(), checks: Arc::clone(&checks) };
+            waiting.as_mut().poll(&mut Context::from_waker(&Arc::new(waker).into()))
+        }));
+        block_on(acquired.unwrap().finish());
+    });
+
+    let checks = checks.lock().unwrap().clone();
+    assert!(!checks.is_empty() && checks.iter().all(Option::is_none), "{checks:?}");
+}
+
+/// For each wake-up, the mutex that its thread held.
+type Checks = Arc<Mutex<Vec<Option<&'static Location<'static>>>>>;
+
+struct CheckedWaker {
+    task: Waker,
+    checks: Checks,
+}
+
+impl Wake for CheckedWaker {
+    fn wake(self: Arc<Self>) {
+        self.checks.lock().unwrap().push(mutex_around_user_code());
+        self.task.wake_by_ref();
+    }
 }
 
 pub(super) fn queue_serves_every_waiter(fixture: &Fixture, name: &str) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use redlock::testing::faulty::Op;
+use redlock::testing::mutex_around_user_code;
 use redlock::{OwnerToken, ShutdownReport};
 
 use super::{Verdict, forbid};
@@ -66,17 +67,27 @@ fn may_need_lease(scene: &Scene, call: &Call, lease: &Lease) -> bool {
 
 /// Whether a release ends the key permanently. An address may have left the node, and a wrong clock accepts
 /// late requests.
-fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
+pub(super) fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
     scene.has_right_clock(node) && scene.moved < Some(lease.sent)
 }
 
 /// Whether a caller got the lease with `hold_at_least` or has left it to expire, so that it outlasts its
 /// hold.
-fn is_kept(scene: &Scene, lease: &Lease) -> bool {
+pub(super) fn is_kept(scene: &Scene, lease: &Lease) -> bool {
     let Some(number) = lease.hold else { return false };
 
     let hold = &scene.holds[number];
     hold.is_left_to_expire || !scene.request_of(hold).at_least.is_zero()
+}
+
+/// The library calls no waker and no node while it holds a mutex.
+pub(super) fn no_user_code_under_mutex(_: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::Tick = event else { return Ok(()) };
+
+    match mutex_around_user_code() {
+        Some(site) => Err(format!("a waker or a node was called under the mutex of {site}")),
+        None => Ok(()),
+    }
 }
 
 /// Only an acquiring call takes a key, and only `revoke` revokes. Processes that only read, or that disagree

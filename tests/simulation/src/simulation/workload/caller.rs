@@ -3,13 +3,14 @@
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Poll, ready};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, select};
 use redlock::{Held, Term};
 
 use super::Feature;
+use super::wakers::FreshWakers;
 use crate::simulation::call::{Action, CallResult, Target};
 use crate::simulation::event::Event;
 use crate::simulation::ledger::Ledger;
@@ -52,8 +53,13 @@ impl Caller<'_> {
             .sometimes(Feature::Cancel, 5)
             .then(|| world.rest(self.client, world.millis(world.dice().one_of(&[5, 40, 1_000]))));
         let stall_after = world.sometimes(Feature::Stall, 5).then(|| world.dice().one_of(&[1, 1, 2, 3]));
+        let wakers = world.sometimes(Feature::LatePolls, 2).then(FreshWakers::default);
         let (mut future, mut polls, mut stall) = (pin!(future), 0, None::<BoxFuture<'_, ()>>);
         poll_fn(|context| {
+            // Every poll but the first follows a wake-up.
+            if polls > 0 && stall.is_none() {
+                stall = self.draw_late_poll();
+            }
             if let Some(timer) = &mut stall {
                 ready!(timer.as_mut().poll(context));
                 stall = None;
@@ -62,10 +68,15 @@ impl Caller<'_> {
             if is_due || world.ledger.now().scene.calls[self.call].cancels_on_wake {
                 return Poll::Ready(None);
             }
-            let result = future.as_mut().poll(context);
+            let result = match &wakers {
+                Some(wakers) => {
+                    future.as_mut().poll(&mut Context::from_waker(&wakers.for_next_poll(context.waker())))
+                }
+                None => future.as_mut().poll(context),
+            };
             polls += 1;
             if result.is_pending() && stall_after == Some(polls) {
-                stall = self.stall();
+                stall = self.stall(125);
                 context.waker().wake_by_ref();
             }
             result.map(Some)
@@ -73,15 +84,25 @@ impl Caller<'_> {
         .await
     }
 
-    /// Begins a stall, unless work runs under the call: such work could not be stopped in time.
-    fn stall(&self) -> Option<BoxFuture<'static, ()>> {
+    /// Sometimes delays the poll that is due. This ends with the faults.
+    fn draw_late_poll(&self) -> Option<BoxFuture<'static, ()>> {
+        if !self.world.sometimes(Feature::LatePolls, 6) || self.world.is_calm() {
+            return None;
+        }
+
+        self.stall(self.world.dice().one_of(&[150, 150, 300]))
+    }
+
+    /// Begins a stall of up to this percentage of the TTL, unless work runs under the call: such work
+    /// could not be stopped in time.
+    fn stall(&self, percent: u64) -> Option<BoxFuture<'static, ()>> {
         let mut state = self.world.ledger.now();
         let call = &state.scene.calls[self.call];
         if call.holds > 0 {
             return None;
         }
         let ttl = call.request().map_or(1_000, |request| request.ttl.as_millis() as u64);
-        let time = self.world.millis(ttl.min(1_000) * 5 / 4);
+        let time = self.world.millis(ttl.min(1_000) * percent / 100);
         state.tell(&Event::Stalled { call: self.call, time });
         Some(self.world.sim.sleep(time))
     }
@@ -133,6 +154,11 @@ impl Holder {
         if let Some(reason) = self.held.lost().await {
             self.ledger.tell(&Event::Told { hold: self.hold, reason });
         }
+    }
+
+    pub(super) fn was_polled_late(&self) -> bool {
+        let scene = &self.ledger.now().scene;
+        scene.calls[scene.holds[self.hold].call].stalled_until.is_some()
     }
 
     /// The number of the hold in the scene.

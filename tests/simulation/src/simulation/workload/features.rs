@@ -80,6 +80,8 @@ pub(crate) enum Feature {
     Cancel,
     /// Callers do not poll their futures for a while. The library's own tasks keep running.
     Stall,
+    /// Callers are polled up to three TTLs after they were woken, or with a new waker each time.
+    LatePolls,
     /// Clients have several tasks, so locks are queued for and handed over.
     Tasks,
     /// Some clients start a new process for each operation.

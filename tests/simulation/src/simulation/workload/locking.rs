@@ -244,6 +244,10 @@ impl Process {
             self.world.disconnect_all(self.id, ttl);
             time = time.max(ttl);
         }
+        // Only a hold that outlasts its validity shows that a late caller's lock is renewed.
+        if self.world.setting.has(Feature::LatePolls) && holders[0].was_polled_late() {
+            time = time.max(holders[0].held().remaining());
+        }
 
         let is_lost = self.within(time, lost).await.is_some();
         let (world, held) = (&self.world, holders[0].held());

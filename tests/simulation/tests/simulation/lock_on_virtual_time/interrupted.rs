@@ -7,21 +7,21 @@ use redlock::{AcquireError, Lock};
 
 use crate::world::{Client, MS, SECOND, World};
 
-fn distant_client(world: &World) -> Client {
+pub(super) fn distant_client(world: &World) -> Client {
     let client = world.client();
     client.meets(&Fault::delay(5 * MS, 5 * MS));
     client
 }
 
 /// Polls a future once, which sends its requests.
-fn begin<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
+pub(super) fn begin<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
     let mut future = Box::pin(future);
     assert!((&mut future).now_or_never().is_none());
     future
 }
 
 /// Runs a future until it has to wait for a holder.
-fn run_briefly<F: Future>(world: &World, future: F) -> std::pin::Pin<Box<F>> {
+pub(super) fn run_briefly<F: Future>(world: &World, future: F) -> std::pin::Pin<Box<F>> {
     let mut future = begin(future);
     world.sim.advance(MS);
     assert!((&mut future).now_or_never().is_none());
