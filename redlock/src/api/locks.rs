@@ -317,11 +317,6 @@ impl Locks {
         report
     }
 
-    /// Stops acquiring, without waiting.
-    pub(crate) fn close(&self) {
-        self.client.close();
-    }
-
     /// Completes once acquiring has stopped.
     pub(crate) async fn closed(&self) {
         self.client.closed().await;

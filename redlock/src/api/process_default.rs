@@ -49,12 +49,14 @@ pub fn set_default(locks: Locks) -> Option<Locks> {
     if current.as_ref().is_some_and(|set| set.is_same(&locks)) {
         return None;
     }
-    let before = current.replace(locks);
+    let before = current.replace(locks)?;
+
     // Close the old one while the mutex is still held. Otherwise the program could hold one name on both.
-    if let Some(before) = &before {
-        before.close();
-    }
-    before
+    before.client.close();
+    drop(current);
+
+    before.client.announce_closing();
+    Some(before)
 }
 
 /// The current [default](set_default), if there is one.
@@ -68,6 +70,9 @@ pub fn default_locks() -> Option<Locks> {
 /// [`AcquireError::NoDefault`](crate::AcquireError::NoDefault). The lock keeps the default that was set when
 /// it was created.
 pub fn lock(name: impl AsRef<[u8]>) -> Lock {
+    // The conversion is the caller's code, so it must not run under the mutex.
+    let name = name.as_ref();
+
     match &*current() {
         Some(locks) => locks.lock(name),
         None => Lock::without_locks(LockName::new(name)),

@@ -96,6 +96,7 @@ impl ClientState {
             // Set the shutdown flag before closing, so that an election candidate can tell why the locks were closed.
             self.shutdown.send_replace(true);
             self.close();
+            self.announce_closing();
 
             self.open_leases.shut_down(&self.renewal);
             self.local_queues.shut_down();
@@ -118,9 +119,14 @@ impl ClientState {
         Arc::strong_count(&self.drains) > 1
     }
 
-    /// Stops all acquisitions.
+    /// Makes all acquisitions fail at their next step. This wakes nobody, so it may run under a mutex.
+    /// Call [`announce_closing`](Self::announce_closing) afterwards.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
+    }
+
+    /// Wakes the waiting acquisitions, so that they find the client closed.
+    pub(crate) fn announce_closing(&self) {
         self.closing.notify_waiters();
     }
 

@@ -9,7 +9,7 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, Once};
 use std::task::{Context, Poll, Waker};
 
 use super::real::start_thread;
@@ -30,6 +30,8 @@ struct TimerState {
     process: Process,
     alarm: Alarm,
     queue: Mutex<Queue>,
+    failed: TimerFailed,
+    report_once: Once,
 }
 
 #[derive(Debug, Default)]
@@ -60,8 +62,14 @@ impl Queue {
 impl Timer {
     pub(super) fn start(failed: TimerFailed) -> io::Result<Self> {
         let process = Process::current();
-        let alarm = Alarm::new(failed)?;
-        let state = Arc::new(TimerState { process, alarm, queue: Mutex::default() });
+        let alarm = Alarm::new()?;
+        let state = Arc::new(TimerState {
+            process,
+            alarm,
+            queue: Mutex::default(),
+            failed,
+            report_once: Once::new(),
+        });
 
         let thread = Arc::clone(&state);
         start_thread("redlock-timer", move || thread.run())?;
@@ -82,7 +90,7 @@ impl Drop for Timer {
 
         // An alarm in the past wakes the thread at once.
         self.state.lock().stopped = true;
-        self.state.alarm.set(Instant::from_nanos(1));
+        self.state.report(self.state.alarm.set(Instant::from_nanos(1)));
     }
 }
 
@@ -102,8 +110,7 @@ impl TimerState {
 
             let due = queue.take_due(clock::now());
             queue.armed = None;
-            self.arm(&mut queue);
-            drop(queue);
+            self.arm_and_unlock(queue);
 
             // A caller's waker that panics must not stop the timers of all locks.
             for waker in due.into_values() {
@@ -113,11 +120,23 @@ impl TimerState {
     }
 
     /// Sets the alarm for the earliest sleep, unless it will ring early enough anyway.
-    fn arm(&self, queue: &mut Queue) {
+    fn arm_and_unlock(&self, mut queue: MutexGuard<'_, Queue>) {
         let Some((&(first, _), _)) = queue.sleepers.first_key_value() else { return };
-        if queue.armed.is_none_or(|armed| first < armed) {
-            queue.armed = Some(first);
-            self.alarm.set(first);
+        if queue.armed.is_some_and(|armed| armed <= first) {
+            return;
+        }
+
+        queue.armed = Some(first);
+        let result = self.alarm.set(first);
+        drop(queue);
+
+        self.report(result);
+    }
+
+    /// Reports the first failure to set the alarm. That logs, so do not hold the mutex.
+    fn report(&self, result: io::Result<()>) {
+        if let Err(error) = result {
+            self.report_once.call_once(|| (self.failed)(&error));
         }
     }
 }
@@ -154,25 +173,27 @@ impl Future for Sleep {
             return Poll::Ready(());
         }
 
-        this.waker = Some(context.waker().clone());
+        // Cloning or dropping a waker runs the executor's code, so do neither under the mutex.
+        let waker = context.waker().clone();
+        this.waker = Some(waker.clone());
+
         let mut queue = this.state.lock();
         let number = *this.key.get_or_insert_with(|| queue.next_number());
-        match queue.sleepers.get_mut(&(this.at, number)) {
-            Some(waker) => waker.clone_from(context.waker()),
-            None => {
-                queue.sleepers.insert((this.at, number), context.waker().clone());
-                this.state.arm(&mut queue);
-            }
-        }
+        let replaced = queue.sleepers.insert((this.at, number), waker);
+        this.state.arm_and_unlock(queue);
+
+        drop(replaced);
         Poll::Pending
     }
 }
 
 impl Drop for Sleep {
     fn drop(&mut self) {
-        if let Some(number) = self.key {
-            self.state.lock().sleepers.remove(&(self.at, number));
-        }
+        let Some(number) = self.key else { return };
+
+        // The waker is dropped outside of the mutex.
+        let waker = self.state.lock().sleepers.remove(&(self.at, number));
+        drop(waker);
     }
 }
 
@@ -180,19 +201,15 @@ impl Drop for Sleep {
 mod alarm {
     use std::io;
     use std::os::fd::OwnedFd;
-    use std::sync::Once;
 
     use rustix::io::Errno;
     use rustix::time::{Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec};
 
-    use super::TimerFailed;
     use crate::id::Instant;
 
     #[derive(Debug)]
     pub(super) struct Alarm {
         timer: OwnedFd,
-        failed: TimerFailed,
-        report_once: Once,
     }
 
     /// Names the call unless it failed for a shortage, which callers may detect by the error's code.
@@ -205,14 +222,14 @@ mod alarm {
     }
 
     impl Alarm {
-        pub(super) fn new(failed: TimerFailed) -> io::Result<Self> {
+        pub(super) fn new() -> io::Result<Self> {
             let timer = rustix::time::timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)
                 .map_err(name_refused_call)?;
-            Ok(Self { timer, failed, report_once: Once::new() })
+            Ok(Self { timer })
         }
 
         /// Rings at `at`, or immediately if that has passed. Replaces the previous setting.
-        pub(super) fn set(&self, at: Instant) {
+        pub(super) fn set(&self, at: Instant) -> io::Result<()> {
             // Zero would switch the alarm off.
             let nanos = at.as_nanos().max(1);
             let value = Timespec {
@@ -221,10 +238,8 @@ mod alarm {
             };
 
             let spec = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: value };
-            if let Err(error) = rustix::time::timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &spec)
-            {
-                self.report_once.call_once(|| (self.failed)(&error));
-            }
+            rustix::time::timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &spec)?;
+            Ok(())
         }
 
         /// Blocks until the alarm rings.
@@ -242,7 +257,7 @@ mod alarm {
     use std::sync::{Condvar, Mutex, PoisonError};
     use std::time::Duration;
 
-    use super::{TimerFailed, clock};
+    use super::clock;
     use crate::env::lock_unchecked;
     use crate::id::Instant;
 
@@ -257,13 +272,14 @@ mod alarm {
         const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
         /// This implementation cannot fail.
-        pub(super) fn new(_: TimerFailed) -> io::Result<Self> {
+        pub(super) fn new() -> io::Result<Self> {
             Ok(Self { at: Mutex::new(None), changed: Condvar::new() })
         }
 
-        pub(super) fn set(&self, at: Instant) {
+        pub(super) fn set(&self, at: Instant) -> io::Result<()> {
             *lock_unchecked(&self.at) = Some(at);
             self.changed.notify_one();
+            Ok(())
         }
 
         pub(super) fn wait(&self) {

@@ -37,6 +37,7 @@ struct Changes<T> {
 }
 
 impl<T> Changes<T> {
+    /// Counts a change, and then wakes the watchers. Their wakers may block, so do not hold the table.
     fn publish(&self, change: T) {
         let mut latest = lock(&self.latest);
         *latest = (latest.0 + 1, Some(change));
@@ -70,15 +71,17 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     where
         K: Borrow<Q>,
     {
-        if let Some(watched) = lock(&self.table).get(key) {
-            watched.changes.publish(change);
+        let changes = lock(&self.table).get(key).map(|watched| Arc::clone(&watched.changes));
+        if let Some(changes) = changes {
+            changes.publish(change);
         }
     }
 
     /// Notifies all watchers.
     pub(crate) fn notify_all(&self, change: T) {
-        for watched in lock(&self.table).values() {
-            watched.changes.publish(change);
+        let all: Vec<_> = lock(&self.table).values().map(|watched| Arc::clone(&watched.changes)).collect();
+        for changes in all {
+            changes.publish(change);
         }
     }
 }

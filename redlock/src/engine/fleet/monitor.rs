@@ -211,11 +211,13 @@ impl<'a> NodeMonitor<'a> {
         // idle clients.
         let fresh_since = now.saturating_sub(self.restart_guard.rules.quarantine / 10);
 
-        let mut state = self.restart_guard.state();
         let mut due = Vec::new();
         for node in known {
+            // A node may be the user's code, so read it before taking the mutex.
             let has_fresh_clock = nodes[node].clock().is_some_and(|reading| reading.taken >= fresh_since);
             let needs_clock = self.restart_guard.watched[node] && !has_fresh_clock;
+
+            let mut state = self.restart_guard.state();
             let record = &mut state.nodes[node];
             let is_overdue = record.probed_at.is_none_or(|at| now.saturating_since(at) >= PROBE_INTERVAL);
 

@@ -29,16 +29,8 @@ impl NodeMonitor<'_> {
 
     /// Records the latest reading of each watched clock, and compares them.
     fn find_clock_fault(&self, now: Instant) -> ClockFault {
-        let mut state = self.restart_guard.state();
-        for (index, node) in self.driver.nodes().iter().enumerate() {
-            if let Some(reading) = node.clock()
-                && self.restart_guard.is_watched(index)
-            {
-                state.clocks.observe(index, reading.least, reading.most, reading.taken);
-            }
-        }
-
-        state.clocks.culprit(now)
+        self.restart_guard.observe_clocks(self.driver.nodes());
+        self.restart_guard.state().clocks.culprit(now)
     }
 
     /// Gives up all locks, because this client has measured their validity with a wrong clock.

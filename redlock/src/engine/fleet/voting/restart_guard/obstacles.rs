@@ -56,7 +56,7 @@ impl RestartGuardState {
     }
 
     /// Records the latest reading of each watched clock.
-    fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
+    pub(crate) fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
         for (index, node) in nodes.iter().enumerate().filter(|(index, _)| self.is_watched(*index)) {
             if let Some(reading) = node.clock() {
                 self.state().clocks.observe(index, reading.least, reading.most, reading.taken);
