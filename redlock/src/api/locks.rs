@@ -277,7 +277,8 @@ impl Locks {
     /// request or probe. After that it does not wait for a minority of nodes.
     ///
     /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
-    /// That includes acquisitions in flight: their grants are released, even if their futures are not polled.
+    /// That includes acquisitions in flight: their grants are released and their places in the wait
+    /// queue are given up, even if their futures are not polled.
     ///
     /// Open guards are still renewed while this waits. Guards that are open when it returns are no longer
     /// renewed. They stay valid until their `valid_until`, then report the loss, and their locks expire on
@@ -302,7 +303,7 @@ impl Locks {
         client.drain(timeout).await;
 
         let report = ShutdownReport {
-            open_guards: client.renewal.len(),
+            open_guards: client.renewal.open_guards(),
             unsettled: client.driver.unsettled(),
             unprotected_work: client.renewal.leases_with_work() + client.renewal.ended_overruns()
                 - earlier_overruns,

@@ -13,6 +13,7 @@ use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::local_queue::LocalQueues;
 use crate::engine::hold::open_leases::OpenLeases;
+use crate::engine::hold::open_tickets::OpenTickets;
 use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
@@ -35,6 +36,7 @@ pub(crate) struct ClientState {
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
+    pub(crate) open_tickets: Arc<OpenTickets>,
     watchdog: OnceLock<Watchdog>,
     /// Whether acquiring has stopped.
     closed: AtomicBool,
@@ -73,6 +75,7 @@ impl ClientState {
             local_queues: Arc::default(),
             recent_names: RecentNames::default(),
             open_leases: OpenLeases::new(),
+            open_tickets: OpenTickets::new(),
             watchdog: OnceLock::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),
@@ -87,8 +90,9 @@ impl ClientState {
         self.watchdog.get_or_init(|| Watchdog::start(&self.driver.env))
     }
 
-    /// Stops acquisitions and leaders, and releases every lease that has not been delivered to a caller. Then waits
-    /// until all guards are dropped and all releases are settled, for `timeout` at most.
+    /// Stops acquisitions and leaders, withdraws all waiters, and releases every lease that has not been
+    /// delivered to a caller. Then waits until all guards are dropped and all releases are settled, for
+    /// `timeout` at most.
     pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _draining = Arc::clone(&self.drains);
@@ -98,7 +102,9 @@ impl ClientState {
             self.close();
             self.announce_closing();
 
+            // The leases come first, because they show which tickets belong to holders.
             self.open_leases.shut_down(&self.renewal);
+            self.open_tickets.shut_down();
             self.local_queues.shut_down();
 
             // Wait for renewals to end first, and then for releases. This cannot miss a lease, because a guard begins

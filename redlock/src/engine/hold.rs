@@ -10,6 +10,7 @@ pub(crate) mod lease;
 pub(crate) mod lease_guard;
 pub(crate) mod local_queue;
 pub(crate) mod open_leases;
+pub(crate) mod open_tickets;
 pub(crate) mod recent_names;
 pub(crate) mod renewal;
 pub(crate) mod wait_queue;

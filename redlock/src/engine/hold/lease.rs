@@ -119,6 +119,13 @@ impl Lease {
         self.queue.as_ref().map(|entries| entries.place.ticket)
     }
 
+    /// Keeps a shutdown from removing this holder's entries in the wait queue.
+    pub(super) fn keep_queue_entries(&self) {
+        if let Some(entries) = &self.queue {
+            entries.mark_held();
+        }
+    }
+
     /// Reads the machine, with the current time.
     pub(crate) fn inspect<T>(&self, read: impl FnOnce(&LeaseMachine, Instant) -> T) -> T {
         let inner = self.inner();

@@ -40,11 +40,14 @@ impl OpenLeases {
         for (_, (lease, renewal)) in leases {
             lease.step(Event::Shutdown);
 
+            if lease.state() != LockState::Released {
+                lease.keep_queue_entries();
+                continue;
+            }
+
             // Remove a released lease from the schedule here. The shutdown waits for an empty schedule, and the lease's
             // guard may never be dropped.
-            if let Some(ticket) = renewal
-                && lease.state() == LockState::Released
-            {
+            if let Some(ticket) = renewal {
                 schedule.remove(ticket);
             }
         }

@@ -24,7 +24,7 @@ use tokio::sync::Notify;
 
 use crate::engine::fleet::Driver;
 use crate::engine::hold::error::ExtendError;
-use crate::engine::hold::lease::Lease;
+use crate::engine::hold::lease::{Lease, LockState};
 use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, nanos};
 use crate::protocol::safety::lease::{Event, Length};
@@ -216,6 +216,12 @@ impl Renewal {
         self.schedule().plan.iter().map(Arc::clone).collect()
     }
 
+    /// The number of leases that have not been released. A grant that a shutdown has released stays in
+    /// the schedule until its caller notices that.
+    pub(crate) fn open_guards(&self) -> usize {
+        self.leases().iter().filter(|lease| lease.state() != LockState::Released).count()
+    }
+
     /// The number of leases that have a work token.
     pub(crate) fn leases_with_work(&self) -> usize {
         self.leases().iter().filter(|lease| lease.has_work()).count()
@@ -237,7 +243,7 @@ impl Renewal {
     }
 
     /// How many locks are being renewed.
-    pub(crate) fn len(&self) -> usize {
+    fn len(&self) -> usize {
         self.schedule().plan.len()
     }
 

@@ -2,12 +2,11 @@
 //! holder. A release in this process wakes the head at once.
 
 use std::collections::hash_map::Entry;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use super::{LocalQueue, LocalQueues, LockKey, Place, QueueKind, Rule, State};
 use crate::engine::hold::lease::Lease;
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::protocol::{Budget, yielding::Gap};
@@ -27,8 +26,6 @@ pub(super) struct Handoff {
     busy_since: Option<Instant>,
     /// The latest release by a holder from this queue.
     released_at: Instant,
-    /// The entries of the head in the wait queue of the nodes.
-    entries: Weak<QueueEntries>,
     contention: Contention,
 }
 
@@ -166,18 +163,13 @@ impl LocalQueues {
         })
     }
 
-    /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
+    /// Releases the leases that were offered and not taken.
     pub(crate) fn shut_down(&self) {
         let mut offers = Vec::new();
-        let mut entries = Vec::new();
         for (_, queue) in &mut self.state().queues {
-            entries.extend(queue.shared_entries());
             let Some(handoff) = queue.handoff() else { continue };
             offers.append(&mut handoff.offered);
-            entries.extend(handoff.entries.upgrade());
         }
-
-        entries.iter().for_each(QueueEntries::leave_all);
 
         // Drop the offered leases only now, because releasing them takes the mutex again.
         drop(offers);
@@ -276,11 +268,6 @@ impl Place<'_> {
 
     pub(crate) fn set_contention(&self, contention: Contention) {
         self.with_handoff(|handoff| handoff.contention = contention);
-    }
-
-    /// Records the first waiter's entries in the nodes' wait queues, so that a shutdown can remove them.
-    pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
-        self.with_handoff(|handoff| handoff.entries = Arc::downgrade(entries));
     }
 
     /// When a holder from this queue last released. The head's ticket is never dated earlier, so that other processes

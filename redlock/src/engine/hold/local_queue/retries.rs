@@ -19,12 +19,6 @@ pub(super) struct SharedTicket {
 }
 
 impl LocalQueue {
-    /// The entries of the shared ticket on the nodes, if a caller has drawn one.
-    pub(super) fn shared_entries(&self) -> Option<Arc<QueueEntries>> {
-        let Rule::Retries(shared) = &self.rule else { return None };
-        Some(Arc::clone(shared.enqueued.as_ref()?.entries()))
-    }
-
     /// Removes the shared ticket if it was drawn by `caller`, which is leaving. Otherwise a series of overlapping
     /// calls could keep one old ticket, and stay at the front of the wait queue forever.
     pub(super) fn take_ticket_of(&mut self, caller: u64) -> Option<Enqueued> {
@@ -38,8 +32,12 @@ impl LocalQueue {
 }
 
 impl Place<'_> {
+    /// The entries of the shared ticket on the nodes, if a caller has drawn one.
     pub(crate) fn shared_entries(&self) -> Option<Arc<QueueEntries>> {
-        self.with_queue(|queue| queue.shared_entries())
+        self.with_queue(|queue| {
+            let Rule::Retries(shared) = &queue.rule else { return None };
+            Some(Arc::clone(shared.enqueued.as_ref()?.entries()))
+        })
     }
 
     /// Makes `drawn` the shared ticket, unless another caller has already set one.
