@@ -23,6 +23,7 @@ use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::NodeReport;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::local_queue::ReaderSlot;
+use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::{Env, MutexGuard, lock};
 use crate::id::{Instant, LockName, OwnerToken};
@@ -77,6 +78,8 @@ struct Inner {
     failed_renewal: Option<Vec<NodeReport>>,
     /// Whether the failed renewal was logged, in which case the recovery is logged too.
     has_warned: bool,
+    /// Set while the scheduler only waits for the expiry, because it has found that renewals have stopped.
+    parked: Option<RenewalTicket>,
     /// For a shared lock, counts this reader in its local queue until the lease ends.
     reader: Option<ReaderSlot>,
     /// The raises and releases whose replies are being collected for the DEBUG log.
@@ -155,7 +158,12 @@ impl Lease {
         let wakers = if inner.is_awaited() { Some(inner.take_wakers(now)) } else { None };
         let has_ended = matches!(actions.change, Some(Change::Ended { .. }));
         let reader = if has_ended { inner.reader.take() } else { None };
+        let is_parked = inner.parked.is_some();
         drop(inner);
+
+        if is_parked {
+            self.resume_if_allowed();
+        }
 
         if actions.has_work() {
             self.carry_out(actions, now);
@@ -168,6 +176,30 @@ impl Lease {
             wakers.iter().for_each(Waker::wake_by_ref);
         }
         result
+    }
+
+    /// Returns whether renewals have stopped. If so, the step that allows them again tells the scheduler.
+    pub(super) fn park_if_stopped(&self, ticket: RenewalTicket) -> bool {
+        let mut inner = self.inner();
+        let has_stopped = !inner.machine.may_renew(self.now());
+        inner.parked = has_stopped.then_some(ticket);
+        has_stopped
+    }
+
+    /// Resumes the renewals of a parked lease if a step has lifted their limit, as a new hold does.
+    #[cold]
+    fn resume_if_allowed(&self) {
+        let mut inner = self.inner();
+        let now = self.now();
+        if !inner.machine.may_renew(now) {
+            return;
+        }
+        let Some(ticket) = inner.parked.take() else { return };
+        drop(inner);
+
+        if let Some(renewal) = self.driver.renewal() {
+            renewal.resume(ticket, now);
+        }
     }
 
     /// Carries out the actions of a step: announces any change of state, and sends the requests. Do not hold the

@@ -242,6 +242,12 @@ impl Renewal {
         self.wake.notify_one();
     }
 
+    /// Makes the renewal of a parked lease due now, because its renewals may start again.
+    pub(super) fn resume(&self, ticket: RenewalTicket, now: Instant) {
+        self.schedule().plan.hasten_one(ticket, now);
+        self.wake.notify_one();
+    }
+
     /// How many locks are being renewed.
     fn len(&self) -> usize {
         self.schedule().plan.len()
@@ -296,7 +302,7 @@ impl Renewal {
 
             for (ticket, lease) in begin {
                 rounds.push(async move {
-                    let result = renew(&lease, frozen).await;
+                    let result = renew(&lease, ticket, frozen).await;
                     Finished { ticket, result, lease }
                 });
             }
@@ -489,13 +495,12 @@ fn jittered(pause: Duration, random: u64) -> Duration {
 }
 
 /// Renews a lock once, unless its renewals have stopped. Ends it if it has expired.
-async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
+async fn renew(lease: &Arc<Lease>, ticket: RenewalTicket, frozen: bool) -> RenewalResult {
     lease.step(Event::Tick);
 
     // A lease that is no longer renewed stays in the schedule, so that its expiry is reported.
-    let (may_renew, lost_at) = lease.inspect(|machine, now| (machine.may_renew(now), machine.lost_at()));
-    if (frozen || !may_renew) && lease.state().held().is_ok() {
-        return RenewalResult::At(lost_at);
+    if (frozen || lease.park_if_stopped(ticket)) && lease.state().held().is_ok() {
+        return RenewalResult::At(lease.inspect(|machine, _| machine.lost_at()));
     }
 
     let timeout_at = lease.env().now().saturating_add(lease.node_timeout);

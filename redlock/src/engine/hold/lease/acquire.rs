@@ -138,6 +138,7 @@ impl Inner {
             info,
             failed_renewal: None,
             has_warned: false,
+            parked: None,
             reader: None,
             follow_ups: None,
             tokens: Tokens::default(),

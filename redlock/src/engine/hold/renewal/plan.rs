@@ -145,6 +145,20 @@ impl<T> Plan<T> {
         self.fall_due(end_of_time);
     }
 
+    /// As [`hasten`](Self::hasten), for one entry.
+    pub(super) fn hasten_one(&mut self, ticket: RenewalTicket, now: Instant) {
+        if self.get(ticket).is_none() {
+            return;
+        }
+
+        let slot = &mut self.slots[ticket.index];
+        slot.hastened = Some(now);
+        if slot.at.is_some() {
+            let times = slot.times;
+            self.schedule(ticket, times);
+        }
+    }
+
     /// Allows [`hasten_retries`](Self::hasten_retries) to retry this entry's failed renewal early. Does nothing if
     /// that renewal was itself an early retry.
     pub(super) fn allow_early_retry(&mut self, ticket: RenewalTicket) {
@@ -338,6 +352,22 @@ mod tests {
         assert_eq!(taken(&mut plan, 9), [0, 3, 4]);
         plan.fall_due(at(1));
         assert_eq!(taken(&mut plan, 9), [7]);
+    }
+
+    #[test]
+    fn hastened_entry_is_due_whether_it_was_scheduled_or_taken() {
+        let mut plan = Plan::default();
+        let [being_renewed, scheduled, _] =
+            [(1, 70), (50, 80), (50, 90)].map(|(due, end)| plan.add(end, times(due, end)));
+        plan.fall_due(at(1));
+        assert_eq!(taken(&mut plan, 9), [70]);
+
+        plan.hasten_one(being_renewed, at(2));
+        plan.hasten_one(scheduled, at(2));
+        plan.schedule(being_renewed, times(70, 70));
+        plan.fall_due(at(2));
+
+        assert_eq!(taken(&mut plan, 9), [70, 80]);
     }
 
     #[test]
