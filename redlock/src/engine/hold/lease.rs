@@ -9,6 +9,7 @@ mod requests;
 mod state;
 mod subscription;
 mod tokens;
+mod unsent;
 mod vote_log;
 
 use std::sync::atomic::AtomicBool;
@@ -39,6 +40,7 @@ pub(crate) use hold::Hold;
 pub use state::LockState;
 use subscription::Subscriber;
 use tokens::Tokens;
+use unsent::Unsent;
 
 /// Tracks the keys that one owner token has on the nodes, from the first request until they are all gone.
 #[derive(Debug)]
@@ -63,7 +65,8 @@ pub(crate) struct Lease {
     delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
     /// Wakes the tasks that watch this lease. It fires when the state changes or a failed acquire gets a late reply. It
-    /// also fires when a guard ends before its work tokens, and when the last of those is dropped.
+    /// also fires when a guard ends before its work tokens, and when the last of those is dropped. And it
+    /// fires when the extensions that a new description waits for have been sent.
     changed: Notify,
 }
 
@@ -74,6 +77,7 @@ struct Inner {
     subscribers: SmallVec<[Subscriber; 1]>,
     /// The description of the current holder. The next extension sends it.
     info: HolderInfo,
+    unsent: Unsent,
     /// The replies to the last extension, if it has failed.
     failed_renewal: Option<Vec<NodeReport>>,
     /// Whether the failed renewal was logged, in which case the recovery is logged too.

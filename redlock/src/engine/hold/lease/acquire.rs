@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 use super::requests::VoteRequest;
 use super::subscription::{Replies, Subscriber, Subscription, Topic};
 use super::tokens::Tokens;
+use super::unsent::Unsent;
 use super::{Inner, Lease};
 use crate::engine::core::ClientState;
 use crate::engine::dispatch::Reservation;
@@ -136,6 +137,7 @@ impl Inner {
             machine,
             subscribers: smallvec![Subscriber::new(Topic::Acquire(round))],
             info,
+            unsent: Unsent::default(),
             failed_renewal: None,
             has_warned: false,
             parked: None,

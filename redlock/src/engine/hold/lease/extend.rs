@@ -88,16 +88,17 @@ impl Lease {
 
         // The new validity counts from before the first request.
         let started = self.now();
-        let (extension, description) = {
+        let (extension, description, sending) = {
             let mut inner = self.inner();
             let extension = inner.machine.extend(length, &incarnations, driver.drift, started);
             inner.subscribers.push(Subscriber::new(Topic::Extend(extension.round)));
-            (extension, inner.info.description())
+            (extension, inner.info.description(), self.begin_sending(&mut inner))
         };
 
         let round = extension.round;
         let subscription = Subscription::new(self, Topic::Extend(round));
         self.send_extensions(extension, description, kind, started);
+        drop(sending);
 
         let (conclusion, replies) = subscription.concluded(round).await;
         match conclusion {

@@ -36,7 +36,7 @@ impl Lease {
     }
 
     /// Completes when `condition` holds. It is checked now, and after every change.
-    async fn until_true(&self, condition: impl Fn() -> bool) {
+    pub(super) async fn until_true(&self, condition: impl Fn() -> bool) {
         loop {
             // Subscribe before checking, so that a change in between is not missed.
             let changed = self.changed.notified();
