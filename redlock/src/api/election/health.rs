@@ -74,7 +74,9 @@ impl Health {
             LockState::Lost(_) => Self::Overdue { since: now.saturating_since(held.valid_until()) },
             LockState::Suspect { until } => Self::Leading { remaining: until.saturating_since(now) },
             LockState::Held => {
-                let remaining = held.remaining();
+                // `remaining` would read the state again, and return zero if the leader has just resigned.
+                let remaining = held.valid_until().saturating_since(now);
+
                 // Renewal starts when two thirds are left. A failed renewal would have changed the state to
                 // suspect.
                 let is_wedged = remaining < held.ttl().get() / 4;
