@@ -41,7 +41,8 @@ impl Lease {
     }
 
     /// Runs a round of extensions, and repeats it in two cases. It is repeated once if new servers had to be checked
-    /// before their votes could count. It is also repeated whenever the caller was polled too late.
+    /// before their votes could count. It is also repeated whenever the caller was polled too late, unless it only had
+    /// to store a description.
     async fn run_rounds(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {
         let mut may_await_vetting = true;
         loop {
@@ -59,8 +60,9 @@ impl Lease {
             // Do not record a failed renewal if the only problem is that the caller was polled late.
             let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
             // Detect a late poll. Even with a quorum of grants, a round fails if its result is read after the
-            // previous validity has ended.
-            let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
+            // previous validity has ended, or after the one that it has asked for.
+            let has_quorum = grants >= self.driver.quorum.size();
+            let is_late = has_quorum || self.now() >= deadline;
             if !is_late || self.state().held().is_err() {
                 self.record_failure(nodes);
             }
@@ -68,9 +70,17 @@ impl Lease {
             // If the lease has ended, report that rather than the failed round.
             self.state().held()?;
 
-            // Report the failure unless the previous validity has ended. If it has ended and the lease is still held,
-            // another round must have renewed it meanwhile, so try again.
-            if self.now() < deadline {
+            // Half a TTL is only requested to store a description. The nodes have done that, however late their
+            // replies are read. The validity stays as the renewals have left it.
+            if has_quorum && length == Length::HalfTtl {
+                return Ok(self.inner().machine.session().valid_until());
+            }
+
+            // If the previous validity has ended and the lease is still held, another round must have renewed it
+            // meanwhile, so try again. Do the same if only the caller was late.
+            let was_renewed = self.now() >= deadline;
+            let is_late_caller = has_quorum && kind != RequestKind::Renewal;
+            if !was_renewed && !is_late_caller {
                 return result;
             }
         }
