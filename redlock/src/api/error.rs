@@ -42,35 +42,71 @@ impl fmt::Display for OutdatedNodeSet {
     }
 }
 
+const GRANT_READ_LATE: &str =
+    "the lock was granted, but had too little time left when this task read the replies";
+const LATE_POLL_ADVICE: &str = "do not block its executor, and spawn a future that you cannot keep polling";
+
+/// Explains that the caller's task has missed its wait limit. The votes are from long before that.
+struct PolledLate(Duration);
+
+impl PolledLate {
+    fn of(nodes: &[NodeReport]) -> Option<Self> {
+        // A grant that was read too late has a more precise explanation.
+        if is_true_of_quorum(nodes, has_granted) {
+            return None;
+        }
+
+        nodes.first()?.polled_late_by.map(Self)
+    }
+}
+
+impl fmt::Display for PolledLate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "this task was polled {:.1?} after its wait limit, too late for another attempt", self.0)
+    }
+}
+
+fn is_true_of_quorum(nodes: &[NodeReport], condition: fn(&NodeReport) -> bool) -> bool {
+    let Some(first) = nodes.first() else { return false };
+    nodes.iter().filter(|node| condition(node)).count() >= first.quorum.size()
+}
+
+fn has_granted(node: &NodeReport) -> bool {
+    node.vote == NodeVote::Granted
+}
+
+/// Whether the inspection after the last attempt has found no key on this node.
+fn is_free_now(node: &NodeReport) -> bool {
+    node.free_in == Some(Duration::ZERO)
+}
+
 /// Why the nodes did not grant, derived from their votes.
 struct UnavailableCause<'a>(&'a [NodeReport]);
 
 impl fmt::Display for UnavailableCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(nodes) = *self;
+        if let Some(late) = PolledLate::of(nodes) {
+            return write!(f, "{late} ({LATE_POLL_ADVICE})");
+        }
         if let Some(readiness) = readiness_of(nodes) {
             return write!(f, "{readiness}{}", QuarantineAdvice(&readiness));
         }
 
         // No node is at fault. Without any vote, the call has waited for capacity until its limit.
-        let Some(first) = nodes.first() else {
+        if nodes.is_empty() {
             return f.write_str(
                 "this client is overloaded: its tasks request more locks than it can acquire in time; \
                  request fewer at once, or wait longer",
             );
-        };
+        }
 
         if nodes.iter().any(NodeReport::is_silent) {
             return write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(nodes));
         }
 
-        let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
-        if grants >= first.quorum.size() {
-            return write!(
-                f,
-                "the lock was granted, but had too little time left when this task read the replies ({})",
-                Nodes(nodes)
-            );
+        if is_true_of_quorum(nodes, has_granted) {
+            return write!(f, "{GRANT_READ_LATE} ({})", Nodes(nodes));
         }
 
         write!(f, "no quorum of nodes agrees ({})", Nodes(nodes))
@@ -117,17 +153,25 @@ struct BusyCause<'a>(Option<&'a Holding>, &'a [NodeReport]);
 impl fmt::Display for BusyCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(holding, nodes) = *self;
-        let has_earlier_waiter = nodes.iter().any(refuses_for_queue);
+        if let Some(late) = PolledLate::of(nodes) {
+            return late.fmt(f);
+        }
 
+        let has_earlier_waiter = nodes.iter().any(refuses_for_queue);
+        let was_held = nodes.iter().any(has_refused);
         match holding {
             // Readers alone would not keep another reader out.
             Some(holding) if holding.readers > 0 && has_earlier_waiter => {
                 write!(f, "{holding}, and an earlier waiter is first in the queue")
             }
             Some(holding) => holding.fmt(f),
+            None if is_true_of_quorum(nodes, has_granted) => f.write_str(GRANT_READ_LATE),
             None if has_earlier_waiter => f.write_str("earlier waiters were first in the queue"),
             None if nodes.is_empty() => f.write_str("no holder was seen"),
-            None if nodes.iter().any(has_refused) => f.write_str("it is held by somebody else"),
+            None if was_held && is_true_of_quorum(nodes, is_free_now) => {
+                f.write_str("it was held at the last attempt, and is free now")
+            }
+            None if was_held => f.write_str("it is held by somebody else"),
             None => f.write_str("the nodes had too little time to answer"),
         }
     }
@@ -148,6 +192,7 @@ struct BusyDetails<'a>(&'a [NodeReport], Option<&'a Holding>);
 impl fmt::Display for BusyDetails<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self(nodes, _) if PolledLate::of(nodes).is_some() => f.write_str(LATE_POLL_ADVICE),
             Self([], Some(holding)) if holding.is_own => f.write_str(
                 "this process held it throughout, in another task or in the caller itself \
                     (locks are not re-entrant)",

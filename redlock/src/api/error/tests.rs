@@ -12,7 +12,16 @@ const fn secs(seconds: u64) -> Duration {
 fn nodes(votes: [NodeVote; 3]) -> Vec<NodeReport> {
     let report = |(index, vote)| {
         let (node, quorum) = (format!("10.0.0.{index}").into(), Quorum::majority(3).unwrap());
-        NodeReport { node, vote, quorum, quarantine: None, snapshot: None, is_release: false, free_in: None }
+        NodeReport {
+            node,
+            vote,
+            quorum,
+            quarantine: None,
+            snapshot: None,
+            is_release: false,
+            free_in: None,
+            polled_late_by: None,
+        }
     };
     votes.into_iter().enumerate().map(report).collect()
 }

@@ -45,14 +45,15 @@ impl Rivals {
 
     /// Reports the contended lock as busy if it has left a later one no time. An outage or an overload stays one.
     pub(super) fn explain(&self, error: AcquireError) -> AcquireError {
-        let AcquireError::Unavailable { waited, .. } = error else { return error };
+        let AcquireError::Unavailable { waited, ref nodes, .. } = error else { return error };
+        let late_by = nodes.first().and_then(|node| node.polled_late_by);
         if error.is_overloaded() || !ran_out_of_time(&error) {
             return error;
         }
 
         // Several locks can run out of time together, so the record stays.
         let Some(ContendedLock { name, attempts, nodes }) = lock(&self.0).clone() else { return error };
-        AcquireError::Busy { name, waited, attempts, holder: None, nodes }
+        AcquireError::Busy { name, waited, attempts, holder: None, nodes: outdated(nodes, late_by) }
     }
 }
 
@@ -124,10 +125,15 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let waited = acquisition.waited();
     let attempts = acquisition.attempts();
     let is_outage = is_outage(acquisition);
+    let late_by = delay_after_limit(acquisition);
 
     let mut nodes = match acquisition.failure.take() {
         Some(failure) if is_outage && !ended_too_early(&failure) => {
-            let nodes = with_earlier_use(acquisition, failure.nodes).await;
+            let nodes = if late_by.is_some() && has_outage_ended(acquisition).await {
+                outdated(failure.nodes, late_by)
+            } else {
+                with_earlier_use(acquisition, failure.nodes).await
+            };
             return AcquireError::Unavailable { name, waited, attempts, nodes };
         }
         Some(failure) => failure.nodes,
@@ -148,6 +154,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     if (is_unproven || is_alone) && view.and_then(|slot| other_holder(acquisition, slot)).is_none() {
         let nodes = complete_votes(&acquisition.client.driver, &nodes, view, started.saturating_add(waited));
         if is_alone || readiness_of(&nodes).is_some() {
+            let nodes = if view.is_some_and(shows_quorum) { outdated(nodes, late_by) } else { nodes };
             return AcquireError::Unavailable { name, waited, attempts, nodes };
         }
     }
@@ -164,7 +171,38 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     if let Some(slot) = view {
         add_expiries(&mut nodes, acquisition, slot);
     }
+    if holder.is_none() {
+        nodes = outdated(nodes, late_by);
+    }
     AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
+}
+
+/// How long after its wait limit the call has noticed that, if this is more than timers are usually late.
+fn delay_after_limit(acquisition: &Acquisition<'_>) -> Option<Duration> {
+    let request = &acquisition.request;
+    let delay = acquisition.client.driver.env.now().saturating_since(request.deadline?);
+
+    let is_late = delay > request.options.terms.node_timeout / 10;
+    is_late.then_some(delay)
+}
+
+/// Marks the votes of a call that was polled late, so that its error does not present them as the cause.
+fn outdated(mut nodes: Vec<NodeReport>, late_by: Option<Duration>) -> Vec<NodeReport> {
+    for node in &mut nodes {
+        node.polled_late_by = late_by;
+    }
+    nodes
+}
+
+async fn has_outage_ended(acquisition: &mut Acquisition<'_>) -> bool {
+    let views = acquisition.diagnose().await;
+    views.get(acquisition.slot()).is_some_and(shows_quorum)
+}
+
+/// Whether enough nodes have replied to the inspection and may grant, whether or not the lock is free.
+fn shows_quorum(slot: &SlotView) -> bool {
+    let usable = slot.view.nodes.iter().filter(|node| node.free_in().is_some());
+    usable.count() >= slot.view.quorum.size()
 }
 
 /// Records when each node is free. The last round may be old, or may have ended before a free node replied.
