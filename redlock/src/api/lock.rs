@@ -409,6 +409,7 @@ impl Lock {
     /// wrong password, a key that holds something else, a TTL that the nodes cannot grant.
     ///
     /// A future that is kept but no longer polled blocks the later waiters of its `Locks`, as with any fair mutex.
+    /// It can also [delay other processes](crate::manual::threads#a-call-that-is-not-polled) for up to two TTLs.
     ///
     /// Cancel safe: a dropped future holds nothing, and whatever it was granted is released in the
     /// background. It also loses its place in the queue. For that reason, do not call `acquire()` in each

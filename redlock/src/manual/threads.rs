@@ -1,7 +1,7 @@
 //! The library's threads, and what happens if your code blocks or panics on them.
 //!
 //! Each `Locks` has its own threads for I/O and timers, so locks are renewed, watched and released even while
-//! the caller's runtime is busy or gone. Any executor can poll the futures.
+//! the caller's runtime is busy or gone. Any executor can poll the futures, within [these limits](#executors).
 //!
 //! | thread | purpose | number |
 //! |---|---|---|
@@ -30,10 +30,46 @@
 //! | [overrun hook](Election::on_overrun) | Nothing else happens. | It occupies a thread. |
 //! | `metrics` recorder | The value is lost. | **It must not:** renewals stop. |
 //! | [your own store](node::Node) | The request fails, with an unknown effect. | **It must not:** renewals stop. |
+//! | your executor's waker | **It must not.** | **It must not:** renewals stop. See [below](#a-waker-that-blocks). |
 //! | a task on [`Locks::env`] | The task ends. | **It must not:** renewals stop. |
 //!
 //! Any other panic of a background task makes [`Election::health`] and [`Locks::readiness`] fail permanently.
 //! With `panic = "abort"`, each panic ends the process. Your panic hook runs on the panicking thread, and
 //! must not block.
+//!
+//! # Executors
+//! A future may be polled late, on any thread, and with a new waker each time. A guard that it returns is
+//! valid and is renewed, however late that is. The library never calls a waker while it holds a mutex, so a
+//! waker may take a lock of its executor. Three limits remain.
+//!
+//! ## A call that is not polled
+//! A future that is kept but not polled, as in a buffered stream with a slow consumer, blocks the later
+//! waiters of its `Locks`. It also delays other processes:
+//!
+//! | the call has | others wait for up to |
+//! |---|---|
+//! | a place in the wait queue | 2 s |
+//! | a grant that it has not read | one TTL |
+//! | a [handoff](LocksBuilder::handoff) that it has not taken, or a permit that another waiter has requested for it | two TTLs |
+//! | a lock, and further steps to take: [`Lock::acquire_each`], [`Lock::acquire_all`], [`Lock::once_per`] and [`Election::campaign`] | as long as the future lives, like a guard |
+//!
+//! A [takeover delay](Lock::takeover_delay) adds to these times, and a [minimum hold time](Lock::hold_at_least) counts if
+//! it is longer. [`Lock::wait_at_most`] does not shorten them, because it only acts when the call is polled.
+//!
+//! Drop a future that you no longer poll, or spawn it as a task. To bound the last row, set
+//! [`Lock::renew_at_most`] or [`Election::heartbeat_timeout`].
+//!
+//! ## A waker that blocks
+//! The library's threads call your wakers. While one of them blocks, no lock of that `Locks` is renewed. This happens
+//! with PyO3, whose wakers need the GIL, while a long call keeps the GIL.
+//!
+//! Spawn the future on a runtime such as tokio, and let the other executor await its `JoinHandle`. A thread of
+//! that runtime then calls the waker that may block.
+//!
+//! ## Another executor inside a tokio task
+//! Calling `futures::executor::block_on` or a similar function inside a tokio task hangs after about two dozen
+//! calls. The library uses tokio's channels, which stop when a task has used up its budget without yielding.
+//!
+//! Await the future instead. Where you cannot, use the [`blocking`](crate::blocking) API, which is not affected.
 
-use crate::{Election, Locks, LocksBuilder, TlsFiles, node};
+use crate::{Election, Lock, Locks, LocksBuilder, TlsFiles, node};
