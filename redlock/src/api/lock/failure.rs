@@ -129,7 +129,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
 
     let mut nodes = match acquisition.failure.take() {
         Some(failure) if is_outage && !ended_too_early(&failure) => {
-            let nodes = if late_by.is_some() && has_outage_ended(acquisition).await {
+            let nodes = if is_outage_outdated(acquisition, late_by).await {
                 outdated(failure.nodes, late_by)
             } else {
                 with_earlier_use(acquisition, failure.nodes).await
@@ -194,7 +194,13 @@ fn outdated(mut nodes: Vec<NodeReport>, late_by: Option<Duration>) -> Vec<NodeRe
     nodes
 }
 
-async fn has_outage_ended(acquisition: &mut Acquisition<'_>) -> bool {
+/// Whether the outage that a late call has seen is over.
+async fn is_outage_outdated(acquisition: &mut Acquisition<'_>, late_by: Option<Duration>) -> bool {
+    // An inspection does not show every fault, such as a full server. So trust votes that are still recent.
+    if late_by <= Some(acquisition.request.options.terms.node_timeout) {
+        return false;
+    }
+
     let views = acquisition.diagnose().await;
     views.get(acquisition.slot()).is_some_and(shows_quorum)
 }

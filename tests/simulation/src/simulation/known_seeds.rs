@@ -35,7 +35,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("late_admission_in_change", 26),
     ("reader_exclusion", 1),
     ("reader_expiry", 1),
-    ("reader_release", 65),
+    ("reader_release", 1),
     ("period_recheck", 71),
     ("period_quorum", 1194),
     ("period_read_all", 144),

@@ -76,7 +76,7 @@ impl Caller<'_> {
             };
             polls += 1;
             if result.is_pending() && stall_after == Some(polls) {
-                stall = self.stall(125);
+                stall = self.stall(|ttl| world.millis(ttl * 5 / 4));
                 context.waker().wake_by_ref();
             }
             result.map(Some)
@@ -86,23 +86,45 @@ impl Caller<'_> {
 
     /// Sometimes delays the poll that is due. This ends with the faults.
     fn draw_late_poll(&self) -> Option<BoxFuture<'static, ()>> {
-        if !self.world.sometimes(Feature::LatePolls, 6) || self.world.is_calm() {
+        let world = self.world;
+        if !world.setting.has(Feature::LatePolls) || world.is_calm() {
             return None;
         }
 
-        self.stall(self.world.dice().one_of(&[150, 150, 300]))
+        // The renewals of a lease that was handed off stop after a TTL, and it expires within another one.
+        if let Some(ttl) = self.ttl_of_possible_handoff()
+            && world.dice().coin()
+        {
+            return self.stall(|_| ttl + world.millis(ttl.as_millis() as u64 * 3 / 5));
+        }
+
+        if world.below(8) > 0 {
+            return None;
+        }
+        self.stall(|ttl| world.millis(3 * ttl))
     }
 
-    /// Begins a stall of up to this percentage of the TTL, unless work runs under the call: such work
-    /// could not be stopped in time.
-    fn stall(&self, percent: u64) -> Option<BoxFuture<'static, ()>> {
+    /// The TTL of a hold that has just ended in this process, if this call wants the same lock.
+    fn ttl_of_possible_handoff(&self) -> Option<Duration> {
+        let scene = &self.world.ledger.now().scene;
+        let call = &scene.calls[self.call];
+
+        let (_, hold) = scene.open_holds().find(|(_, hold)| {
+            hold.process == call.process && hold.let_go == Some(scene.now) && call.wants(&hold.name)
+        })?;
+        Some(scene.request_of(hold).ttl)
+    }
+
+    /// Begins a stall, unless work runs under the call: such work could not be stopped in time.
+    /// `draw_time` gets the call's TTL in milliseconds.
+    fn stall(&self, draw_time: impl FnOnce(u64) -> Duration) -> Option<BoxFuture<'static, ()>> {
         let mut state = self.world.ledger.now();
         let call = &state.scene.calls[self.call];
         if call.holds > 0 {
             return None;
         }
         let ttl = call.request().map_or(1_000, |request| request.ttl.as_millis() as u64);
-        let time = self.world.millis(ttl.min(1_000) * percent / 100);
+        let time = draw_time(ttl.min(1_000));
         state.tell(&Event::Stalled { call: self.call, time });
         Some(self.world.sim.sleep(time))
     }
