@@ -106,7 +106,9 @@ fn floods_keep_all_invariants() {
 
 #[test]
 fn late_polls_keep_all_invariants() {
-    assert_seeds_pass_and_reach(&["LatePolls", "Tasks"], "acquired after a stall");
+    // Few seeds have a late handoff, so begin with one that does.
+    let seeds = [252].into_iter().chain(simulation::seeds_with("mixed", &["LatePolls", "Tasks"]));
+    assert_runs_pass_and_reach(seeds, "handed over to a caller that is a TTL late");
 }
 
 #[test]
@@ -139,7 +141,10 @@ fn work_tokens_keep_all_invariants() {
 }
 
 fn assert_seeds_pass_and_reach(switches: &[&str], situation: &str) {
-    let seeds = simulation::seeds_with("mixed", switches);
+    assert_runs_pass_and_reach(simulation::seeds_with("mixed", switches), situation);
+}
+
+fn assert_runs_pass_and_reach(seeds: impl Iterator<Item = u64>, situation: &str) {
     let mut seen = BTreeSet::new();
     let mut bad = Vec::new();
     for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(2) as usize) {
