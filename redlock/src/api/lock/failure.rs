@@ -177,13 +177,18 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
 }
 
-/// How long after its wait limit the call has noticed that, if this is more than timers are usually late.
+/// How long after its wait limit the call has noticed that, if the delay is long enough to be blamed.
 fn delay_after_limit(acquisition: &Acquisition<'_>) -> Option<Duration> {
     let request = &acquisition.request;
-    let delay = acquisition.client.driver.env.now().saturating_since(request.deadline?);
+    let deadline = request.deadline?;
+    let delay = acquisition.client.driver.env.now().saturating_since(deadline);
 
-    let is_late = delay > request.options.terms.node_timeout / 10;
-    is_late.then_some(delay)
+    // Timers are late on a busy machine. That must not hide why a much longer wait has failed.
+    let limit = deadline.saturating_since(request.started);
+    let timeout = request.options.terms.node_timeout;
+    let tolerance = (limit / 10).clamp(timeout / 10, timeout);
+
+    (delay > tolerance).then_some(delay)
 }
 
 /// Marks the votes of a call that was polled late, so that its error does not present them as the cause.

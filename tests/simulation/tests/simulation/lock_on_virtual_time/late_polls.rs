@@ -239,6 +239,26 @@ fn late_waiter_still_names_a_holder_or_an_outage_that_lasts() {
 }
 
 #[test]
+fn slightly_late_timer_does_not_hide_the_cause_of_a_long_wait() {
+    let world = World::new(3);
+    let holder = world.sim.block_on(lock(&world.client().locks));
+    let dead = world.client();
+    let mut dead_waiter = lock(&dead.locks);
+    world.sim.block_on(select(&mut dead_waiter, world.sim.sleep(15 * MS)));
+    dead.env.crash();
+    drop(holder);
+    world.sim.advance(MS);
+
+    let client = world.client();
+    let mut waiter = client.locks.lock("a").ttl(TTL).wait_at_most(SECOND).acquire().boxed();
+    world.sim.block_on(select(&mut waiter, world.sim.sleep(999 * MS)));
+    world.sim.advance(21 * MS);
+    let text = world.within(SECOND, waiter).unwrap_err().to_string();
+
+    assert!(text.contains("earlier waiters were first in the queue"), "{text}");
+}
+
+#[test]
 fn lock_that_is_released_at_the_limit_is_reported_as_free() {
     let world = World::new(3);
     let holder = world.sim.block_on(lock(&world.client().locks));
