@@ -56,8 +56,9 @@
 //! A [takeover delay](Lock::takeover_delay) adds to these times, and a [minimum hold time](Lock::hold_at_least) counts if
 //! it is longer. [`Lock::wait_at_most`] does not shorten them, because it only acts when the call is polled.
 //!
-//! Drop a future that you no longer poll, or spawn it as a task. To bound the last row, set
-//! [`Lock::renew_at_most`] or [`Election::heartbeat_timeout`].
+//! Drop a future that you no longer poll, or spawn it together with the work that needs the lock. A
+//! task that returns the guard keeps the lock until you await or drop its handle. To bound the last
+//! row, set [`Lock::renew_at_most`] or [`Election::heartbeat_timeout`].
 //!
 //! ## A waker that blocks
 //! The library's threads call your wakers. While one of them blocks, no lock of that `Locks` is renewed. This happens
