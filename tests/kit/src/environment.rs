@@ -108,7 +108,7 @@ fn is_usable_tmpdir(directory: &OsStr) -> bool {
 }
 
 /// Raises this process's soft limit of open files as far as is useful and allowed. Returns the limit.
-pub fn raise_file_limit() -> u64 {
+fn raise_file_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let current = current.unwrap_or(u64::MAX);
     let raised = maximum.unwrap_or(u64::MAX).min(WANTED_FILES);

@@ -12,8 +12,8 @@ const FAILED: &str = "aof_last_write_status:err";
 
 /// Starts a server that may write only small files, and exceeds that size.
 fn server_with_failing_aof(sandbox: &Sandbox) -> RedisServer {
-    let redis = redis_program().unwrap();
-    let script = format!("#!/bin/sh\ntrap '' XFSZ\nulimit -f 256\nexec '{}' \"$@\"\n", redis.display());
+    std::os::unix::fs::symlink(redis_program().unwrap(), sandbox.path("server")).unwrap();
+    let script = "#!/bin/sh\ntrap '' XFSZ\nulimit -f 256\nexec \"${0%/*}/server\" \"$@\"\n";
 
     // A shell writes the file, because it cannot be executed while any child of this process has it open.
     let program = sandbox.path("limited");
