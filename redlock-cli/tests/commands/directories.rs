@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::process::Command;
 
-use crate::support::{Finished, Sandbox, finish};
+use crate::support::{Finished, Sandbox, file_url, finish};
 
 /// A folder `home` of a service user, and a folder `private` of root with the file `secret`.
 struct Machine(Sandbox);
@@ -21,7 +21,7 @@ impl Machine {
     fn script(&self, shell: &[&str], script: &str) -> Finished {
         let mut command = Command::new(shell[0]);
         command.args(&shell[1..]).args(["-ec", script]).current_dir(self.0.path(""));
-        finish(command.env("REDLOCK_NODES", format!("file://{}", self.0.path("home/state/locks").display())))
+        finish(command.env("REDLOCK_NODES", file_url(&self.0.path("home/state/locks"))))
     }
 
     fn root(&self, script: &str) -> Finished {
@@ -67,7 +67,7 @@ fn links_of_a_user_are_not_followed_as_root() {
         ("home/state/locks/clock-*/locks", "private"),
         ("home/state/locks/clock-*/locks/*", "private/secret"),
     ] {
-        let link = format!("set -- {place}; rm -r $1; ln -s $PWD/{target} $1");
+        let link = format!("set -- {place}; rm -r $1; ln -s \"$PWD/{target}\" $1");
         machine.user(&format!("rm -rf home/*; ./redlock run --once-per 10ms b true; {link}")).exits(0);
         machine.root("./redlock run --once-per 10ms b true").exits(78).reports("symbolic link");
         assert_eq!(state(), before, "{place}");
@@ -113,7 +113,9 @@ fn private_var_tmp_gets_a_warning_in_pid_namespace() {
     // The program stays open, because it may lie below /var/tmp. The inner namespace makes its user an ordinary one.
     let script = r#"exec 3<"$0"; mount -t tmpfs -o mode=755 none /run/lock; mount -t tmpfs none /var/tmp
         mkdir -p /var/tmp/unit/tmp; run='unshare --user --map-user=1000 /proc/self/fd/3 run --local a true'
-        $run 2>&1; unshare --mount sh -ec "mount --bind /var/tmp/unit/tmp /var/tmp; $run""#;
+        $run 2>&1; unshare --mount sh -ec "mount --bind /var/tmp/unit/tmp /var/tmp; $run"
+        # bash would replace itself with its last command, which would then be the first process.
+        exit"#;
     let mut command = Command::new("unshare");
     command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", script]);
     let ran = finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/")).exits(0);

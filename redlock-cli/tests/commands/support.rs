@@ -1,7 +1,7 @@
 //! Common fixtures: the binary and its configuration, directories with locks, and fleets of servers.
 
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -98,6 +98,11 @@ pub(crate) fn wrapped(wrapper: &[&str], inner: &Command) -> Command {
     command
 }
 
+/// The URL of a directory. It stays one word in a list of nodes.
+pub(crate) fn file_url(directory: &Path) -> String {
+    format!("file://{}", directory.display()).replace(' ', "%20")
+}
+
 /// A temporary directory with locks of its own.
 pub(crate) struct Sandbox {
     directory: TempDir,
@@ -118,7 +123,7 @@ impl Sandbox {
     }
 
     pub(crate) fn nodes(&self) -> String {
-        format!("file://{}", self.path("locks").display())
+        file_url(&self.path("locks"))
     }
 
     /// A subcommand on the locks of this directory, and with it as the working directory.

@@ -51,7 +51,7 @@ fn a_rotated_password_file_causes_no_loss() {
         file
     };
     let mut run = at(&[format!("redis://locker@{}", server.address())], &["run", "--password-file"]);
-    run.arg(rotate("first")).args(["a", "sh", "-c", "echo ready; until [ -e $0 ]; do sleep 0.1; done"]);
+    run.arg(rotate("first")).args(["a", "sh", "-c", r#"echo ready; until [ -e "$0" ]; do sleep 0.1; done"#]);
     run.arg(sandbox.path("done"));
     let mut command = Process::start(run);
     assert_eq!(command.line(), "ready");

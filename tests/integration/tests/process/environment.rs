@@ -26,12 +26,12 @@ fn inherited_after(commands: &str) -> Option<Finished> {
 
 #[test]
 fn programs_do_not_inherit_the_users_settings() {
-    let commands = "export LANG=theirs LC_TIME=theirs CLICOLOR_FORCE=theirs REDISCLI_AUTH=theirs \
-                    REDLOCK_PASSWORD=theirs TMPDIR=/theirs,50% JAVA_HOME=/needed REDLOCK_SOAK=7";
+    let commands = "export LANG=unwanted LC_TIME=unwanted CLICOLOR_FORCE=unwanted REDISCLI_AUTH=unwanted \
+                    REDLOCK_PASSWORD=unwanted TMPDIR=/unwanted,50% JAVA_HOME=/needed REDLOCK_SOAK=7";
 
     let Some(inherited) = inherited_after(commands) else { return };
 
-    assert!(!inherited.stdout.contains("theirs"), "{inherited}");
+    assert!(!inherited.stdout.contains("unwanted"), "{inherited}");
     inherited.prints("\nJAVA_HOME=/needed\n").prints("\nREDLOCK_SOAK=7\n");
 }
 
