@@ -130,5 +130,17 @@ fn write_configuration(directory: &Path, id: usize, port: u16, settings: &str) -
 
     // The server runs in `directory`. An absolute path would need the escapes of a Java properties file.
     let text = format!("{settings}\nclientPort={port}\ndataDir=./data\n");
-    fs::write(directory.join("zoo.cfg"), text)
+    fs::write(directory.join("zoo.cfg"), escape_unicode(&text))
+}
+
+/// Java reads a properties file as Latin-1, and has escapes for all other characters.
+fn escape_unicode(text: &str) -> String {
+    let mut escaped = String::new();
+    for unit in text.encode_utf16() {
+        match u8::try_from(unit) {
+            Ok(byte) if byte.is_ascii() => escaped.push(char::from(byte)),
+            _ => escaped.push_str(&format!("\\u{unit:04x}")),
+        }
+    }
+    escaped
 }
