@@ -2,8 +2,10 @@
 //! depend on the load of the machine.
 
 use std::fs;
+use std::hint::black_box;
 use std::io;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::process::parent_id;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -32,12 +34,14 @@ pub struct Effort {
     /// Count only the first rows of the table
     #[arg(long, default_value_t = CONTENDERS.len())]
     rows: usize,
-    /// Count only the client, and fail if a cycle takes 5 % more instructions than this
+    /// Count only the client, and fail if a typical cycle takes 2 % more instructions than this
     #[arg(long)]
     baseline: Option<u32>,
 }
 
 const TOGETHER: u32 = 64;
+/// Leaves room for the noise of [`typical_cycle`], and still catches a loss of 3 %.
+const TOLERANCE: f64 = 1.02;
 const PATIENCE: Duration = Duration::from_secs(60);
 type Connect = fn(Vec<String>) -> Connecting;
 type Count = fn(Load) -> Result<u64>;
@@ -78,7 +82,7 @@ fn connect<C: Contender>(urls: Vec<String>, fencing: bool, wrap: fn(Locks) -> C)
 pub fn run(effort: &Effort) -> Result<Section> {
     let section = Section::new("Instructions a cycle");
     if let Some(baseline) = effort.baseline {
-        return Ok(section.text(compare(per_cycle(effort, 0, TOGETHER, count_client)?, baseline)?));
+        return Ok(section.text(compare(typical_cycle(effort)?, baseline)?));
     }
     if let Err(error) = Command::new("valgrind").arg("--version").output() {
         return Ok(section.text(format!(
@@ -116,9 +120,27 @@ fn per_cycle(effort: &Effort, contender: usize, tasks: u32, count: Count) -> Res
     Ok(more?.saturating_sub(fewer?) as f64 / f64::from(rounds * tasks))
 }
 
+/// The client's instructions for a cycle, in the round at the lower quartile.
+///
+/// The total of a run varies by a few percent. It includes the background work of the elapsed time,
+/// and an extra wake-up whenever a busy machine splits a batch. Both only make some rounds dearer.
+/// Run this on one CPU with the batch scheduler, as `.ci/run` does, so that few batches are split.
+fn typical_cycle(effort: &Effort) -> Result<f64> {
+    let load = Load { contender: 0, tasks: TOGETHER, rounds: effort.cycles / TOGETHER + 1, urls: Vec::new() };
+    let parts = count_client_in_parts(load)?;
+
+    // The first part is the start of the process, and the last one includes its end.
+    let [_, rounds @ .., _] = &parts[..] else { return Err("callgrind has not counted the rounds".into()) };
+    let mut rounds = rounds.to_vec();
+    rounds.sort_unstable();
+
+    let typical = rounds.get(rounds.len() / 4).ok_or("callgrind has not counted the rounds")?;
+    Ok(*typical as f64 / f64::from(TOGETHER))
+}
+
 fn compare(counted: f64, baseline: u32) -> Result<String, String> {
     let text = format!("A cycle costs the client {counted:.0} instructions, and the baseline is {baseline}.");
-    if counted < f64::from(baseline) * 1.05 {
+    if counted < f64::from(baseline) * TOLERANCE {
         return Ok(text);
     }
     Err(format!(
@@ -145,6 +167,8 @@ impl Load {
             tokio::time::sleep(FLOOR_LEAD).await;
             let names: Vec<String> = (0..self.tasks).map(|task| format!("bench:{task}")).collect();
             for _ in 0..self.rounds {
+                // callgrind begins a new count at each call of `getppid`, which nothing else uses.
+                black_box(parent_id());
                 try_join_all(names.iter().map(|name| contender.cycle(name))).await?;
             }
             Ok(())
@@ -154,20 +178,27 @@ impl Load {
 
 /// All instructions of a client process that runs the load on five servers.
 fn count_client(load: Load) -> Result<u64> {
+    Ok(count_client_in_parts(load)?.iter().sum())
+}
+
+/// As [`count_client`], with one count for the start of the process, and one for each round.
+fn count_client_in_parts(load: Load) -> Result<Vec<u64>> {
     let fleet = RedisFleet::start(5)?;
     let counted = tempfile::NamedTempFile::new()?;
     let output = Command::new("valgrind")
         .args(["--tool=callgrind", &format!("--callgrind-out-file={}", counted.path().display())])
+        .args(["--dump-before=getppid", "--combine-dumps=yes"])
         .arg(std::env::current_exe()?)
         .arg("instructions-client")
         .args([load.contender.to_string(), load.tasks.to_string(), load.rounds.to_string()])
         .args(fleet.admin_urls())
         .output()
         .map_err(|error| format!("`valgrind` cannot be started: {error}"))?;
-    let total = total(counted.path())?.filter(|_| output.status.success());
-    total.ok_or_else(|| {
-        format!("the counted client failed: {}", String::from_utf8_lossy(&output.stderr)).into()
-    })
+    if !output.status.success() {
+        return Err(format!("the counted client failed: {}", String::from_utf8_lossy(&output.stderr)).into());
+    }
+
+    Ok(totals(counted.path())?)
 }
 
 /// All instructions of a server under the load.
@@ -186,15 +217,15 @@ fn count_server(load: Load) -> Result<u64> {
 
     // It does not reply any more. callgrind writes when the server ends by itself.
     let _ = server.command(&["SHUTDOWN", "NOSAVE"]);
-    poll(LIMIT, || total(&counted), |total| matches!(total, Ok(Some(_))))
+    poll(LIMIT, || totals(&counted).map(|mut totals| totals.pop()), |total| matches!(total, Ok(Some(_))))
         .map_err(|error| format!("callgrind has written nothing: {error}"))?
         .ok_or_else(|| "callgrind has not said what it has counted".into())
 }
 
-/// The last line of callgrind's output has the sum.
-fn total(counted: &Path) -> io::Result<Option<u64>> {
+/// The sum of each part of callgrind's output.
+fn totals(counted: &Path) -> io::Result<Vec<u64>> {
     let text = fs::read_to_string(counted)?;
-    Ok(text.lines().rev().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok()))
+    Ok(text.lines().filter_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok()).collect())
 }
 
 fn redis_version() -> Result<String> {
@@ -205,6 +236,6 @@ fn redis_version() -> Result<String> {
 }
 
 #[test]
-fn five_percent_more_instructions_fail() {
-    assert!(compare(1_049.0, 1_000).is_ok() && compare(1_051.0, 1_000).is_err());
+fn two_percent_more_instructions_fail() {
+    assert!(compare(1_019.0, 1_000).is_ok() && compare(1_021.0, 1_000).is_err());
 }
