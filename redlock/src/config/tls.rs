@@ -67,6 +67,12 @@ fn describe(name: &str, folder: &Path) -> String {
 
 /// Whether the name has a file extension, or begins with something that exists. Encoded keys do neither.
 fn is_evidently_a_path(name: &str, folder: &Path) -> bool {
+    // A URL, or `FILE:PASSWORD`, looks like a path but can contain a secret.
+    let without_drive = name.get(1..).and_then(|rest| rest.strip_prefix(':')).unwrap_or(name);
+    if without_drive.contains([':', '=', '\n']) {
+        return false;
+    }
+
     let name = Path::new(name);
     let extension = name.extension().and_then(OsStr::to_str).unwrap_or_default();
     if (1..=MAX_EXTENSION_BYTES).contains(&extension.len()) {
