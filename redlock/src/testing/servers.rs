@@ -4,8 +4,8 @@
 //! its directory. A server also ends with the program that started it, however that program ends. All calls
 //! block for a moment, and none of them needs an async runtime. Servers listen on loopback only.
 //!
-//! A server inherits this program's environment, except for the locale, Java's options, and variables such as
-//! `ETCD_NAME` or `PGPORT` that configure your own servers.
+//! A server inherits this program's environment, except for the locale and for variables that
+//! configure your own servers: `ETCD_NAME`, `PGPORT`, or Java options that choose a collector or a heap size.
 //!
 //! [`RedisServer::url`] logs in as an ACL user with exactly the permissions that the library documents. So
 //! anything that works with this URL also works with the documented rule. [`RedisServer::admin_url`] is the

@@ -57,6 +57,7 @@ fn servers_ignore_the_users_settings_also_for_zookeeper() {
         let mut test = this_test();
         test.env(IS_CHILD, "1").env("TMPDIR", directory).env("JAVA_TOOL_OPTIONS", "-XX:+UseG1GC");
         test.envs(["LANG", "LC_COLLATE", "ETCD_NAME", "PGDATESTYLE"].map(|name| (name, "theirs")));
+        test.env("JDK_JAVA_OPTIONS", "-Dneeded=yes");
         finish(test.env("LD_LIBRARY_PATH", "/needed")).exits(0).prints(" 1 passed;");
         return;
     }
@@ -68,4 +69,5 @@ fn servers_ignore_the_users_settings_also_for_zookeeper() {
 
     let variables = fs::read_to_string(format!("/proc/{}/environ", etcd.member(0).pid().unwrap())).unwrap();
     assert!(!variables.contains("=theirs") && variables.contains("LD_LIBRARY_PATH=/needed\0"), "{variables}");
+    assert!(variables.contains("JDK_JAVA_OPTIONS=-Dneeded=yes\0"), "{variables}");
 }
