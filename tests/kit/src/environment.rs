@@ -1,6 +1,6 @@
 //! Makes a test binary independent of the shell that started it.
 //!
-//! Each binary of integration tests calls [`prepare_environment!`](crate::prepare_environment). The
+//! Each binary of tests on real servers calls [`prepare_environment!`](crate::prepare_environment). The
 //! preparation changes the test process itself, so it reaches every program that a test starts, and
 //! it works with any test runner.
 
@@ -36,6 +36,7 @@ const KEPT: &[&str] = &[
     "REDLOCK_FUZZ",
     "REDLOCK_INTEROP_TIMES",
     "REDLOCK_LUA_*",
+    "REDLOCK_RACES",
     "REDLOCK_SEED*",
     "REDLOCK_SOAK",
     "REDLOCK_TEST_*",
