@@ -5,6 +5,7 @@ use std::mem::MaybeUninit;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 
+use rustix::io::ioctl_fionread;
 use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags, recvmsg, sendmsg,
@@ -37,6 +38,12 @@ impl Channel {
     /// Whether the other process does not read what was sent.
     pub(crate) fn is_blocked(&self) -> bool {
         !self.unsent.is_empty()
+    }
+
+    /// Whether the other process has sent something that was not yet returned as a line.
+    pub(crate) fn has_unread(&self) -> bool {
+        // Ask the kernel, because the runtime may not have noticed the data yet.
+        !self.received.is_empty() || ioctl_fionread(&self.socket).is_ok_and(|count| count > 0)
     }
 
     pub(crate) fn send(&mut self, message: &impl Serialize) {

@@ -57,6 +57,11 @@ impl Listener {
         self.channel.send_line("");
     }
 
+    /// Whether the process has reported a signal that [`next`](Self::next) has yet to examine.
+    pub(crate) fn has_unread_report(&self) -> bool {
+        self.channel.has_unread()
+    }
+
     /// The terminal's next signal; `None` once the process has exited. Cancel safe.
     pub(crate) async fn next(&mut self) -> Option<Signal> {
         loop {

@@ -9,6 +9,7 @@ use redlock::Instant;
 use rustix::process::{Pid, Signal};
 
 use super::callers;
+use super::listener::Listener;
 use super::pipeline::{self, Paused};
 use crate::supervise::system::process::Process;
 use crate::supervise::system::tty;
@@ -125,7 +126,7 @@ impl Loan {
     }
 
     /// Moves the terminal if that is due, and returns the reply to a request.
-    pub(crate) fn poll(&mut self) -> Option<Reply> {
+    pub(crate) fn poll(&mut self, listener: Option<&Listener>) -> Option<Reply> {
         if self.readers.as_ref().is_some_and(Paused::have_input) {
             self.give_back();
         }
@@ -137,7 +138,14 @@ impl Loan {
 
         let request = self.request?;
         let all = Process::all();
-        if !self.has_settled(&all) && Instant::now() < request.deadline {
+
+        // One request can be reported twice: as the stop of the command, and by the listener. A report
+        // that is read after the grant would look like a new request, and could take the terminal from
+        // a pager. Check this after listing the processes, because an idle listener has written all
+        // its reports.
+        let has_unread_report = listener.is_some_and(Listener::has_unread_report);
+        let is_ready = self.has_settled(&all) && !has_unread_report;
+        if !is_ready && Instant::now() < request.deadline {
             return None;
         }
 

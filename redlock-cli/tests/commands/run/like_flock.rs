@@ -273,6 +273,16 @@ fn late_request_for_the_terminal_spares_a_rollback() {
 }
 
 #[test]
+#[cfg(linux_side)] // Only `/proc` shows the reader that must pause during the prompt.
+fn second_report_of_a_request_leaves_the_terminal_to_the_reader() {
+    // A request of a busy command is served after one second.
+    let reader = "{ touch reading; read first; sleep 1.5; foreground; touch checked; }";
+    let line = format!("sh -c 'locked reported_twice | {reader}'");
+
+    screen("bash", Wrapper::Run, &line, &[See("foreground=1"), SUCCESS]);
+}
+
+#[test]
 fn rollback_keeps_the_lock_without_the_front() {
     let try_lock = Type("${WRAPPER% a} -n a true\n");
     let steps = [RUNS, CTRL_C, SUCCESS, try_lock, See("code=1>>"), END, Type("locked true\n"), SUCCESS];

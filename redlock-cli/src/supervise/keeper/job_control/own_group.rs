@@ -122,7 +122,7 @@ impl OwnGroup {
             }
         }
 
-        match self.loan.poll() {
+        match self.loan.poll(self.listener.as_ref()) {
             None => {}
             Some(Reply::Granted) => supervisor.tree.signal_group(Signal::CONT),
             Some(Reply::Refused(signal)) if supervisor.may_be_suspended() => {

@@ -44,6 +44,10 @@ program stopped 'while grep -q "^State:.[^T]" /proc/$1/task/*/status; do sleep 0
 program rollback 'trap "echo >cue; work rollback; stty -echo 2>/dev/null; echo rolled back; exit 130" INT; work a'
 # Its signal stands for a late report of the request that stty has made.
 program asks_twice 'trap "echo >cue; work rollback; stty -echo 2>/dev/null; kill -TTOU 0; sleep 1 && echo rolled back; exit" INT; work a'
+# Asks for the terminal twice while its keeper is stopped, and then stays busy.
+program reported_twice 'setsid sh -c "until [ -e reading ]; do sleep 0.01; done; kill -STOP $PPID; stopped $PPID
+kill -TTOU -$$; kill -TTIN -$$; stopped $$; touch asked; kill -CONT $PPID" &
+until [ -e asked ]; do :; done; echo output; until [ -e checked ]; do :; done; wait'
 program reloads 'trap : HUP; echo helper runs; while :; do sleep 0.1; done 2>/dev/null'
 program pause 'read -r pid <cue; kill -STOP $pid; stopped $pid; sleep 0.1; kill -CONT $pid; echo continued'
 program foreground 'set -- $(cat /proc/$$/stat); echo foreground=$(($5 == $8))'
@@ -101,7 +105,7 @@ os.wait()" "$@"'
 echo 'for host in a b; do locked work $host; done' >deploy
 printf 'all: a b\na b:\n\tlocked work $@\n' >Makefile
 echo a b >hosts
-chmod +x locked work ask stopped rollback asks_twice reloads pause foreground inner impatient remote restoring nobody late_rollback survives abandon delay_front
+chmod +x locked work ask stopped rollback asks_twice reported_twice reloads pause foreground inner impatient remote restoring nobody late_rollback survives abandon delay_front
 mkfifo food cue"#;
 
 /// Typed text is not echoed, because the echo may come before or after the output.
