@@ -141,8 +141,9 @@ fn steps_are_stopped_if_process_descriptors_are_refused() {
 /// Sends SIGQUIT to a whole job, as Ctrl-\ does. Returns redlock's exit code, if it has one.
 fn quit_job(prepare: fn(Command) -> Command) -> Option<i32> {
     let sandbox = Sandbox::new();
+    // `sh` may be bash, which ignores SIGQUIT until it has started `sleep`.
     let script = "ulimit -c 0; echo ready; exec sleep 1000";
-    let mut command = prepare(sandbox.run(&["--foreground", "a", "sh", "-c", script]));
+    let mut command = prepare(sandbox.run(&["--foreground", "a", "dash", "-c", script]));
     let mut job = Process::start(command.process_group(0));
     assert_eq!(job.line(), "ready");
 
