@@ -229,12 +229,9 @@ impl fmt::Display for TakenPermits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { permits, holders } = *self;
         if holders == 0 {
-            f.write_str("other callers got there first, and no holder was seen afterwards")
+            f.write_str("other callers were faster, but no holder was seen afterwards")
         } else if holders < permits as usize {
-            write!(
-                f,
-                "other callers got there first, and a holder was seen for {holders} of {permits} permits"
-            )
+            write!(f, "other callers were faster; at least {holders} of {permits} permits are in use")
         } else if permits == 1 {
             f.write_str("the only permit is taken")
         } else {

@@ -70,8 +70,8 @@ fn classify(errno: Errno) -> (NodeErrorKind, &'static str) {
     match errno {
         Errno::ACCESS | Errno::PERM => (
             NodeErrorKind::Denied,
-            "; run all programs that share its locks as one user, or give the directory to a group of theirs with \
-             chmod 2770 before its first use; `redlock doctor` names files that need another owner",
+            "; run all programs that share these locks as one user, or give the directory a shared group and \
+             mode 2770 before its first use; `redlock doctor` names files that need another owner",
         ),
         Errno::NOSPC | Errno::DQUOT => {
             (NodeErrorKind::ReadOnly, "; free up disk space, but keep the lock files: they may be held")

@@ -252,7 +252,7 @@ fn error_behind_a_waiter_counts_only_the_taken_permits() {
 
     // The only free permit is left to the earlier waiter.
     let error = world.within(SECOND, semaphore().wait_at_most(100 * MS).acquire()).unwrap_err();
-    let expected = "other callers got there first, and a holder was seen for 1 of 2 permits: held by ";
+    let expected = "other callers were faster; at least 1 of 2 permits are in use: held by ";
     assert!(error.to_string().contains(expected), "{error}");
 }
 

@@ -133,7 +133,7 @@ fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
     let quarantine = RestartEffect::Quarantine { lasts, at_most: lasts.saturating_add(max_ttl) };
 
     let Some(aof) = &examination.aof else {
-        return Prediction::new(quarantine, "its store cannot show that it has kept its locks")
+        return Prediction::new(quarantine, "this store cannot prove that its locks survived a restart")
             .with_advice("use Redis servers with `appendfsync always` and trustAof, or lower maxExpiration");
     };
 
