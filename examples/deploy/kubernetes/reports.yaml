@@ -54,7 +54,7 @@ spec:
             - /usr/local/bin/reports
           env:
             - {name: REDLOCK_CONFIG, value: /etc/redlock/etc.toml}
-          # A new pod is ready once it could lead, also as a standby. The high threshold keeps an outage from restarting it.
+          # A new pod is ready once it is able to lead, even as a standby. The high threshold keeps an outage from restarting it.
           startupProbe:
             exec:
               command: ["redlock", "doctor", "--fail-on", "error"]

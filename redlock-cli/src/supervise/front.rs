@@ -83,7 +83,7 @@ async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Sig
     // The keeper makes the same request, and warns if it is refused.
     adopt_orphans();
 
-    // Signals wait until both the witness and this process can record them.
+    // Block signals until the witness and our own handlers are ready.
     let (witness, signals) = without_signals(|| (start_witness(grouping), Signals::catch_handled()));
     let mut signals = signals?;
     let mut children = signal(SignalKind::child())?;

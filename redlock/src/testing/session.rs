@@ -1,4 +1,4 @@
-//! Exposes the rounds of one owner token to a model checker. [`lease`](super::lease) has its whole life.
+//! Exposes the rounds of one owner token to a model checker. See [`lease`](super::lease) for the full lifecycle.
 
 use std::hash::Hasher;
 use std::time::Duration;

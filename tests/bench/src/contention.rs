@@ -37,7 +37,7 @@ pub struct Effort {
     /// Processes, and tasks of each, that count together
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u16).range(2..))]
     pub crowd: u16,
-    /// How long those contend in a block who want it all the time, in milliseconds
+    /// Duration of each block of continuous contention, in milliseconds
     #[arg(long, default_value_t = 2_000, value_parser = clap::value_parser!(u64).range(1..))]
     pub contend_millis: u64,
     /// Numbers of processes that always want the lock

@@ -164,7 +164,7 @@ impl Testbed for Network {
         self.begin_fault()?;
         self.await_recovery()?;
 
-        // Every build would pass a fault that has missed its packets.
+        // Check that the fault dropped packets. Otherwise every build would pass.
         wait_until("the fault had dropped a packet", || {
             self.switch.dropped_packets().is_ok_and(|count| count > 0)
         })

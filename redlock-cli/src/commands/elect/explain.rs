@@ -1,4 +1,4 @@
-//! Explains why a candidate waits, unless another leader is the cause.
+//! Explains why a candidate is waiting, unless it is simply on standby.
 
 use std::convert::Infallible;
 use std::time::Duration;

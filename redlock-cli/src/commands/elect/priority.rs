@@ -50,7 +50,7 @@ impl PriorityArgs {
         }
         let election = election.priority(self.priority);
 
-        // A log has the library's warning already.
+        // With `--log`, the library has already logged this warning.
         if let Some(why) = election.why_priority_is_ignored()
             && !log::is_on()
         {

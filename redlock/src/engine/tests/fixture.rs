@@ -29,7 +29,7 @@ pub(super) const MOMENT: Duration = Duration::from_millis(20);
 /// Far above the tokens that follow the virtual time.
 pub(super) const HIGH_TOKEN: u64 = 1 << 50;
 
-/// The stores beyond the fleet's own are empty spares.
+/// The total number of stores. Those that are not in the fleet are empty spares.
 const STORES: usize = 8;
 
 pub(super) struct Fleet {

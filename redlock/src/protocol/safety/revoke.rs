@@ -1,4 +1,4 @@
-//! Decides whom a revocation stops, which tombstones it writes, and when the lock has ended.
+//! Decides which holders to revoke, which tombstones to write, and when the lock has ended.
 //!
 //! A revocation replaces the owner token on the nodes with a *tombstone*. The holder finds the tombstone at its next
 //! renewal. To other clients, the lock stays taken until the holder's validity has ended (docs/protocol.md,

@@ -50,7 +50,7 @@ enum Verdict {
 struct Record {
     address: String,
     roster: RosterCopy,
-    /// The marker that the node had when `roster` was read.
+    /// The marker that the latest conclusive probe confirmed.
     probed: Option<ProbedMarker>,
     history: ServerHistory,
     verdict: Verdict,

@@ -237,7 +237,7 @@ impl<'a> Trace<'a> {
 struct KeyRank {
     has_name: bool,
     is_conditional: bool,
-    /// Among the keys with the lock's name, the longer ones are its counters and queues.
+    /// Prefer the shortest key that contains the lock's name. Longer ones are counters or queues.
     brevity: Reverse<usize>,
     expires: bool,
 }

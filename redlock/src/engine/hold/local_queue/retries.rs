@@ -68,8 +68,8 @@ impl Place<'_> {
         })
     }
 
-    /// Removes and returns the shared ticket without recording a grant, so that the next ticket does not send this
-    /// process to the back of the wait queue.
+    /// Takes the shared ticket. No grant is recorded, so this process is not sent to the back of
+    /// the wait queue when it queues again.
     pub(crate) fn take_unused_ticket(&self) -> Option<Enqueued> {
         self.with_queue(|queue| match &mut queue.rule {
             Rule::Retries(shared) => shared.enqueued.take(),

@@ -30,7 +30,7 @@ impl Fencing {
             *stored = (*stored).max(Some(counter));
         }
 
-        // The first quorum fixes the token, so that later grants cannot force further raises.
+        // The first quorum fixes the token, so a later grant with a higher counter cannot change it.
         if self.top.is_none() && self.stored.iter().flatten().count() >= self.quorum.size() {
             self.top = self.stored.iter().flatten().max().copied();
         }

@@ -100,7 +100,7 @@ impl RecentTimeout {
     }
 }
 
-/// The size for a node at this distance that has no recent measurement.
+/// The initial window for a node with this round-trip time, used when there is no recent measurement.
 fn first_size(distance: Nanos) -> usize {
     ((distance / PRESUMED_COST) as usize).clamp(MIN_FIRST_SIZE, MAX_FIRST_SIZE)
 }

@@ -350,7 +350,7 @@ impl<'t> Expiry<'_, 't> {
         }
     }
 
-    /// A note for a holder whose validity was right, but that did not keep to it.
+    /// A note for a holder that computed its validity correctly, but worked past it.
     fn note_on_late_work(&self) -> Option<String> {
         let hold = self.holder.hold;
         let claim = self.claim?;

@@ -65,7 +65,7 @@ fn clock_check_allows_for_reading_errors() {
     assert_eq!(clocks_off([(5_000, 0), (5_102, 0), (5_000, 0)]), [""; 0]);
     assert_eq!(clocks_off([(5_000, 0), (5_103, 0), (5_000, 0)]).len(), 1);
     assert_eq!(clocks_off([(5_000, 0), (4_897, 0), (5_000, 0)]).len(), 1);
-    // Half of the round trip may have been spent on either way.
+    // The reading is uncertain by half the round trip in each direction.
     assert_eq!(clocks_off([(5_000, 0), (5_200, 200), (5_000, 0)]), [""; 0]);
     assert_eq!(clocks_off([(5_000, 0), (5_303, 200), (5_000, 0)]).len(), 1);
 }
