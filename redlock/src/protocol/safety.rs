@@ -115,7 +115,7 @@
 //! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/restart_guard/evidence.rs`, `engine/fleet/voting/restart_guard/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
 //! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | | |
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
-//! | `engine/query/inspect.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
+//! | `engine/query/inspect.rs`, `engine/query/inspect/rounds.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
 //! | `api/builder/connect.rs`, `engine/fleet/voting/restart_guard/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |

@@ -7,7 +7,8 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
-use super::{LockView, Occupancy, RETRY_PAUSES, inspect_with_retries};
+use super::rounds::{RETRY_PAUSES, inspect_with_retries};
+use super::{LockView, Occupancy};
 use crate::engine::fleet::report::in_one_line;
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, count_validated};
 use crate::id::{LockName, debug_as_message};
