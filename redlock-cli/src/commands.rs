@@ -130,6 +130,7 @@ mod tests {
     fn every_option_accepts_capitals_and_white_space() {
         let mut commands = vec![Cli::command()];
         let mut checked = 0;
+
         while let Some(command) = commands.pop() {
             commands.extend(command.get_subcommands().filter(|inner| !inner.is_hide_set()).cloned());
             for arg in
@@ -142,6 +143,7 @@ mod tests {
                     .into_iter()
                     .filter(|value| accepts(value))
                     .collect();
+
                 assert!(!plain.is_empty(), "no sample for {}", arg.get_id());
                 for value in plain {
                     assert!(accepts(&format!(" {} \r\n", value.to_uppercase())), "{}: {value}", arg.get_id());
@@ -149,6 +151,7 @@ mod tests {
                 checked += 1;
             }
         }
+
         assert!(checked > 50, "{checked}");
     }
 }

@@ -95,6 +95,7 @@ mod tests {
         let now = Instant::now();
         let clock = Some(ClockReading::new(1_000_000, now, now));
         let fleet = "fleet 0000000000000abc (3 nodes, maxExpiration 30s)";
+
         for (status, words) in [
             (MemoryStatus::Unknown, "not reached".to_owned()),
             (MemoryStatus::Unguarded, "without a restart guard".to_owned()),
@@ -114,6 +115,7 @@ mod tests {
             let found = describe(status, clock);
             assert!(found.starts_with(&words), "{found} instead of {words}");
         }
+
         let second = NodeSetConfig::new(0xabc, 2, 3, 2, Duration::from_secs(30));
         for (config, set) in [
             (second, "node set 2, 3 nodes"),
@@ -125,6 +127,7 @@ mod tests {
         ] {
             assert!(describe_fleet(config).contains(set), "{} instead of {set}", describe_fleet(config));
         }
+
         let lost = describe(MemoryStatus::Unmarked(Some(config)), clock);
         assert!(lost.contains("may have lost its data") && lost.ends_with(fleet), "{lost}");
     }

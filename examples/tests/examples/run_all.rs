@@ -296,6 +296,7 @@ fn nodes_can_be_given() {
     let nodes = addresses.join(",");
     // Nobody holds a lock on new servers.
     drop(client(&fleet.urls()).init_blocking().unwrap());
+
     succeed(&mut on_nodes(env!("CARGO_BIN_EXE_quorum_lock"), &nodes)).prints_in_order(&[
         "nodes: 3 of REDLOCK_NODES",
         "quorum: 2 of 3",
@@ -303,12 +304,14 @@ fn nodes_can_be_given() {
     ]);
     succeed(&mut on_nodes(env!("CARGO_BIN_EXE_due_redis"), &addresses[0]))
         .prints_in_order(&["counter : 100"]);
+
     // The example must not kill servers that it has not started.
     succeed(&mut on_nodes(env!("CARGO_BIN_EXE_run_with_cancellation"), &nodes)).prints_in_order(&[
         "step 40",
         "cleaning up",
         "finished: 40 steps",
     ]);
+
     assert!(fleet.iter().all(RedisServer::is_running));
     assert_eq!(fleet.lock_keys().unwrap(), [const { Vec::<String>::new() }; 3], "keys left behind");
 }

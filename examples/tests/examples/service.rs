@@ -213,10 +213,12 @@ fn late_write_creates_no_money() {
     let transfer_when_free = |instance: &Instance, to| {
         poll(LIMIT, || instance.transfer(1, to, 100), |(_, head, _)| !head.contains("retry-after")).0
     };
+
     let statuses = thread::scope(|scope| {
         let late = scope.spawn(|| transfer_when_free(&first, 2));
         late_write.recv_timeout(LIMIT).unwrap();
         first.process.signal(Signal::STOP);
+
         // The lock expires while its holder is stopped.
         stage
             .nodes
@@ -224,12 +226,14 @@ fn late_write_creates_no_money() {
             .for_each(|node| drop(node.command(&["PEXPIRE", "redlock:account:1", "0"]).unwrap()));
         let next = scope.spawn(|| transfer_when_free(&second, 3));
         next_write.recv_timeout(LIMIT).unwrap();
+
         first.process.signal(Signal::CONT);
         links[0].mend();
         let late = late.join().unwrap();
         links[1].mend();
         [late, next.join().unwrap()]
     });
+
     assert_eq!([1, 2, 3].map(|account| second.balance(account)), [0, 0, 100]);
     assert_eq!(statuses, [409, 200]);
 }

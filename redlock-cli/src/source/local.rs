@@ -114,6 +114,7 @@ mod tests {
             mount("8:1", FALLBACK, FALLBACK, "ext4"),
             mount("8:1", "/var/tmp/systemd-private-a/tmp", FALLBACK, "ext4"),
         );
+
         let is_private = |own, first| is_private_mount(Path::new(FALLBACK), own, first);
         assert!(is_private(&unit, None) && is_private(&memory, Some(&disk)) && is_private(&memory, None));
         assert!(

@@ -76,6 +76,7 @@ fn ctrl_c_restores_the_terminal() {
         (modes.local_modes, modes.input_modes, modes.output_modes)
     };
     let before = modes(&terminal);
+
     // Ctrl-C is a signal only on the controlling terminal.
     let mut command = Command::new("setsid");
     command.args([
@@ -92,9 +93,11 @@ fn ctrl_c_restores_the_terminal() {
     command.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());
     let mut demo = Process::spawn(command);
     eventually("the view was redrawn", || sequences(&terminal.output(), 'A') >= 3);
+
     terminal.type_in("\x03");
     assert_eq!(demo.wait().code(), Some(130));
     assert_eq!(modes(&terminal), before);
+
     let shown = terminal.finish();
     // Such sequences hide the cursor or change modes, and a killed demo could not undo them.
     assert!(!shown.written.contains("\x1b[?"), "{}", shown.written);

@@ -173,6 +173,7 @@ fn invalid_change_is_refused_without_effect() {
     let before = fleet.all_keys().unwrap();
     let directory = tempfile::tempdir().unwrap();
     let unguarded = format!("file://{}", directory.path().display());
+
     for (nodes, number, words, code, message) in [
         (&[0, 1, 2][..], 0, &["remove", &first][..], 64, "--yes"),
         (&[0, 1, 2], 0, &["add", &first, "--yes"], 78, "is already one of the nodes"),
@@ -197,9 +198,11 @@ fn invalid_change_is_refused_without_effect() {
         run(&fleet, nodes, number, words).exits(code).reports(message);
     }
     assert_eq!(fleet.all_keys().unwrap(), before);
+
     drop(client(&fleet, [3, 4], 0).init_blocking().unwrap());
     let in_use = run(&fleet, &[0, 1, 2], 0, &["add", &spare, "--yes"]);
     in_use.exits(78).reports("is in use as a node of another set");
+
     fleet.iter().skip(1).take(2).for_each(|server| server.kill());
     run(&fleet, &[0, 1, 2], 0, &["remove", &first, "--yes"]).exits(69).reports("too few nodes are ready");
 }

@@ -103,6 +103,7 @@ fn following_the_advice_avoids_the_quarantine() {
         assert!(cost["effect"] == "quarantine" && cost["quarantine_ms"] == 60_602, "{cost}");
         assert!(cost["why"].as_str().unwrap().contains(why), "{cost}");
         assert!(!setup.survives_restart(), "{cost}");
+
         setup.follow(cost["advice"].as_str().unwrap());
         let after = setup.cost();
         assert!(after["effect"] == "nothing" && after["advice"].is_null(), "{cost} {after}");
@@ -219,6 +220,7 @@ fn flag_beats_variable_beats_file() {
     let file = |name, on| sandbox.write(name, &config(&fleet.admin_urls(), &format!("trustAof = {on}")));
     let (off, on) = (file("off.toml", false), file("on.toml", true));
     let (off, on) = (off.to_str().unwrap(), on.to_str().unwrap());
+
     for (source, value, by_default) in [
         ("--nodes", &*url, false),
         ("REDLOCK_NODES", &*url, false),
@@ -236,6 +238,7 @@ fn flag_beats_variable_beats_file() {
                 command.env(source, value)
             })
         };
+
         let trusts =
             |flags, variable| doctor(flags, variable).json()["restart"]["nodes"][0]["effect"] == "nothing";
         let found = [
@@ -247,5 +250,6 @@ fn flag_beats_variable_beats_file() {
         assert_eq!(found, [by_default, true, false, true], "{source} {value}");
         doctor(&[], Some("")).exits(78).reports("REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
     }
+
     assert!(fleet.server(0).keys().unwrap().is_empty(), "doctor writes nothing");
 }

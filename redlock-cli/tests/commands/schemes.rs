@@ -31,6 +31,7 @@ fn missing_scheme_sends_no_password() {
         let mut urls = servers.each_ref().map(|(address, _)| address.clone());
         urls[0] = format!("{scheme}://{}", urls[0]);
         let (list, advice) = (urls.join(","), format!("repeat the scheme for each node: {scheme}://"));
+
         for command in [
             &mut at(&urls, &["run"]),
             &mut redlock(["run", "--nodes", &list]),
@@ -40,8 +41,10 @@ fn missing_scheme_sends_no_password() {
             command.env("REDLOCK_PASSWORD", PASSWORD).env("SSL_CERT_FILE", certificates.path("ca.crt"));
             finish(command.args(["a", "true"])).exits(69).reports(&advice);
         }
+
         let error = client(&urls).password(PASSWORD).build_blocking().unwrap_err();
         assert!(error.to_string().contains(&advice), "{error}");
+
         let seen: String = servers.iter().flat_map(|(_, seen)| seen.try_iter()).collect();
         assert!(seen.contains("PING") && !seen.contains(PASSWORD), "{seen}");
     }
@@ -106,6 +109,7 @@ fn expected_tls_keeps_every_password_off_the_wire() {
         let url = format!("{scheme}://app:{PASSWORD}@{address}");
         let table =
             format!("[lock.{table}]\naddrs = ['{address}']\nusername = 'app'\npassword = '{PASSWORD}'");
+
         let mut jobs = jobs_that_expect_tls(&url, &table, &sandbox, &ca);
         if scheme == "redis" {
             let sentinels = format!("{table}\nmasterName = 'm'\nsentinelPassword = '{PASSWORD}'");
@@ -116,12 +120,15 @@ fn expected_tls_keeps_every_password_off_the_wire() {
                 jobs.push(job);
             }
         }
+
         for job in jobs {
             finish(job).exits(69).reports("no password was sent");
         }
+
         let builder = client(&[]).redis(RedisConfig::new("127.0.0.1").port(1).tls(certificates.trusting()));
         let error = builder.nodes([url]).build_blocking().unwrap_err();
         assert!(error.to_string().contains("no password was sent"), "{error}");
+
         let seen: String = seen.try_iter().collect();
         assert!(!seen.is_empty() && !seen.contains(PASSWORD), "{seen}");
     }

@@ -25,12 +25,15 @@ fn variables_suffice_for_tls_and_login() {
     let password = format!("{}\r", sandbox.write("password", " Open Sesame \r\n").display());
     let builder = client(&[]).nodes(list.split(',')).username("App\n").password_file(&password);
     drop(builder.tls(certificates.trusting()).init_blocking().unwrap());
+
     for mut job in jobs(&list) {
         job.env("REDLOCK_CA_FILE", certificates.text("ca.crt") + " ").env("REDLOCK_TRUST_AOF", "No\r");
         job.env("REDLOCK_USER", "App").env("REDLOCK_PASSWORD_FILE", &password);
         finish(&mut job).exits(78).reports("rename it to REDLOCK_USERNAME");
+
         job.env_remove("REDLOCK_USER").env("REDLOCK_USERNAME", "App\r");
         assert_eq!(finish(&mut job).exits(0).stderr, "");
+
         job.env("REDLOCK_PASSWORD", "other").env_remove("REDLOCK_USERNAME");
         finish(&mut job).exits(0).reports("REDLOCK_PASSWORD_FILE is set, but has no effect");
         finish(
@@ -81,6 +84,7 @@ fn unusable_client_identity_names_file_and_cause() {
     let key = |kind: &str, headers: &str| {
         format!("-----BEGIN {kind} PRIVATE KEY-----\n{headers}AAAA\n-----END {kind} PRIVATE KEY-----\n")
     };
+
     for (file, content, cause) in [
         ("client.key", key("ENCRYPTED", ""), "the key is encrypted"),
         (
@@ -100,6 +104,7 @@ fn unusable_client_identity_names_file_and_cause() {
         fs::write(certificates.path(file), content).unwrap();
         let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|name| certificates.text(name));
         let keys = format!("caFile = {ca:?}\ncertFile = {cert:?}\nkeyFile = {key:?}");
+
         finish(configured(&[server.address()], &keys, &["run", "a", "true"]))
             .exits(78)
             .reports(cause)

@@ -11,6 +11,7 @@ fn control_characters_in_input_are_escaped() {
     const TITLE: &str = "\u{1b}]0;gone\u{7}\u{202e}";
     let long = format!("{TITLE}{}", "x".repeat(10_000));
     let config = format!("/no/{TITLE}.toml");
+
     for arguments in [
         &["run", "--nodes", "file:///tmp/x", &*long, "true"][..],
         &["status", "--nodes", "file:///tmp/x", &*long],

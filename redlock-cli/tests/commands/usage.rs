@@ -40,11 +40,13 @@ fn a_wrong_command_line_is_64_and_runs_nothing() {
         assert!(ran.stdout.is_empty() && !ran.stderr.is_empty(), "{line}: {ran}");
         assert!(!sandbox.path("ran").exists(), "{line}");
     }
+
     for command in [&["run", "--local", "", "true"][..], &["elect", "--local", "", "true"]] {
         finish(redlock(command)).exits(64);
     }
     finish(redlock(["observe", "--local", ""])).exits(64);
     finish(redlock(["status", "--nodes", "redis://h", ""])).exits(64);
+
     finish(redlock(["run", "--local", "--grace", "6", "a", "true"])).exits(64).reports("at most 4s");
     let long = "x".repeat(513);
     finish(redlock(["elect", "--local", "--value", &long, "a", "true"]))
@@ -115,6 +117,7 @@ fn unusable_node_options_exit_78_and_hide_passwords() {
             assert!(!ran.reports(expected).stderr.contains("s3cret"));
         }
     }
+
     for text in ["", "[lock]\n", "[lock.file]\n", "[lock.file]\ndirectory = 'a'\nexpiration = '3 parsecs'\n"]
     {
         let file = sandbox.write("etc.toml", text);
@@ -122,6 +125,7 @@ fn unusable_node_options_exit_78_and_hide_passwords() {
             .exits(78)
             .reports("etc.toml");
     }
+
     for (ttl, expected) in [("0", "0ns"), ("31", "maxExpiration"), ("400d", "")] {
         finish(sandbox.run(&["--ttl", ttl, "a", "true"])).exits(78).reports(expected);
     }

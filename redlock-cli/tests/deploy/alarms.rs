@@ -192,6 +192,7 @@ fn the_dashboard_shows_every_metric_and_no_other() {
     let panels = dashboard["panels"].as_array().unwrap();
     let ids: BTreeSet<i64> = panels.iter().map(|panel| panel["id"].as_i64().unwrap()).collect();
     assert_eq!(ids.len(), panels.len(), "two panels have one id");
+
     let mut shown = BTreeSet::new();
     for panel in panels {
         for target in panel["targets"].as_array().into_iter().flatten() {
@@ -200,8 +201,10 @@ fn the_dashboard_shows_every_metric_and_no_other() {
             shown.extend(named(expression).into_iter().map(|(name, _)| base(&name).to_owned()));
         }
     }
+
     let variables = dashboard["templating"]["list"].to_string();
     named(&variables).iter().for_each(|(name, _)| assert_in_table(name));
+
     assert_eq!(
         metrics().into_keys().collect::<BTreeSet<_>>(),
         shown,

@@ -78,6 +78,7 @@ async fn work_stops_when_renewals_fail() -> Result<()> {
         is_saved.set(true);
         anyhow::Ok(())
     };
+
     servers.iter().for_each(RedisServer::kill);
     tokio::select! {
         result = import_rows() => result?,
@@ -86,6 +87,7 @@ async fn work_stops_when_renewals_fail() -> Result<()> {
             save_checkpoint().await?;
         }
     }
+
     assert!(is_saved.get());
     Ok(())
 }
@@ -97,6 +99,7 @@ async fn a_stale_token_changes_nothing() -> Result<()> {
     let db = connect_postgres(&postgres.connection_string()).await?;
     db.batch_execute(postgres_row::SCHEMA).await?;
     db.batch_execute("INSERT INTO account (id, balance) VALUES (7, 100)").await?;
+
     let deposit = async |guard: &redlock::Held| {
         let token = i64::from(guard.fencing_token().context("fencing is off")?);
         let read = "UPDATE account SET token = $1 WHERE id = 7 AND token <= $1 RETURNING balance";
@@ -105,8 +108,10 @@ async fn a_stale_token_changes_nothing() -> Result<()> {
         ensure!(db.execute(write, &[&token, &(balance + 10)]).await? == 1, "stale token");
         Ok(())
     };
+
     let former = locks.lock("account:7").acquire().await?.held();
     let current = locks.lock("account:7").acquire().await?;
+
     deposit(&current).await?;
     assert!(deposit(&former).await.unwrap_err().to_string().contains("stale token"));
     assert_eq!(db.query_one("SELECT balance FROM account", &[]).await?.get::<_, i64>(0), 110);
@@ -203,6 +208,7 @@ async fn a_leader_survives_an_error_and_stops_at_the_shutdown() -> Result<()> {
         started.notify_one();
         pending::<Result<()>>().await
     };
+
     let lead = async {
         locks.election("scheduler").keep_running(|term| schedule_jobs(term.epoch())).await?;
         anyhow::Ok(())
@@ -213,6 +219,7 @@ async fn a_leader_survives_an_error_and_stops_at_the_shutdown() -> Result<()> {
         ensure!(report.open_guards == 0, "some work still holds a lock");
         Ok(())
     };
+
     tokio::try_join!(lead, stop)?;
     assert!(matches!(locks.lock("report").acquire().await, Err(AcquireError::ShutDown)));
     Ok(())

@@ -70,6 +70,7 @@ async fn a_leader_sends_heartbeats_until_the_shutdown() -> Result<()> {
         tokio::time::sleep(Duration::from_secs(10)).await;
         Ok(())
     }
+
     let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
     let lead = async {
         async fn schedule(term: redlock::Term) -> anyhow::Result<()> {
@@ -82,6 +83,7 @@ async fn a_leader_sends_heartbeats_until_the_shutdown() -> Result<()> {
         election.keep_running(schedule).await?;
         anyhow::Ok(election.health())
     };
+
     let stop = async {
         let epoch_after = async |seconds| {
             tokio::time::sleep(Duration::from_secs(seconds)).await;
@@ -90,6 +92,7 @@ async fn a_leader_sends_heartbeats_until_the_shutdown() -> Result<()> {
         assert_eq!(epoch_after(1).await, epoch_after(100).await);
         Ok(locks.shutdown(Duration::from_secs(5)).await)
     };
+
     let (health, report) = tokio::try_join!(lead, stop)?;
     assert_eq!((health, report.open_guards), (Health::Standby, 0));
     Ok(())

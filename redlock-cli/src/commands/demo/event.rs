@@ -134,8 +134,10 @@ mod tests {
             token: 9,
         };
         let votes = Votes { granted: 1, refused: 2, failed: 3 };
+
         let why = "a\nb".to_owned();
         assert_eq!(Event::Failed(why).to_string(), "failed a b", "an error of several lines becomes one");
+
         let why = "no quorum: 3 of 5".to_owned();
         for event in [
             Event::Ready,

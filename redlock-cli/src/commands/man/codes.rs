@@ -103,6 +103,7 @@ mod tests {
         let rows = table.lines().take_while(|line| line.starts_with('|'));
         let rows: Vec<Vec<&str>> =
             rows.map(|line| line.trim_matches(['|', ' ']).split(" | ").collect()).collect();
+
         let redlock = crate::commands::man::redlock();
         // The demo's exit codes depend on whether it is built in.
         let described =
@@ -112,6 +113,7 @@ mod tests {
             let of_it = rows
                 .iter()
                 .filter(|row| row.last().is_some_and(|subs| *subs == "all" || subs.contains(&name)));
+
             let in_manual: BTreeSet<&str> = of_it.flat_map(|row| row[0].split(", ")).collect();
             let codes = parse(command);
             let in_help =

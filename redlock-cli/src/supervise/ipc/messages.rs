@@ -131,6 +131,7 @@ mod tests {
         ] {
             assert_eq!(transmit(&message).await, Some(message));
         }
+
         for message in [
             ToFront::Until { nanos: u64::MAX },
             ToFront::Free,

@@ -315,6 +315,7 @@ mod tests {
             ignored: SignalSet::default().with(Signal::HUP).with(Signal::PIPE),
             caught: SignalSet::default().with(Signal::INT),
         };
+
         assert_eq!(parse(line), Some(process));
         assert_eq!(parse("7 (a) S 1"), None);
     }

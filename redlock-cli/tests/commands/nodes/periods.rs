@@ -44,15 +44,18 @@ fn periods_of_all_prefixes_are_copied() {
         ("{}", "*"),
         (&long_prefix, &long_name),
     ];
+
     for (prefix, name) in jobs {
         assert!(runs(admin(fleet.server(0).admin_url(), 0), prefix, name));
     }
+
     let add = ["add", &fleet.server(1).url(), "--yes"];
     run(&fleet, &[0], 0, &add).exits(75);
     run(&fleet, &[0], 0, &add).exits(0).prints("the records of 8 --once-per jobs");
     let remove = ["remove", &fleet.server(0).address(), "--yes"];
     run(&fleet, &[0, 1], 1, &remove).exits(75);
     run(&fleet, &[0, 1], 1, &remove).exits(0);
+
     for (prefix, name) in jobs {
         assert!(!runs(admin(fleet.server(1).admin_url(), 2), prefix, name), "{prefix}:{name}");
     }
@@ -131,9 +134,11 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
     let (fleet, memcached) = (start(1, 0), MemcachedServer::start().unwrap());
     allow_scan(fleet.server(0));
     assert!(runs(admin(fleet.server(0).admin_url(), 0), "billing", "a job"));
+
     let add = ["add", &memcached.url(), "--yes"];
     run(&fleet, &[0], 0, &add).exits(75);
     run(&fleet, &[0], 0, &add).exits(0).prints("the record of 1 --once-per job");
+
     let change = |nodes: &[String], number: &str, words: &[&str]| {
         finish(quick(nodes, &["nodes"]).args(words).args(["--yes", "--node-set", number]))
     };
@@ -142,6 +147,7 @@ fn memcached_receives_other_prefixes_and_cannot_list() {
         change(&both, "1", &["remove", &fleet.server(0).address()]).exits(code);
     }
     assert!(!runs(admin(memcached.url(), 2), "billing", "a job"));
+
     let other = MemcachedServer::start().unwrap();
     change(&[memcached.url()], "2", &["add", &other.url()])
         .exits(75)

@@ -44,6 +44,7 @@ fn mistyped_address_is_refused() {
     for code in [75, 0] {
         run(&fleet, &[0, 1, 2, 3], 0, &["remove", &removed, "--yes"]).exits(code);
     }
+
     let before = markers(&fleet);
     for is_up in [true, false] {
         if !is_up {
@@ -59,6 +60,7 @@ fn mistyped_address_is_refused() {
         }
         run(&fleet, &[0, 1, 5], 1, &["add", &spare, "--yes"]).exits(78).reports(&fleet.server(2).address());
     }
+
     fleet.server(5).restart().unwrap();
     assert_eq!(markers(&fleet), before);
 }

@@ -101,10 +101,12 @@ fn replace_validates_the_new_node_first() {
     for code in [75, 0] {
         run(&fleet, &[0, 1, 2, 3], 0, &remove).exits(code);
     }
+
     drop(client(&fleet, [4], 0).init_blocking().unwrap());
     let directory = tempfile::tempdir().unwrap();
     let before = markers(&fleet);
     fleet.server(5).kill();
+
     for (new, code, message) in [
         (fleet.server(1).url(), 64, "both in the node list"),
         (fleet.server(4).url(), 78, "is in use as a node of another set"),
@@ -114,6 +116,7 @@ fn replace_validates_the_new_node_first() {
         let replace = ["replace", &fleet.server(2).address(), &new, "--yes"];
         run(&fleet, &[0, 1, 2], 1, &replace).exits(code).reports(message);
     }
+
     fleet.server(5).restart().unwrap();
     assert_eq!(markers(&fleet), before);
 }

@@ -135,6 +135,7 @@ fn a_wrong_check_is_reported() {
     fs::set_permissions(sandbox.write("script", "#!/no/shell -e\n"), fs::Permissions::from_mode(0o755))
         .unwrap();
     sandbox.write("text", "");
+
     for (check, why) in [
         (r#"["/no/such"]"#, "/no/such is not an executable file"),
         (r#"["CMD", "true"]"#, "CMD is not an executable file on PATH; remove this Compose keyword"),
@@ -146,8 +147,10 @@ fn a_wrong_check_is_reported() {
         elect(&["--check", check]).exits(78).reports(why);
     }
     assert!(!sandbox.path("locks").exists(), "it has not campaigned");
+
     symlink("/bin/rm", sandbox.path("rm")).unwrap();
     elect(&every_moment(r#"["./rm", "rm"]"#, &[])).exits(75).reports("./rm cannot be started: No such file");
+
     elect(&["--check", ""]).exits(64).reports("the check is empty");
     elect(&["--check-interval", "1"]).exits(64).reports("--check <COMMAND>");
     for option in ["--check-interval", "--check-timeout", "--check-failures"] {

@@ -26,6 +26,7 @@ fn max_time_cleans_up_as_timeout_does() {
     let sandbox = Sandbox::new();
     let steps =
         [STEP.to_owned(), format!("{STEP} | cat"), format!("({STEP}; echo next)"), format!("{STEP} & wait")];
+
     let mut jobs = Vec::new();
     for (shell, step) in steps.iter().flat_map(|step| [("bash", step), ("dash", step)]) {
         let (name, script) = (jobs.len().to_string(), format!("{TRAP}; {step}; echo next"));
@@ -43,6 +44,7 @@ fn max_time_cleans_up_as_timeout_does() {
         let script = script.replace("trap '", "trap 'trap \"\" TERM; ");
         jobs.push(start(Command::new("timeout").args(["5", shell, "-c", &script])));
     }
+
     for job in jobs {
         assert_eq!(job.finish().exits(124).stdout, "cleaned\n");
     }

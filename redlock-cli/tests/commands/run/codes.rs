@@ -25,6 +25,7 @@ fn the_exit_code_is_that_of_the_command() {
 fn busy_lock_exits_silently_with_the_conflict_code() {
     let sandbox = Sandbox::new();
     let _holder = hold(&sandbox);
+
     for (options, code) in [
         (&["-n"][..], 1),
         (&["--no-wait", "-E", "9"], 9),
@@ -36,11 +37,13 @@ fn busy_lock_exits_silently_with_the_conflict_code() {
         let ran = finish(sandbox.run(&[options, &["a", "echo", "no"]].concat())).exits(code);
         assert_eq!((ran.stdout, ran.stderr), (String::new(), String::new()), "{options:?}");
     }
+
     for options in ["-n", "-w0.05"] {
         let ran =
             finish(sandbox.run(&["-v", options, "a", "true"])).reports("held by ").reports(" (sh) for ");
         assert!(!ran.stderr.contains("read go"), "arguments may be secrets: {ran}");
     }
+
     finish(sandbox.run(&["-n", "b", "true"])).exits(0);
 }
 

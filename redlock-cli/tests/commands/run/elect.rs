@@ -88,9 +88,11 @@ fn every_change_of_the_leader_is_observed() {
     let mut object = || serde_json::from_str::<Value>(&json_observer.line()).unwrap();
     assert_eq!(observer.line(), "no leader");
     assert_eq!(object()["event"], "no_leader");
+
     let leader = sandbox.redlock("elect", &[&["--value", "http://here"], LEAD].concat());
     let mut leader = Process::start(leader);
     let epoch = epoch(&leader.line());
+
     // The leader may be seen before it has proclaimed its value.
     let line = iter::repeat_with(|| observer.line()).take(2).find(|line| line.ends_with(": http://here"));
     assert!(
@@ -98,6 +100,7 @@ fn every_change_of_the_leader_is_observed() {
     );
     let seen = iter::repeat_with(object).take(2).find(|object| object["value"] == "http://here").unwrap();
     assert_eq!((&seen["event"], &seen["epoch"]), (&"leader".into(), &epoch.into()));
+
     leader.close_stdin();
     leader.finish().exits(3);
     assert_eq!(observer.line(), "no leader");

@@ -50,17 +50,20 @@ fn a_rotated_password_file_causes_no_loss() {
         server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
         file
     };
+
     let mut run = at(&[format!("redis://locker@{}", server.address())], &["run", "--password-file"]);
     run.arg(rotate("first")).args(["a", "sh", "-c", r#"echo ready; until [ -e "$0" ]; do sleep 0.1; done"#]);
     run.arg(sandbox.path("done"));
     let mut command = Process::start(run);
     assert_eq!(command.line(), "ready");
+
     rotate("second");
     let mut previous = i64::MAX;
     eventually("the lock is renewed", || {
         let ttl = server.command(&["PTTL", "redlock:a"]).unwrap().integer().unwrap();
         ttl > std::mem::replace(&mut previous, ttl)
     });
+
     sandbox.write("done", "");
     command.finish().exits(0);
 }

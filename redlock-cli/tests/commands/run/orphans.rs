@@ -16,9 +16,11 @@ fn remaining_processes_are_named_and_ended_before_the_release() {
     let polite = "trap 'echo told; exit' TERM; echo ready; while :; do sleep 0.1; done";
     let script =
         format!("setsid bash -c '{daemon}' < /dev/null > /dev/null 2>&1; cat daemon; ({polite}) & read go");
+
     let mut command = Process::start(sandbox.run(&["--grace", "3", "a", "bash", "-c", &script]));
     let daemon = command.number();
     assert_eq!(command.line(), "ready");
+
     command.say("go");
     command
         .finish()

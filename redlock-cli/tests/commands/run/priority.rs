@@ -142,6 +142,7 @@ fn health_file_remembers_a_failure() {
         let mut first = replicas.start_with("first", &["--priority", "9", "--health-file", "h"], CRASH, 0);
         let second = replicas.start("second", "9", SERVE, 1);
         let _healthy = replicas.start("healthy", "1", SERVE, 2);
+
         match signal {
             Some(signal) => first.signal(signal),
             None => first.say("go"),
@@ -149,6 +150,7 @@ fn health_file_remembers_a_failure() {
         first.finish();
         eventually("the second one leads", || replicas.leaders().len() == 2);
         replicas.settle(1);
+
         let _restarted =
             replicas.start_with("restarted", &["--priority", priority, "--health-file", "h"], SERVE, 2);
         stop(second);

@@ -18,6 +18,7 @@ fn each_failure_gives_the_period_back() {
     let sandbox = Sandbox::new();
     let job = |words: &[&str]| sandbox.run(&[RETRY, words].concat());
     sandbox.write("text", "");
+
     finish(job(&["-v", "a", "sh", "-c", "exit 7"]))
         .exits(7)
         .reports("the job is due again\nredlock: released");
@@ -26,12 +27,14 @@ fn each_failure_gives_the_period_back() {
     finish(job(&["a", "./text"])).exits(126);
     finish(job(&["--max-time", "200ms", "a", "sh", "-c", "trap 'exit 0' TERM; sleep 1000 & wait"]))
         .exits(124);
+
     for (signal, code) in [(Signal::TERM, Some(143)), (Signal::KILL, None)] {
         let mut running = Process::start(job(&["a", "sh", "-c", "echo started; exec sleep 1000"]));
         assert_eq!(running.line(), "started");
         running.signal(signal);
         assert_eq!(running.finish().code, code);
     }
+
     finish(job(&["a", "echo", "done"])).exits(0).prints("done");
     finish(job(&["a", "true"])).exits(1);
 }

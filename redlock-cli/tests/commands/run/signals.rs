@@ -48,15 +48,18 @@ fn signals_are_forwarded() {
         ("WINCH", Signal::WINCH),
         ("CONT", Signal::CONT),
     ];
+
     let traps: String = signals.map(|(name, _)| format!("trap 'echo {name}' {name};")).concat();
     // The sleep is short: a signal just before it is handled only after it.
     let script = format!("{traps} trap 'exit 3' URG; echo ready; while :; do sleep 0.2; done");
     let mut command = Process::start(sandbox.run(&["a", "bash", "-c", &script]));
     assert_eq!(command.line(), "ready");
+
     for (name, signal) in signals {
         command.signal(signal);
         assert_eq!(command.line(), name);
     }
+
     command.signal(Signal::URG);
     command.finish().exits(3);
 }

@@ -181,6 +181,7 @@ fn blocked_output_blocks_no_supervision() {
         ("run", vec!["--max-time", "0.1", "a", "sleep", "1000"], 124),
         ("run", vec!["a", "no-such-command"], 127),
     ];
+
     let started = cases.map(|(subcommand, arguments, code)| {
         let sandbox = Sandbox::new();
         let output = || Stdio::from(full.try_clone().unwrap());
@@ -191,6 +192,7 @@ fn blocked_output_blocks_no_supervision() {
         }
         (sandbox, child, code)
     });
+
     for (sandbox, mut child, code) in started {
         eventually("it has ended", || !child.is_running());
         assert_eq!(child.wait().code(), Some(code));

@@ -158,12 +158,14 @@ fn command_gets_each_signal_once() {
     sandbox.write("counter.py", COUNTER);
     let mut session = Session::start(&sandbox, JOB_CONTROL, "$RUN a python3 counter.py; exit");
     session.terminal.shows("ready");
+
     let front = children(session.shell.pid())[0];
     let to_group = |signal| kill_process_group(Pid::from_raw(front).unwrap(), signal).unwrap();
     let by_name = |signal| children(front).into_iter().chain([front]).for_each(|pid| send(pid, signal));
     let to_front = |signal| send(front, signal);
     let senders: [&dyn Fn(Signal); 4] = [&to_group, &to_front, &by_name, &to_front];
     let signals = [(Signal::INT, "SIGINT"), (Signal::TERM, "SIGTERM"), (Signal::HUP, "SIGHUP")];
+
     for (sender, (signal, name)) in senders.iter().flat_map(|sender| signals.map(|signal| (sender, signal))) {
         sender(signal);
         session.terminal.shows(name);
@@ -171,6 +173,7 @@ fn command_gets_each_signal_once() {
         send(front, Signal::URG);
         session.terminal.shows("SIGURG");
     }
+
     let output = session.terminal.output();
     assert_eq!(signals.map(|(_, name)| output.matches(name).count()), [senders.len(); 3], "{output}");
     send(front, Signal::KILL);

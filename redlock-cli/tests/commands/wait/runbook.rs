@@ -42,6 +42,7 @@ fn rolling_restart_keeps_locks_and_leader() {
     let leadership = leader.election("leader").campaign().unwrap();
     let client = builder.build_blocking().unwrap();
     let is_over = AtomicBool::new(false);
+
     let results = thread::scope(|scope| {
         let requests = scope.spawn(|| {
             let mut results = Vec::new();
@@ -53,6 +54,7 @@ fn rolling_restart_keeps_locks_and_leader() {
             }
             results
         });
+
         let restarts = scope.spawn(|| {
             let mut script = start_loop(&sandbox, &fleet, SHORT_TTL);
             for server in &fleet {
@@ -63,11 +65,13 @@ fn rolling_restart_keeps_locks_and_leader() {
             }
             script.finish().exits(0);
         });
+
         let restarts = restarts.join();
         is_over.store(true, Ordering::SeqCst);
         restarts.unwrap();
         requests.join().unwrap()
     });
+
     let tokens: Vec<_> = results.into_iter().map(Result::unwrap).collect();
     assert!(tokens.len() > 10 && tokens.is_sorted_by(|earlier, later| earlier < later), "{tokens:?}");
     assert!(leadership.is_valid());

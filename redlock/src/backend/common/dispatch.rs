@@ -214,6 +214,7 @@ mod tests {
                 Ok(())
             }
         };
+
         let slow = note("first");
         let mut first = dispatch.run(Some(name("a")), soon(), async move {
             let _ = gate.await;
@@ -221,11 +222,13 @@ mod tests {
         });
         let second = dispatch.run(Some(name("a")), soon(), note("second"));
         assert!((&mut first).now_or_never().is_none(), "it is on its way");
+
         // Abandoned: it goes on.
         drop(first);
         let mut second = second;
         assert!((&mut second).now_or_never().is_none());
         block_on(dispatch.run(Some(name("b")), soon(), note("other"))).unwrap();
+
         go.send(()).unwrap();
         block_on(second).unwrap();
         assert_eq!(*log.lock().unwrap(), ["other", "first", "second"]);

@@ -270,13 +270,16 @@ fn variable_replaces_trust_aof() {
         });
         config.map(|config| config.unwrap().settings.trust_aof).map_err(|error| error.to_string())
     };
+
     let (off, on) = ("[lock.redlock]\nnodes = ['a']", "[lock.redlock]\nnodes = ['a']\ntrustAof = true");
     assert_eq!([trusts(off, None), trusts(on, None)], [Ok(false), Ok(true)]);
     assert_eq!([trusts(off, Some("true")), trusts(off, Some("1"))], [Ok(true), Ok(true)]);
     assert_eq!([trusts(on, Some("false")), trusts(on, Some("0"))], [Ok(false), Ok(false)]);
+
     for value in ["", "yes please", "-1"] {
         assert_eq!(trusts(off, Some(value)).unwrap_err(), "REDLOCK_TRUST_AOF: expected true, false, 1 or 0");
     }
+
     assert!(trusts("[lock.redis]", Some("true")).unwrap_err().contains("it needs restartGuard = true"));
     assert!(trusts("[lock.memory]", Some("true")).is_ok());
 }

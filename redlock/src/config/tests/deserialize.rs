@@ -21,9 +21,11 @@ fn every_format_gives_the_configuration_of_the_file() {
                 driftFactor = 0.02\nfencing = false";
     let expected = load(text).unwrap();
     assert_eq!(toml::from_str::<AppSettings>(text).unwrap().lock, expected);
+
     let text = r#"{"port": 80, "lock": {"redlock": {"nodes": ["a:1", "redis://b"], "password": "p",
                    "expiration": "5s", "db": 2, "driftFactor": 0.02, "fencing": false}}}"#;
     assert_eq!(json(text).unwrap(), expected);
+
     let text = "
         lock:
           redlock:

@@ -50,6 +50,7 @@ fn errors_name_key_and_line_but_no_password() {
         assert!(said.starts_with(expected), "{said}");
         assert!(!said.contains("hunter2"), "{said}");
     }
+
     let long = refused(&format!("[lock.etcd]\nprefix = '{}'", "x".repeat(65)));
     assert!(long.contains("the prefix has 65 bytes"), "{long}");
 }

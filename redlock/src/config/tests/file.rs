@@ -35,10 +35,13 @@ fn directory_is_required() {
             "{message}"
         );
     }
+
     let long = load(&format!("[lock.file]\ndirectory = 'a'\nprefix = '{}'", "a".repeat(401))).unwrap_err();
     assert_eq!((long.kind(), long.line()), (ConfigErrorKind::InvalidValue, Some(3)), "{long}");
+
     let error = load("[lock.file]\ndirectory = 3").unwrap_err();
     assert_eq!(error.kind(), ConfigErrorKind::WrongType);
+
     let error = load("[lock.file]\ndirectry = 'a'").unwrap_err();
     assert!(error.to_string().contains("did you mean directory?"), "{error}");
 }

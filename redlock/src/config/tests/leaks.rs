@@ -115,6 +115,7 @@ proptest! {
     ) {
         let nodes = parts.concat();
         let loaded = from_variables(|name| (name == "REDLOCK_NODES").then(|| nodes.clone().into()));
+
         let printed = match loaded {
             Ok(config) => format!("{config:?}"),
             Err(error) => {

@@ -50,6 +50,7 @@ fn every_key_reaches_its_setting() {
         certFile = "cert.pem"
         keyFile = "key.pem"
         restartGuard = false"#;
+
     let config = Config::from_toml_str(text, &folder.path().join("etc.toml")).unwrap();
     let at = |name: &str| folder.path().join(name);
     let files = TlsFiles::platform().ca(at("ca.pem")).cert(at("cert.pem")).key(at("key.pem"));
@@ -57,6 +58,7 @@ fn every_key_reaches_its_setting() {
     let expected = expected.prefix("").login("app", "hunter2").tls(files);
     assert_eq!(config.nodes, [NodeConfig::Memcached(Box::new(expected))]);
     assert!(!format!("{config:?}").contains("hunter2"));
+
     assert!(load("[lock.memcache]\nrestartGuard = true").unwrap().settings.restart_guard);
 }
 
@@ -116,6 +118,7 @@ fn errors_name_key_and_line_but_no_secret() {
         assert!(shown.starts_with(message), "{shown}\n{message}");
         assert!(!shown.contains("hunter2"), "{shown}");
     }
+
     let long = format!("[lock.memcache]\nprefix = '{}'", "x".repeat(129));
     let error = Config::from_toml_str(&long, Path::new("etc.toml")).unwrap_err();
     assert_eq!(error.key(), Some("prefix"));

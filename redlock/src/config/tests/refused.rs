@@ -30,6 +30,7 @@ fn invalid_duration_names_file_line_and_key() {
         let text = format!("# comment\n[lock.redis]\n\nexpiration = {value}");
         check(&text, kind, &format!("etc.toml:4: [lock.redis] expiration{shown}{expected}"));
     }
+
     check(
         "[lock.redis]\nexpiration = -1",
         InvalidValue,
@@ -94,6 +95,7 @@ fn a_value_of_the_wrong_type_is_named_with_both_types() {
         let shown = format!("etc.toml:2: [lock.redis] {message}");
         check(&format!("[lock.redis]\n{setting}"), ConfigErrorKind::WrongType, &shown);
     }
+
     check("lock = 3", ConfigErrorKind::WrongType, "etc.toml:1: lock: found an integer, expected a table");
     check(
         "[[lock.redis]]",
@@ -182,16 +184,19 @@ fn several_tables_need_a_default_that_exists() {
         ConfigErrorKind::SeveralBackends,
         "etc.toml: [lock]: there are [lock.memory] and [lock.redis]; pick one with default = \"redis\"",
     );
+
     check(
         &format!("lock.default = 'redlock'\n{two}"),
         ConfigErrorKind::InvalidValue,
         "etc.toml:1: [lock] default = \"redlock\": there is no table [lock.redlock], only [lock.memory], [lock.redis]",
     );
+
     check(
         "[lock]\ndefault = 'redis'",
         ConfigErrorKind::InvalidValue,
         "etc.toml:2: [lock] default = \"redis\": there is no table [lock.redis]",
     );
+
     check(
         &format!("lock.default = 'paper'\n{two}"),
         ConfigErrorKind::InvalidValue,
@@ -209,12 +214,14 @@ fn the_keys_of_sentinels_need_each_other() {
         "etc.toml:2: [lock.redis] sentinelPassword: sentinelPassword is set but masterName is not; \
          set masterName if addrs are sentinels",
     );
+
     check(
         "[lock.redis]\nmasterName = 'm'",
         Incomplete,
         "etc.toml:2: [lock.redis] masterName: there are no addrs; with masterName they are the sentinels, \
          such as [\"10.0.0.1:26379\", ...]",
     );
+
     check(
         "[lock.redis]\naddrs = ['a:1']\nmasterName = 'my master'",
         InvalidValue,
@@ -249,6 +256,7 @@ fn duplicate_member_or_sentinel_is_refused() {
 #[test]
 fn an_address_that_does_not_parse_is_refused() {
     const ADDRESS: &str = "expected host:port, where an IPv6 address is in brackets as in \"[::1]:6379\"";
+
     for (addrs, problem) in [
         ("[]", "there are no addresses; expected one, such as [\"127.0.0.1:6379\"]"),
         ("['']", ADDRESS),
@@ -436,6 +444,7 @@ fn an_environment_that_contradicts_itself_or_is_empty_is_refused() {
             "REDLOCK_CONFIG" => config.map(OsString::from),
             _ => nodes.map(OsString::from),
         };
+
         let error = from_variables(lookup).unwrap_err();
         assert_eq!((error.kind(), error.to_string().as_str()), (kind, message));
     }

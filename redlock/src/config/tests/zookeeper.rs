@@ -60,26 +60,32 @@ fn errors_name_key_and_line_but_no_secret() {
         "4: [lock.zookeeper] addrs: member 2: the port is not a number; expected host[:port], such as \
          10.0.0.1:2181 or [::1]:2181",
     );
+
     check(
         "addrs = []",
         "2: [lock.zookeeper] addrs: no member is named; expected host[:port], several of them separated by commas",
     );
+
     check(
         "password = 'hunter2'",
         "2: [lock.zookeeper] password: username and password are needed together (digest authentication)",
     );
+
     check(
         "username = 'a:b'\npassword = 'hunter2'",
         "2: [lock.zookeeper] username: digest authentication needs a user without a colon, and a password",
     );
+
     check(
         "caFile = '-----BEGIN hunter2'",
         "2: [lock.zookeeper] caFile: expected the path of a file, found PEM text",
     );
+
     check(
         "sessionTimeout = '1ms'",
         "2: [lock.zookeeper] sessionTimeout: the session timeout is out of range; expected 10 ms to 24 days",
     );
+
     check(
         "prefix = 'a//b'",
         "2: [lock.zookeeper] prefix: the prefix has an empty segment; expected names separated by single slashes",

@@ -195,6 +195,7 @@ fn a_node_that_has_not_replied_does_not_count_as_granting() {
                 polled_late_by: None,
             }
         });
+
     let readiness = readiness_of(&reports).unwrap();
     assert_eq!((readiness.granting(), readiness.pending.len()), (0, 1));
     assert!(

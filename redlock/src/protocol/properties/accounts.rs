@@ -337,10 +337,12 @@ fn only_a_new_incarnation_is_restored() {
         assert!(!session.is_settled(now));
         session.extend(&ask, &[incarnation]).1.contains(0)
     };
+
     assert!(!is_restored(None, one), "it may have voted, and lost the key since");
     for never_voted in [KeyEffect::Nothing, KeyEffect::Unknown { until: at(2_000) }] {
         assert!(is_restored(Some(never_voted), one) && is_restored(Some(never_voted), None));
     }
+
     assert!(!is_restored(Some(KeyEffect::Key(one)), one), "it has lost the key alone");
     assert!(is_restored(Some(KeyEffect::Key(one)), other));
     assert!(!is_restored(Some(KeyEffect::Key(one)), None), "nobody knows");
@@ -359,14 +361,17 @@ fn release_repeats_until_settled() {
     session.record_key_effect(1, KeyEffect::Nothing);
     session.record_key_effect(2, KeyEffect::Unknown { until: deadline });
     assert_eq!(session.next_requests(now), [], "it is held");
+
     session.close();
     let unknown = NextRequest::Release { node: 2, unknown_until: Some(deadline) };
     assert_eq!(session.next_requests(now), [NextRequest::Release { node: 0, unknown_until: None }, unknown]);
     assert_eq!(session.next_requests(now), [], "one at a time");
+
     session.on_release(0, ReleaseReply::Done { was_held: true, settled: true });
     session.on_release(2, ReleaseReply::Done { was_held: false, settled: false });
     assert!(!session.is_settled(now), "the last one may still be run");
     assert_eq!(session.next_requests(now), [], "it waits a while");
+
     session.retry_releases();
     assert_eq!(session.next_requests(now), [unknown]);
     session.on_release(2, ReleaseReply::Done { was_held: false, settled: true });

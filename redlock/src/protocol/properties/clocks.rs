@@ -115,6 +115,7 @@ proptest! {
                 now = take(&mut clocks, node as usize, sent, QUICK, own);
             }
         }
+
         let jumped = |time: u64| steady(time) + by;
         let now = take(&mut clocks, 0, now, Read { pause, there, back }, jumped);
         if clocks.trust(0, at(now)) == Trust::Trusted {

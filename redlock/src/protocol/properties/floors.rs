@@ -85,10 +85,12 @@ proptest! {
         let needed = quorum.blocking();
         let remember = (1..quorum.nodes()).filter(|&node| remembers(fates[node])).count();
         let ours = NodeSetConfig::new(1, 0, 5, 3, std::time::Duration::from_secs(1));
+
         let floor = floor(0, &nodes, quorum, Agreed { ours, marks: Some(ours) });
         if remember >= needed {
             prop_assert!(floor.is_none_or(|floor| floor >= TOKEN), "{floor:?}");
         }
+
         let says = (1..quorum.nodes()).filter(|&node| matches!(fates[node], Fate::Says)).count();
         let may = (1..quorum.nodes()).filter(|&node| !matches!(fates[node], Fate::Forgot)).count();
         let are_all_heard =

@@ -99,6 +99,7 @@ proptest! {
         let first = session.acquire(&ask(105, 115), false);
         let mut rounds =
             vec![Kept { id: first, votes: BTreeMap::new(), valid_until: 115, before: None, is_over: false }];
+
         for event in events {
             match event {
                 Event::Extend { lasts } => {
@@ -136,6 +137,7 @@ proptest! {
                 Event::Lose => has_ended = true,
                 Event::Pass { millis } => now += millis,
             }
+
             prop_assert_eq!(session.valid_until(), at(valid_until));
         }
     }

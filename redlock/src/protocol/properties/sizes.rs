@@ -33,10 +33,12 @@ fn quorum_ranges_from_a_majority_to_all_nodes() {
             } else {
                 Ok((nodes, size))
             };
+
             let built = Quorum::new(nodes, size).map(|quorum| (quorum.nodes(), quorum.size()));
             assert_eq!(built, expected, "{size} of {nodes}");
         }
     }
+
     assert!(Quorum::new(usize::MAX, usize::MAX).is_err());
 }
 

@@ -130,15 +130,18 @@ fn existing_servers_keep_their_data() {
     for server in &fleet {
         server.command(&["SET", "somebody's", "1"]).unwrap();
     }
+
     let urls = fleet.urls().join(",");
     let (code, stdout, stderr) =
         run(&["--fleet", &urls, "--clients", "2", "--for", "4s", "--ttl", "1s"], folder.path());
     assert_eq!(code, Some(0));
     assert!(stdout.contains("acquired"), "{stdout}");
+
     for server in &fleet {
         let keys = server.keys().unwrap();
         assert!(keys.iter().all(|key| key == "somebody's" || key.starts_with("#redlock:")), "{keys:?}");
     }
+
     let report = fs::read_dir(folder.path()).unwrap().next().unwrap().unwrap().path();
     let password = urls.split("locker:").nth(1).unwrap().split('@').next().unwrap();
     for text in [stdout, stderr, fs::read_to_string(report).unwrap()] {
@@ -215,6 +218,7 @@ fn invalid_options_are_explained() {
         assert_eq!(code, Some(2), "{arguments:?}");
         assert!(stderr.contains(expected), "{arguments:?}: {stderr}");
     }
+
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
 }
 

@@ -135,11 +135,13 @@ fn malformed_history_is_found() {
         ("is not one of 2", |forge| forge.starts(30, 2)),
         ("had not begun", |forge| forge.run(30, RunEvent::Healed { id: 3 })),
     ];
+
     for (what, change) in changes {
         let mut forge = Forge::new(2);
         forge.acquires(10, 0, 0, 1, 110);
         forge.holds(20, 0, 0, 110);
         forge.assert_good();
+
         change(&mut forge);
         let detail = forge.assert_breaks(Rule::WellFormed);
         assert!(detail.contains(what), "{detail}");

@@ -100,6 +100,7 @@ fn excerpts_are_short_and_have_no_passwords() {
         encoded(&["AUTH secret"]) + "HELLO secret\r\nMIGRATE 127.0.0.1 1 key 0 0 AUTH2 user secret\r\n",
     );
     fixture.send("MULTI\r\nCONFIG GET masterauth\r\nEXEC\r\n");
+
     let replies = fixture.replies();
     assert_eq!(replies.len(), 16);
     for text in replies.iter().map(|reply| format!("{reply:?}")) {

@@ -13,6 +13,7 @@ fn clients_share_the_sets_until_shutdown() {
     let resource = Resource::start(directory.path()).unwrap();
     let connect = || ResourceClient::connect(resource.path()).unwrap();
     let (mut one, mut other) = (connect(), connect());
+
     for set in [SetKind::Fenced, SetKind::Unfenced] {
         let version = one.read(set, "a", Some(1)).unwrap().unwrap();
         assert!(one.write(set, "a", Some(1), version, "one").unwrap());
@@ -21,9 +22,11 @@ fn clients_share_the_sets_until_shutdown() {
         assert_eq!(one.write(set, "a", Some(1), version, "late").unwrap(), set == SetKind::Unfenced);
         assert!(other.write(set, "a", Some(2), version, "two").unwrap());
     }
+
     assert_eq!(resource.reads(), 4);
     let elements = ["two", "one"].map(str::to_owned).to_vec();
     assert_eq!(resource.sets(), RunEvent::Sets { fenced: elements.clone(), unfenced: elements });
+
     // Dropping the resource joins its threads.
     drop(resource);
     assert!(one.read(SetKind::Fenced, "a", Some(3)).is_err());

@@ -40,11 +40,13 @@ fn readers_and_a_foreign_writer_exclude_each_other() {
         let owner = redlock::testing::owner_of(guard).to_hex();
         on_all(&["GET", KEY]).iter().all(|value| value.text().is_some_and(|text| text.contains(&owner)))
     };
+
     assert_eq!(foreign_votes(), 3);
     thread::scope(|scope| {
         let waiting = [&locks, &other].map(|locks| scope.spawn(move || read(locks)));
         await_waiters(&locks, 2);
         on_all(&["DEL", KEY]);
+
         for guard in waiting.map(|reader| reader.join().unwrap()) {
             eventually("all nodes have the reader", || {
                 block_on(guard.extend()).is_ok() && is_everywhere(&guard)
@@ -53,6 +55,7 @@ fn readers_and_a_foreign_writer_exclude_each_other() {
             block_on(guard.release()).unwrap();
         }
     });
+
     assert_no_key_is_left(&fleet);
 }
 
@@ -61,9 +64,11 @@ fn a_waiting_writer_goes_between_earlier_and_later_readers() {
     let fleet = start_with_slow_clocks(3);
     let locks = support::connect(&fleet);
     let earlier = read(&locks);
+
     let tokens = thread::scope(|scope| {
         let writer = scope.spawn(|| locks.blocking().lock("a").acquire().unwrap().fencing_token());
         await_waiters(&locks, 1);
+
         // A ticket is a client's estimate of the nodes' time. The step outweighs its error.
         fleet
             .iter()
@@ -71,10 +76,12 @@ fn a_waiting_writer_goes_between_earlier_and_later_readers() {
         await_waiters(&locks, 1);
         let later = scope.spawn(|| locks.blocking().lock("a").shared().acquire().unwrap().fencing_token());
         await_waiters(&locks, 2);
+
         let first = earlier.fencing_token();
         drop(earlier);
         [first, writer.join().unwrap(), later.join().unwrap()]
     });
+
     assert!(tokens.is_sorted_by(|one, next| one < next), "{tokens:?}");
 }
 

@@ -44,8 +44,10 @@ fn last_drop_closes_connections_and_ends_threads() {
             "each has an I/O thread, a side thread, their helpers and a timer, and they share the log",
             || threads().len() == 11,
         );
+
         drop((locks.clone(), other));
         eventually("those of the other have gone", || threads().len() == 6);
+
         drop(locks);
         // The guards alone keep the connections open.
         for guard in &guards {
@@ -53,6 +55,7 @@ fn last_drop_closes_connections_and_ends_threads() {
         }
         assert!(fleet.iter().all(|server| clients(server) == 1));
         eventually("the guards have the threads that they need", || threads().len() == 6);
+
         drop(guards);
         assert_no_key_is_left(&fleet);
         assert_nothing_is_left(&fleet);
@@ -96,6 +99,7 @@ fn a_build_that_fails_or_is_dropped_leaves_nothing_behind() {
         let silent = format!("redis://{}", silent.local_addr().unwrap());
         let guarded = RedisServer::options().arg("--requirepass", "x").start().unwrap();
         let duplicate = format!("redis://localhost:{}", fleet.server(0).port());
+
         let with = |url: &str| builder(&fleet).nodes([url]);
         let bad: [LocksBuilder; 6] = [
             with(&fleet.server(0).url()),
@@ -105,10 +109,12 @@ fn a_build_that_fails_or_is_dropped_leaves_nothing_behind() {
             with(&silent).quorum(4),
             builder(&fleet).ttl(std::time::Duration::ZERO),
         ];
+
         for builder in bad {
             block_on(builder.build()).unwrap_err();
             assert_nothing_is_left(&fleet);
         }
+
         for polls in [1, 2] {
             let mut build =
                 Box::pin(patient().restart_guard(false).nodes(fleet.urls()).nodes([&silent]).build());

@@ -100,6 +100,7 @@ fn inherited_locks_fail_with_advice_after_a_fork() {
         let fleet = RedisFleet::start(3).unwrap();
         let locks = connect(&fleet);
         let guard = block_on(locks.lock("held").acquire()).unwrap();
+
         let said = in_child(|| {
             let waits = block_on(locks.lock("held").acquire()).unwrap_err();
             let tries = block_on(locks.lock("free").try_acquire()).unwrap_err();
@@ -111,6 +112,7 @@ fn inherited_locks_fail_with_advice_after_a_fork() {
             let ShutdownReport { open_guards, .. } = block_on(locks.shutdown(LIMIT));
             format!("{waits}\n{tries}\n{extends}\n{lost}\n{looks}\n{ready}\n{releases}\n{open_guards}")
         });
+
         let lines: Vec<&str> = said.lines().collect();
         let [errors @ .., open_guards] = lines.as_slice() else { panic!("the child has hung") };
         assert_eq!((errors.len(), *open_guards), (7, "0"), "{said}");
@@ -192,6 +194,7 @@ fn drop_in_the_child_keeps_the_lock_of_the_parent() {
         let fleet = RedisFleet::start(3).unwrap();
         let (locks, other) = (connect(&fleet), connect(&fleet));
         let mut mine = Some((block_on(locks.lock("a").acquire()).unwrap(), locks));
+
         let said = in_child(|| {
             let (guard, locks) = mine.take().unwrap();
             let was_valid = guard.is_valid();
@@ -199,6 +202,7 @@ fn drop_in_the_child_keeps_the_lock_of_the_parent() {
             drop(locks);
             format!("{was_valid}")
         });
+
         assert_eq!(said, "false", "a child inherits no lock");
         assert!(block_on(other.lock("a").try_acquire()).unwrap().is_none());
         let (guard, locks) = mine.unwrap();

@@ -60,10 +60,12 @@ fn replaced_default_refuses_acquires_and_keeps_held_locks() {
             let first = first.clone();
             move || block_on(first.acquire()).map(drop)
         });
+
         let replaced = redlock::set_default(in_memory()).unwrap();
         assert!(matches!(waiting.join().unwrap(), Err(AcquireError::ShutDown)), "who waits is told");
         assert!(matches!(block_on(first.acquire()), Err(AcquireError::ShutDown)));
         assert!(matches!(block_on(replaced.lock("b").acquire()), Err(AcquireError::ShutDown)));
+
         assert!(guard.is_valid());
         let before = guard.valid_until();
         assert!(block_on(guard.extend()).unwrap() > before, "it is renewed");
@@ -71,6 +73,7 @@ fn replaced_default_refuses_acquires_and_keeps_held_locks() {
             block_on(redlock::lock("a").try_acquire()).unwrap().is_some(),
             "the new one knows nothing of it"
         );
+
         block_on(guard.release()).unwrap();
         assert_eq!(block_on(replaced.shutdown(Duration::from_secs(10))).open_guards, 0);
     });

@@ -61,9 +61,11 @@ fn client_never_prints_or_logs_a_secret() {
         if scenario::is_the_child() {
             return scenario::read_the_environment();
         }
+
         captured::start();
         let witness = Witness::default();
         scenario::run(&witness);
+
         let lines = captured::lines();
         let logged_by = |target: &str, level: &str| {
             lines.iter().filter(|line| line.starts_with(target) && line.contains(level)).count()

@@ -99,6 +99,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
             assert!(["lib", "manual", "testing"].contains(&&*module), "{file}: its module is in no layer");
             continue;
         };
+
         // A backend applies these rules itself, because only it has the evidence.
         let code = if module == "backend" {
             code.replace("crate::protocol::safety::aof::", "")
@@ -110,12 +111,14 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
         } else {
             code
         };
+
         for used in named_after("crate::", &code) {
             let used = if LAYERS.iter().any(|(name, _)| *name == used) { used } else { "root".to_owned() };
             if used != module && !below.contains(&&*used) {
                 wrong.push(format!("{file}: {module} must not use {used}"));
             }
         }
+
         let own =
             file.strip_prefix("backend/").map_or("common", |rest| rest.split(['/', '.']).next().unwrap());
         let others = named_after("crate::backend::", &code)
@@ -125,6 +128,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
             wrong.extend(others.map(|other| format!("{file}: it must not use the backend {other}")));
         }
     }
+
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

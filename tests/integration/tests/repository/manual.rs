@@ -60,6 +60,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
         let inline = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
         let listed =
             text.lines().filter(|line| line.starts_with('[')).filter_map(|line| line.split("]: ").nth(1));
+
         for link in inline.chain(listed).filter(|link| !link.contains("://")) {
             let (file, heading) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.clone() } else { page.parent().unwrap().join(file) };
@@ -73,6 +74,7 @@ fn every_link_leads_to_a_file_and_a_heading() {
             }
         }
     }
+
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
@@ -207,6 +209,7 @@ fn every_default_is_what_the_page_says() {
     let page = configuration();
     let (_, keys) = page.split_once("\n## Keys of every table\n").unwrap();
     let (keys, _) = keys.split_once("\n## Environment\n").unwrap();
+
     let mut compared = 0;
     for row in keys.lines().filter(|line| line.starts_with("| `")) {
         let cells = markdown::cells(row);
@@ -216,6 +219,7 @@ fn every_default_is_what_the_page_says() {
             all => ("[lock.", all),
         };
         let (key, default) = (cells[0].trim_matches('`'), cells[1]);
+
         for table in TABLES.into_iter().filter(|table| table.starts_with(of)) {
             let lines = code(default).map(|value| format!("{key} = {value}\n"));
             let mut lines = lines.filter(|line| line.parse::<toml::Table>().is_ok());
@@ -233,5 +237,6 @@ fn every_default_is_what_the_page_says() {
             }
         }
     }
+
     assert!(compared > 50, "only {compared} defaults were compared");
 }

@@ -128,6 +128,7 @@ fn permit_ignores_the_queue_only_behind_a_sharding_proxy() {
             request.place = Some(QueuePlace::new(queue.clone(), Ticket::new(owner.into(), 0)));
             block_on(Arc::clone(&node).acquire(request))
         };
+
         for _ in 0..refusals {
             assert!(ask(1).unwrap_err().kind.is_transient());
         }

@@ -65,6 +65,7 @@ fn locks_get_no_worse() {
         (1, near(Group { calls: 1, ..Group::new(Lock, 1, 2, LONG_HOLD) })),
         (20, far(Group::new(Lock, 1, 4, LONG_HOLD))),
     ];
+
     check("locks", &workloads);
 }
 

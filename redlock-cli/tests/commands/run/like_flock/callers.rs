@@ -37,6 +37,7 @@ fn caller_restores_the_terminal_after_ctrl_c() {
             &[RUNS, CTRL_C, RESTORED, END, See("foreground=1"), SUCCESS],
         ),
     ];
+
     follow(rows, Wrapper::Run);
 }
 

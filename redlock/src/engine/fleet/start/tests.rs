@@ -208,6 +208,7 @@ fn start_probes_again_only_after_a_marker_has_changed() {
                 operator.max_ttl(max_ttl).init().await.unwrap();
             }
         };
+
         let (built, ()) = world.sim.block_on(futures::future::join(world.builder_of(0..3).build(), change));
         assert_eq!(
             matches!(built, Err(crate::BuildError::Misconfigured { .. })),
@@ -216,6 +217,7 @@ fn start_probes_again_only_after_a_marker_has_changed() {
         );
         world.links[1].log().iter().filter(|event| event.op == Op::Probe).count()
     };
+
     assert_eq!(probes_beside(None), 1);
     assert_eq!(probes_beside(Some(Duration::from_secs(90))), 2);
 }

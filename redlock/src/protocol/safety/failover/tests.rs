@@ -81,6 +81,7 @@ fn silent_replica_does_not_hide_a_promoted_one() {
 #[test]
 fn evidence_decides_on_a_replica_that_has_left() {
     let unexplained = || Decision::Count(vec![Gap::Unexplained(2)]);
+
     for (inquiry, sentinels, millis, expected) in [
         (Inquiry::Promoted, None, 0, Decision::Refuse(Objection::Promoted(2))),
         (Inquiry::Promoted, Some(NoFailover), 30_000, Decision::Refuse(Objection::Promoted(2))),

@@ -121,8 +121,10 @@ fn only_a_grant_that_has_run_out_is_restored() {
         }
         let _ = lease.step(Event::Conclude { round, may_acquire: true }, now);
     };
+
     grant(&mut lease, round, &[0, 1, 2], Some(KeyEffect::Key(None)), at(0));
     let _ = lease.step(Event::Deliver, at(0));
+
     // Node 2 is away from the start, and node 0 after second 12. The last renewal is too late.
     let renewals: [(u64, &[usize], &[usize]); 7] = [
         (4, &[], &[0, 1]),
@@ -133,6 +135,7 @@ fn only_a_grant_that_has_run_out_is_restored() {
         (22, &[0], &[]),
         (40, &[], &[]),
     ];
+
     for (second, restored, granting) in renewals {
         let now = at(second * 1_000);
         let Extension { round, restore, .. } = lease.extend(Length::FullTtl, &[None; 3], drift, now);

@@ -75,6 +75,7 @@ fn is_at(config: NodeSetConfig) -> MemoryStatus {
 #[test]
 fn client_accepts_its_own_and_the_open_set() {
     let (old, new) = (set(4, 5), set(5, 4));
+
     for (theirs, ours, fits) in [
         (old, old, true),
         (old.at(Stage::Closed), old, true),
@@ -144,14 +145,17 @@ fn floor_meets_every_quorum() {
         super::floor(0, &[lost, a, b, c, d], quorum, settled(5))
     };
     let unknown = seen(MemoryStatus::Unknown, None);
+
     assert_eq!(floor([good(Some(7)), good(Some(9)), good(Some(8)), unknown]), Some(9));
     assert_eq!(floor([good(Some(7)), good(Some(9)), unknown, unknown]), None);
     assert_eq!(floor([good(Some(7)), good(Some(9)), good(None), lost]), None);
     assert_eq!(floor([good(Some(7)), good(Some(9)), lost, lost]), Some(9), "no three are left that know");
     assert_eq!(floor([lost, lost, lost, lost]), Some(5));
     assert_eq!(floor([good(Some(7)), unknown, lost, lost]), Some(7), "the silent node makes no three");
+
     let changing = Agreed { marks: Some(set(5, 4).at(OPEN)), ..settled(5) };
     assert_eq!(super::floor(0, &[lost; 5], quorum, changing), None);
+
     let single = Quorum::majority(1).unwrap();
     assert_eq!(super::floor(0, &[lost], single, settled(1)), Some(5));
     assert_eq!(super::floor(0, &[seen(marked(1, None), None)], single, settled(1)), None);
@@ -186,8 +190,10 @@ fn provisional_floor_needs_one_serving_node() {
     let lost = seen(MemoryStatus::Marked(Marker::new(Incarnation::new(1), ours, 0, None)), Some(1_000));
     let away = seen(MemoryStatus::Unknown, None);
     let floor = |other: ObservedNode, agreed| provisional_floor(0, &[lost, other, away], agreed);
+
     assert_eq!(floor(seen(is_at(ours), Some(500)), agreed), Some(1_000 + MAX_TOKEN_SPAN));
     assert_eq!(floor(seen(is_at(ours), Some(5_000)), agreed), Some(5_000));
+
     let none = [
         seen(is_at(ours), None),
         away,
@@ -198,11 +204,13 @@ fn provisional_floor_needs_one_serving_node() {
     for other in none {
         assert_eq!(floor(other, agreed), None, "{other:?}");
     }
+
     assert_eq!(
         floor(seen(is_at(ours), Some(500)), Agreed { ours, marks: None }),
         None,
         "the set is replaced"
     );
+
     for changing in [ours.at(Stage::Closed), set(5, 4).at(Stage::Open { nodes: 3, quorum: 2 })] {
         let agreed = Agreed { ours, marks: Some(changing) };
         assert_eq!(floor(seen(is_at(changing), Some(5_000)), agreed), Some(5_000));
@@ -242,6 +250,7 @@ fn wrong_markers_give_way_as_the_table_says() {
     let ours = set(4, 3);
     let with_ttl = |seconds| NodeSetConfig { max_ttl: Duration::from_secs(seconds), ..ours };
     let foreign = |config| NodeSetConfig { fleet: 2, ..config };
+
     for (theirs, floor, to_majority, to_leading) in [
         (foreign(with_ttl(5)), None, true, true),
         (with_ttl(60), None, true, false),
@@ -282,6 +291,7 @@ fn admission_needs_a_trusted_clock_and_later_counter_bounds() {
     let mark = |timing| {
         Some(guard().next_mark(0, marked(5, None), &judgement, timing, || Incarnation::new(2))?.mark)
     };
+
     let due = NodeTiming { time: Some(0), was_due: true, is_trusted: true, is_too_far: false, min_floor: 0 };
     assert_eq!(mark(due), Some(Mark::Admit { floor: 70 }));
     assert_eq!(mark(NodeTiming { min_floor: 90, ..due }), Some(Mark::Admit { floor: 90 }));

@@ -119,6 +119,7 @@ fn rosters_tell_a_stray_member_from_a_mixed_list() {
         let mut client = Client::after_probes(probed, ours);
         assert_eq!(client.connect(2, admitted(7, 2, 0), theirs).ends_leases, is_mixed, "{ours}; {theirs}");
         assert!(matches!(client.verdict(2), Membership::Excluded(why) if why.is_tolerable() != is_mixed));
+
         client.see(2, MemoryStatus::Unknown);
         assert_eq!(client.verdict(0), if is_mixed { Membership::MixedList(2) } else { MEMBER });
     }
@@ -138,8 +139,10 @@ fn origin_of_a_new_fleet_decides_on_leases_and_wait() {
         let mut client = Client::after_probes(3, OURS);
         client.seen.iter_mut().for_each(|seen| seen.status = MemoryStatus::Unknown);
         client.second = 110;
+
         assert!(!client.connect(0, marker, roster).ends_leases);
         assert!(!matches!(client.verdict(0), Membership::Member { .. }), "a minority moves no client");
+
         let effects = client.connect(1, Marker { incarnation: Incarnation::new(8), ..marker }, roster);
         assert_eq!((effects.ends_leases, effects.has_new_voter), (ends_leases, true), "{marker:?} {roster}");
         let Membership::Member { wait, token_floor } = client.verdict(0) else { panic!("{marker:?}") };

@@ -265,12 +265,15 @@ fn a_default_run_has_splits_and_each_fault_at_a_step() {
     let names = "kill,pause,partition,client-kill,client-pause,stall,late-grant,late-release";
     let kinds: Vec<FaultKind> = names.split(',').map(|name| name.parse().unwrap()).collect();
     let ttl = plan(0).ttl;
+
     for seed in 0..50 {
         let plan = Plan { kinds: kinds.clone(), clients: 3, max_ttl: ttl, interval: ttl, ..plan(seed) };
         let injections = schedule(&plan);
+
         for kind in kinds.iter().filter(|kind| kind.waits_for_step()) {
             assert_eq!(injections.iter().filter(|one| one.kind == *kind).count(), 2, "{kind}, seed {seed}");
         }
+
         let splits: Vec<_> =
             injections.iter().filter(|one| matches!(one.figures, Figures::Reaches(_))).collect();
         assert!(splits.len() >= 2, "seed {seed}");
@@ -316,6 +319,7 @@ fn outage_restarts_a_node_beside_a_dead_minority() {
                 max_ttl: plan(0).ttl,
                 ..plan(seed)
             };
+
             let injections = schedule(&plan);
             let outages = outages(&injections);
             assert!(!outages.is_empty(), "{nodes} nodes, seed {seed}");

@@ -35,6 +35,7 @@ fn a_fleet_in_containers_removes_only_those_of_dead_processes() {
     let server = fleet.server();
     let image = server.rsplit_once(' ').unwrap().1;
     let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap();
+
     let owned_by = |owner: String| runtime.block_on(create(&docker, image, owner));
     let dead = dead();
     let abandoned = owned_by(format!("{}:{dead}", host.trim()));
@@ -42,12 +43,14 @@ fn a_fleet_in_containers_removes_only_those_of_dead_processes() {
         owned_by(format!("{}:{}", host.trim(), std::process::id())),
         owned_by(format!("another-machine:{dead}")),
     ];
+
     let next = docker_fleet(1);
     let is_there = |id: &String| runtime.block_on(docker.inspect_container(id, None)).is_ok();
     let found = (is_there(&abandoned), others.each_ref().map(is_there));
     for id in &others {
         runtime.block_on(docker.remove_container(id, None)).unwrap();
     }
+
     assert_eq!(found, (false, [true, true]));
     drop(next);
 }

@@ -48,21 +48,25 @@ fn memcached_loses_its_data() {
     let fleet = MemcachedFleet::start(3).unwrap();
     assert_eq!(fleet.servers(), Servers::Nodes);
     locks_and_leaves_nothing(&fleet, 3);
+
     let locks = locks(&fleet);
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
     eventually("every node has the lock", || keys(&fleet).len() == 3);
     drop(locks);
+
     fleet.act(0, Action::Flush).unwrap();
     fleet.act(1, Action::Kill).unwrap();
     assert!(!connects(&fleet.addresses()[1]));
     assert!(fleet.act(0, Action::StartEmpty).is_err(), "it runs");
     fleet.act(1, Action::Start).unwrap();
+
     fleet.act(2, Action::Pause).unwrap();
     assert!(connects(&fleet.addresses()[2]));
     fleet.act(2, Action::Resume).unwrap();
     assert!(
         fleet.lock_keys(2, "redlock").unwrap().len() == 1 && fleet.lock_keys(2, "red").unwrap().is_empty()
     );
+
     drop(guard);
     refuses(&fleet, Action::Promote);
     let addresses = fleet.addresses();

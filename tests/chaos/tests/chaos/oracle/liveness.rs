@@ -92,6 +92,7 @@ fn only_faults_affecting_the_client_excuse_a_wait() {
     must_get_it_by(1_100 + RECOVERY + PROMPT, all(FaultKind::Flush));
     // A clock jump can extend a node's locks by its own length.
     may_wait_for_ever(all(FaultKind::Clock));
+
     let cut = |client: usize| {
         move |forge: &mut Forge| {
             let ways = (0..2).map(|node| Target::Way { client, node });
@@ -100,6 +101,7 @@ fn only_faults_affecting_the_client_excuse_a_wait() {
     };
     may_wait_for_ever(cut(0));
     must_get_it_by(1_000 + PROMPT, cut(1));
+
     must_get_it_by(1_400 + RECOVERY + PROMPT, |forge| {
         forge.fault(1_100, FaultKind::ClientPause, Target::Client(0), Some(1_400));
     });
@@ -133,12 +135,14 @@ fn clients_must_acquire_and_exit_after_the_faults() {
         forge.releases(150, 1, 1);
     };
     let ends = |forge: &mut Forge| forge.client(160, 1, ClientEvent::Ended);
+
     faults_repaired(&|forge| {
         acquires(forge);
         ends(forge);
     })
     .assert_good();
     assert!(faults_repaired(&acquires).assert_breaks(Rule::Liveness).contains("did not exit"));
+
     let gives_up = faults_repaired(&|forge| {
         forge.wants("a", 140, 1, 1);
         forge.client(150, 1, ClientEvent::GaveUp { hold: 1, why: "no quorum".to_owned() });

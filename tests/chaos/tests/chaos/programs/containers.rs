@@ -147,6 +147,7 @@ fn the_workflow_passes_a_correct_service_in_containers() {
     let dockerfile = format!("FROM {}\nCOPY service /\nCMD [\"/bin/bash\", \"/service\"]\n", image.0);
     fs::write(folder.path().join("Dockerfile"), dockerfile).unwrap();
     fs::write(folder.path().join("service"), format!("{PRELUDE}{SERVICE}")).unwrap();
+
     let steps =
         WORKFLOW.lines().filter_map(|line| line.trim().strip_prefix("run: ")).filter(|step| *step != "|");
     let output = shell(&format!(
@@ -158,6 +159,7 @@ fn the_workflow_passes_a_correct_service_in_containers() {
         shlex::try_quote(TOOL).unwrap(),
         steps.collect::<Vec<_>>().join("\n")
     ));
+
     assert!(output.contains("PASSED") && output.contains("terminated"), "{output}");
     let (_, artifact) = WORKFLOW.rsplit_once("path: ").unwrap();
     assert!(folder.path().join(artifact.trim()).exists());

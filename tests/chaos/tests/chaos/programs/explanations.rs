@@ -17,8 +17,10 @@ fn a_key_without_a_ttl_is_listed() {
             report enter job; report leave
             (( ++holds < 2 )) && redis DEL job
         done"#;
+
     let options = "--for 3s --ttl 200ms --timeout 5s --clients 2 --faults delay";
     let result = Run::script(options, script).expect(1, "failed");
+
     let violation = &result["violations"][0];
     assert_eq!(result["cause"]["kind"], "no_ttl");
     let key = &violation["explanation"]["blocking_keys"][0];
@@ -44,6 +46,7 @@ fn traffic_stays_text_without_passwords() {
             redis SET job:note "$PASSWORD,redis://app:$OTHER@host"
             report enter job; sleep 0.2; report leave
         done"#;
+
     let options = format!(
         "--fleet redis://app:hunter2@{} --clients 2 --faults delay --for 3m --fail-fast",
         server.address()
@@ -51,6 +54,7 @@ fn traffic_stays_text_without_passwords() {
     let variables = [("PASSWORD", "hunter2"), ("OTHER", "swordfish"), ("MARKUP", "<img src=x>")];
     let mut run = Run::start(&options, &["bash", "-c", script], &variables);
     assert_eq!(run.expect(1, "failed")["cause"]["kind"], "set_without_nx");
+
     let (json, page) = (run.read("stdout"), run.read("report.html"));
     for output in [&json, &page] {
         assert!(

@@ -56,9 +56,11 @@ fn only_the_blocked_lock_fails() {
                 [[ $reply == +OK* ]] && report enter $name && report leave && redis DEL lock:$name
             done
         done"#;
+
     let mut run = Run::script("--for 1s --ttl 200ms --timeout 3s --clients 1 --faults delay", script);
     let result = run.expect(1, "failed");
     assert_eq!(result["reason"], "1 violation; the lock second stayed blocked after the faults");
+
     let idle = json!([
         { "name": "retired", "holds": 4, "state": "unexplained" },
         { "name": "second", "holds": 4, "state": "stuck" },
@@ -66,6 +68,7 @@ fn only_the_blocked_lock_fails() {
     assert_eq!(result["idle_locks"], idle);
     assert_eq!(result["cause"]["kind"], "no_ttl");
     assert_eq!(result["violations"][0]["explanation"]["blocking_keys"][0]["key"], "lock:second");
+
     let page = run.read("report.html");
     let (top, rest) = page.split_once("id=\"timeline\"").unwrap();
     assert!(top.contains("has no TTL") && !top.contains("<table"));

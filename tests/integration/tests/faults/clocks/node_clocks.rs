@@ -76,6 +76,7 @@ fn holder_survives_a_minority_of_wrong_clocks() {
     let locks = block_on(builder_of(fleet.urls(), longest).init()).unwrap();
     let other = block_on(builder_of(fleet.urls(), longest).build()).unwrap();
     let guard = block_on(locks.lock("a").acquire()).unwrap();
+
     let [one, two] = [fleet.server(1), fleet.server(2)];
     let set_apart = |ahead, behind| {
         step(ahead, ClockStep::Forward(MINUTE));
@@ -86,6 +87,7 @@ fn holder_survives_a_minority_of_wrong_clocks() {
         one.slew_clock(rate).unwrap();
         two.slew_clock(-rate).unwrap();
     };
+
     for change in 0..4 {
         match change {
             0 => set_apart(one, two),
@@ -93,6 +95,7 @@ fn holder_survives_a_minority_of_wrong_clocks() {
             2 => slew(80_000),
             _ => slew(0),
         }
+
         let begun = guard.valid_until();
         eventually("it is renewed for as long as everything that was held before", || {
             let rival = block_on(other.lock("a").try_acquire());
@@ -101,6 +104,7 @@ fn holder_survives_a_minority_of_wrong_clocks() {
         });
         assert!(guard.is_valid(), "{:?}", guard.state());
     }
+
     let token = guard.fencing_token();
     block_on(guard.release()).unwrap();
     let next = block_on(other.lock("a").wait_at_most(LIMIT).acquire()).unwrap();

@@ -111,12 +111,14 @@ fn slew_continues_across_a_step() {
             server.slew_clock(rate).unwrap();
             [before, Instant::now()]
         };
+
         let before = ahead(&server);
         let begun = slew(rate);
         server.step_clock(ClockStep::Forward(MINUTE)).unwrap();
         eventually("time passes", || begun[1].elapsed() >= Duration::from_millis(300));
         server.step_clock(ClockStep::Back(MINUTE)).unwrap();
         let ended = slew(0);
+
         // The offset stays, and stops growing.
         let after = ahead(&server);
         let gain = |time: Duration| micros(time) * 8 / 100;
@@ -148,8 +150,10 @@ fn forward_step_never_shows_time_going_back() {
             self.0.store(true, Ordering::Relaxed);
         }
     }
+
     let server = options().start().unwrap();
     let enough = AtomicBool::new(false);
+
     thread::scope(|scope| {
         scope.spawn(|| {
             while !enough.load(Ordering::Relaxed) {

@@ -216,16 +216,19 @@ fn watch_gets_no_reply_about_another_key() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     fill(&real);
+
     for fault in FAULTS {
         let node =
             RedisNode::start(redis_config(&server.url()), Arc::clone(&env), Protections::default()).unwrap();
         ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
         ends(&env, "watching", Arc::clone(&node).watch(name("held-1"))).map(drop).unwrap();
+
         let what = format!("{fault:?}");
         server.behave(move |request| match request.contains(&"redlock:free".to_owned()) {
             true => fault.clone(),
             false => Treatment::Pass,
         });
+
         let watches = ["free", "held-0"].map(|lock| Arc::clone(&node).watch(name(lock)));
         let error = ends(&env, &what, join_all(watches)).pop().unwrap().map(drop).expect_err(&what);
         assert!(error.detail.contains("omitted, repeated or swapped a reply"), "{what}: {error}");

@@ -92,6 +92,7 @@ fn deceived_in(
 fn malformed_replies_never_grant_hang_or_leak() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
+
     // Each false reply is tried on a third of the operations, in rotation.
     for (index, lie) in lies().into_iter().enumerate() {
         for (what, run) in OPERATIONS.into_iter().skip(index % 3).step_by(3) {
@@ -102,6 +103,7 @@ fn malformed_replies_never_grant_hang_or_leak() {
         }
         assert_no_panic();
     }
+
     eventually("no connection is left", || server.connections() == 0);
     let node = connected(&server, &env);
     server.on("EVALSHA", Treatment::Replace(b"*2\r\n:9\r\n:9\r\n".to_vec()));
@@ -122,6 +124,7 @@ fn endless_reply_fails_and_the_client_reconnects() {
             (connected(&server, &env), server, treatment, operation)
         })
         .collect();
+
     let running = nodes.iter().map(|(node, server, treatment, (_, run))| {
         // The handshake's scripts have no keys. Silence there would last for the long connect timeout of the tests.
         let treatment = treatment.clone();
@@ -131,9 +134,11 @@ fn endless_reply_fails_and_the_client_reconnects() {
         run(Arc::clone(node))
     });
     let came = ends(&env, "operations without answers", join_all(running));
+
     for ((_, _, treatment, (what, _)), came) in nodes.iter().zip(came) {
         assert_eq!(came, Came::Failed, "{what} {treatment:?}");
     }
+
     for (node, server, ..) in nodes {
         server.be_honest();
         eventually("the server is found again", || {

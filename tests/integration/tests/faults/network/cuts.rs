@@ -83,10 +83,12 @@ fn buffer_is_bounded() {
     let proxy = network.proxy(0, 0);
     let mut client = Raw::connect(proxy);
     assert_eq!(client.ask(&["PING"]), "+PONG");
+
     proxy.cut(Direction::Requests);
     client.stream.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
     // An endless value.
     client.write(b"*2\r\n$4\r\nECHO\r\n$9223372036854775807\r\n");
+
     let (chunk, mut written) = (vec![b'x'; 64 * 1024], 0);
     let stopped = loop {
         match client.stream.write(&chunk) {

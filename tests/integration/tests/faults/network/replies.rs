@@ -29,19 +29,23 @@ fn push_message_is_not_a_reply() {
     assert!(client.line().starts_with('%'));
     client.send(&["CLIENT", "TRACKING", "ON", "BCAST"]);
     while client.line() != "+OK" {}
+
     proxy.lose_reply_to("PING");
     server.command(&["SET", "a", "1"]).unwrap();
     let push: Vec<_> = (0..6).map(|_| client.line()).collect();
     assert_eq!(push, [">2", "$10", "invalidate", "*1", "$1", "a"]);
+
     // Replies still match their commands after the push.
     assert_eq!(client.ask(&["ECHO", "b"]), "$1");
     assert_eq!(client.line(), "b");
+
     // The reply to a subscription comes as a push too.
     client.send(&["SUBSCRIBE", "channel"]);
     assert_eq!(client.line(), ">3");
     (0..5).for_each(|_| drop(client.line()));
     assert_eq!(client.ask(&["ECHO", "c"]), "$1");
     assert_eq!(client.line(), "c");
+
     client.send(&["PING"]);
     client.assert_ends_without_a_word();
 }
@@ -53,15 +57,18 @@ fn redirect_applies_from_the_next_request() {
     let proxy = network.proxy(0, 0);
     let mut client = Raw::connect(proxy);
     assert_eq!(client.ask(&["SET", "a", "1"]), "+OK");
+
     // The old server replies to the request that was sent before the redirect.
     client.send(&["BRPOPLPUSH", "from", "to", "0"]);
     eventually("it has arrived, and waits for an element", || {
         let clients = server.command(&["INFO", "clients"]).unwrap();
         clients.text().unwrap().lines().any(|line| line == "blocked_clients:1")
     });
+
     proxy.lead_to(&other.address());
     client.send(&["INCR", "a"]);
     eventually("it waits for the reply to the one before", || proxy.waiting() == 1);
+
     server.command(&["RPUSH", "from", "x"]).unwrap();
     assert_eq!([client.line(), client.line(), client.line()], ["$1", "x", ":1"]);
     assert_eq!(client.ask(&["INCR", "a"]), ":2");

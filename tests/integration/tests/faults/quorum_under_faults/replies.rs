@@ -87,6 +87,7 @@ fn nodes_that_come_back_vote_again() {
             locks.nodes().iter().take(2).all(is_disconnected)
         });
     };
+
     for (failure, meanwhile) in [
         (Failure::Killed, &use_once as &dyn Fn(&Locks)),
         (Failure::Hung, &use_once),
@@ -95,15 +96,18 @@ fn nodes_that_come_back_vote_again() {
         let fleet = RedisFleet::start(5).unwrap();
         let locks = connect(&fleet);
         let back = first(&fleet, 2);
+
         failure.strike(&back);
         meanwhile(&locks);
         failure.heal(&back);
+
         // The quorum now needs the returned nodes.
         let others: Vec<_> = fleet.iter().skip(3).collect();
         failure.strike(&others);
         let guard = block_on(locks.lock("b").wait_at_most(LIMIT).acquire()).unwrap();
         assert_eq!(servers_with(&fleet, "redlock:b"), 3);
         block_on(guard.release()).unwrap();
+
         failure.heal(&others);
         assert_no_key_is_left(&fleet);
     }

@@ -60,12 +60,15 @@ fn aof_must_be_synced_before_and_after_the_restart() {
         let server = options.start().unwrap();
         let policy = || server.command(&["CONFIG", "GET", "appendfsync"]).unwrap().texts()[1].clone();
         assert_eq!(policy(), before);
+
         let locks = locks_on(&server, true, true);
         let earlier = incarnation(&locks);
+
         server.kill();
         set_fsync(after);
         server.restart().unwrap();
         assert_eq!(policy(), after);
+
         let is_kept = judged(&locks_on(&server, true, false)) == earlier;
         assert_eq!(is_kept, (before, after) == ("always", "always"), "{before}, {after}");
     }
@@ -149,6 +152,7 @@ fn redis_6_0_is_not_trusted() {
             Treatment::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes())
         })
     });
+
     let client = || builder_of(vec![proxy.url()], LONG).trust_aof(true);
     let survives_restart = |meanwhile: &dyn Fn()| {
         let earlier = judged(&block_on(client().init()).unwrap());
@@ -157,6 +161,7 @@ fn redis_6_0_is_not_trusted() {
         meanwhile();
         judged(&block_on(client().build()).unwrap()) == earlier
     };
+
     let found = findings(proxy.url());
     assert!(found.contains("Redis 6.0 confirms a write even if its fsync has failed"), "{found}");
     assert!(!survives_restart(&|| ()));

@@ -24,16 +24,19 @@ fn marker_of_the_wrong_type_fails_until_deleted() {
     let fleet = start(3);
     let locks = connect(&fleet);
     let delete = |server: &RedisServer| drop(server.command(&["DEL", MARKER]).unwrap());
+
     for server in fleet.iter().take(2) {
         // One step replaces it, because a client would write a missing marker.
         server.command(&["RPUSH", "list", "x"]).unwrap();
         server.command(&["RENAME", "list", MARKER]).unwrap();
     }
+
     eventually("the error names the cause", || {
         block_on(locks.lock("a").try_acquire()).unwrap_err().to_string().contains("WRONGTYPE")
     });
     let refused = block_on(builder(&fleet).build()).unwrap_err().to_string();
     assert!(refused.contains("its marker (#redlock:marker) cannot be read"), "{refused}");
+
     fleet.iter().take(2).for_each(delete);
     let other = block_on(builder(&fleet).build()).unwrap();
     for locks in [&locks, &other] {

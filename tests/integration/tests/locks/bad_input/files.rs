@@ -106,6 +106,7 @@ fn a_file_that_cannot_be_used_is_named_with_its_key() {
         let message = error.to_string();
         assert!(message.contains(&path.display().to_string()) && message.contains(named), "{message}");
     }
+
     let (directory, path) = file("");
     drop(directory);
     let error = block_on(Locks::from_toml(&path)).unwrap_err();

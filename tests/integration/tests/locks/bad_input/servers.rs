@@ -69,6 +69,7 @@ fn wrong_password_names_the_node_but_not_the_password() {
     let guarded = RedisServer::options().arg("--requirepass", "the-right-one").start().unwrap();
     let wrong = format!("redis://:a-wrong-one@{}", guarded.address());
     let nameless = format!("redis://{}", guarded.address());
+
     for url in [wrong, nameless] {
         let error = refused(urls([&fleet.server(0).url(), &url]));
         let texts = [error.to_string(), format!("{error:?}")];
@@ -81,6 +82,7 @@ fn wrong_password_names_the_node_but_not_the_password() {
             assert!(!text.contains("a-wrong-one") && !text.contains("the-right-one"), "{text}");
         }
     }
+
     let right = format!("redis://:the-right-one@{}", guarded.address());
     let locks = block_on(urls([&fleet.server(0).url(), &fleet.server(1).url(), &right]).build()).unwrap();
     assert!(!format!("{locks:?}").contains("the-right-one"));

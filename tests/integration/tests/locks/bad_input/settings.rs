@@ -84,11 +84,13 @@ fn two_addresses_or_databases_of_one_server_are_refused() {
 fn invalid_settings_are_refused() {
     let error = refused(patient());
     assert!(matches!(error, BuildError::Quorum(InvalidQuorum::NoNodes)), "{error}");
+
     let nodes = || urls(["redis://a", "redis://b", "redis://c"]);
     for factor in [f64::NAN, -0.01, -f64::MIN_POSITIVE, 0.51, f64::INFINITY, f64::NEG_INFINITY] {
         let error = refused(nodes().drift_factor(factor));
         assert!(matches!(error, BuildError::DriftFactor(_)), "{error}");
     }
+
     // These values would cause busy loops.
     for pause in [Duration::ZERO, Duration::from_micros(999)] {
         let error = refused(nodes().acquire_interval(pause));
@@ -96,6 +98,7 @@ fn invalid_settings_are_refused() {
         let error = refused(nodes().node_timeout(pause));
         assert!(matches!(error, BuildError::TooShort { key: "nodeTimeout", .. }), "{error}");
     }
+
     // So many handoffs would starve other processes.
     for handoff in [257, u32::MAX] {
         let error = refused(nodes().handoff(handoff));
@@ -123,6 +126,7 @@ fn quorum_out_of_range_is_refused() {
 fn ttl_out_of_range_is_refused_by_builder_and_lock() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = block_on(builder(&fleet).ttl(Duration::from_secs(10)).build()).unwrap();
+
     for ttl in [Duration::ZERO, Duration::from_millis(9), Duration::MAX] {
         let error = refused(builder(&fleet).ttl(ttl));
         assert!(matches!(error, BuildError::Ttl(_)), "{error}");
@@ -133,6 +137,7 @@ fn ttl_out_of_range_is_refused_by_builder_and_lock() {
         let error = block_on(locks.lock("a").ttl(ttl).try_acquire()).unwrap_err();
         assert!(matches!(error, AcquireError::InvalidTtl(_)), "{error}");
     }
+
     let (above, max) = (Duration::from_millis(30_001), Duration::from_secs(30));
     let error = block_on(locks.lock("a").ttl(above).acquire()).unwrap_err();
     assert!(

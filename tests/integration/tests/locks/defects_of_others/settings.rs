@@ -16,6 +16,7 @@ fn invalid_duration_is_refused_in_every_key() {
     let wrong = ["''", "'3 parsecs'", "'3'", "'s'", "'-3s'", "'3s!'", "'1e3s'", "'three seconds'", "'٣s'"];
     let too_short = ["0", "'0s'", "'999us'"];
     let load = |text: &str| Config::from_toml_str(text, Path::new("etc.toml"));
+
     for (table, keys) in config_keys::by_table(|text| load(text).unwrap_err().to_string()) {
         let required = match table.as_str() {
             "[lock.redlock]" => "nodes = ['a']",
@@ -23,6 +24,7 @@ fn invalid_duration_is_refused_in_every_key() {
             _ => "",
         };
         let set = |key: &str, value: &str| load(&format!("{table}\n{key} = {value}\n{required}"));
+
         // A key is a duration if the length of time matters, and its unit does not.
         let is_duration = |key: &&String| {
             let [one, same, longer] = ["'20s'", "'20000ms'", "'21s'"].map(|value| set(key, value).ok());
@@ -30,6 +32,7 @@ fn invalid_duration_is_refused_in_every_key() {
         };
         let durations: Vec<_> = keys.iter().filter(is_duration).collect();
         assert!(durations.len() >= 8, "{table} has only {durations:?}");
+
         for key in durations {
             for value in wrong.iter().chain(&too_short) {
                 let error = set(key, value).expect_err(&format!("{table} {key} = {value}"));
@@ -56,6 +59,7 @@ fn unusable_tls_files_fail_without_a_plain_text_fallback() {
     let files = Certificates::new();
     fs::write(files.path("torn.crt"), "-----BEGIN CERTIFICATE-----\nAAAA").unwrap();
     fs::write(files.path("empty.crt"), "").unwrap();
+
     for (lines, said) in [
         ("caFile = 'missing.crt'", "missing.crt"),
         ("caFile = 'empty.crt'", "empty.crt"),
@@ -76,6 +80,7 @@ fn unusable_tls_files_fail_without_a_plain_text_fallback() {
             config.and_then(|config| with_timeouts(config.into_builder()?).build_blocking()).unwrap_err();
         assert!(error.to_string().contains(said), "{lines}: {error}");
     }
+
     let stats = server.command(&["INFO", "commandstats"]).unwrap();
     let asked = stats.text().unwrap().lines().filter(|line| line.starts_with("cmdstat_"));
     let asked: Vec<_> = asked.filter(|line| !line.starts_with("cmdstat_info")).collect();

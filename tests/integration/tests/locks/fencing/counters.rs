@@ -141,18 +141,21 @@ fn damaged_counter_refuses_acquires_and_extensions() {
 fn counter_lasts_ttl_plus_retention_after_its_last_use() {
     /// Extra lifetime: a hint may be a second late, and a counter is assumed to be a second ahead.
     const SLACK: i64 = 2_001;
+
     let single = Single::start();
     let is_about = |expected: i64| {
         // Time may pass between the command and this check.
         let left = single.left(COUNTER);
         assert!((expected - 30_000..=expected + SLACK).contains(&left), "{left} instead of {expected}");
     };
+
     granted(single.acquire(RETENTION));
     is_about(660_000);
     granted(single.extend(RETENTION * 2));
     is_about(1_260_000);
     granted(single.raise(RETENTION * 3));
     is_about(1_860_000);
+
     // An unlimited retention must leave no orphaned lock.
     granted(single.extend(Duration::MAX));
     single.release();

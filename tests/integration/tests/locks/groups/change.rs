@@ -120,6 +120,7 @@ fn tokens_of_an_idle_name_follow_the_new_clocks() {
         if !is_locked {
             phases.remove(1);
         }
+
         let tokens: Vec<_> = phases
             .iter()
             .map(|groups| {
@@ -129,6 +130,7 @@ fn tokens_of_an_idle_name_follow_the_new_clocks() {
                 token
             })
             .collect();
+
         assert_eq!(tokens.is_sorted_by(|one, next| one < next), is_locked, "{tokens:?}");
     }
 }

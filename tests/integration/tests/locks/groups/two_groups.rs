@@ -129,6 +129,7 @@ fn first_lock_is_reacquired_if_lost_during_the_wait() {
             _ => (&other.new, &world.old),
         };
         let guard = world.sim.block_on(holder.lock(&sets.name).acquire()).unwrap();
+
         let lock = client.changing.lock(&sets.name);
         let acquired = world.sim.block_on(async {
             let losing = async {
@@ -141,6 +142,7 @@ fn first_lock_is_reacquired_if_lost_during_the_wait() {
             };
             futures::future::join(lock.acquire(), losing).await.0.unwrap()
         });
+
         world.sim.advance(Duration::from_millis(10));
         assert!(acquired.is_valid());
         assert_eq!(holders(&world, &sets.name), [3, 3]);

@@ -15,6 +15,7 @@ fn random_cancellation_leaves_no_keys() {
     let fleet = RedisFleet::start(5).unwrap();
     let (locks, env) = (connect(&fleet), real_env().unwrap());
     let mut dropped = 0;
+
     for round in 0..800 {
         match round {
             400 => fleet.server(4).pause().unwrap(),
@@ -29,8 +30,10 @@ fn random_cancellation_leaves_no_keys() {
         let limit = env.sleep_until(Instant::now().saturating_add(patience));
         dropped += usize::from(matches!(block_on(select(cycle, limit)), Either::Right(_)));
     }
+
     assert!(dropped > 0);
     assert_no_key_is_left(&fleet);
+
     // Dropped calls block nobody, and create no key later.
     drop(block_on(locks.lock("lock-0").try_acquire()).unwrap().unwrap());
     let report = block_on(locks.shutdown(LIMIT));

@@ -12,6 +12,7 @@ async fn a_hundred_tasks_of_two_clients_lose_no_increment() {
     let fleet = RedisFleet::start(5).unwrap();
     let clients = [builder(&fleet).build().await.unwrap(), builder(&fleet).build().await.unwrap()];
     let (counter, is_taken) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicBool::new(false)));
+
     let tasks = (0..100).map(|task| {
         let lock = clients[task % clients.len()].lock("counter");
         let (counter, is_taken) = (Arc::clone(&counter), Arc::clone(&is_taken));
@@ -28,6 +29,7 @@ async fn a_hundred_tasks_of_two_clients_lose_no_increment() {
             }
         })
     });
+
     for task in join_all(tasks).await {
         task.unwrap();
     }

@@ -23,9 +23,11 @@ fn holder_shows_host_process_and_description() {
     let (locks, other) = (connect(&fleet), connect(&fleet));
     let view = block_on(other.look("a")).unwrap();
     assert!(view.is_known() && view.is_free() && view.holder().is_none());
+
     let guard = block_on(locks.lock("a").description("nightly run").acquire()).unwrap();
     let view = block_on(other.look("a")).unwrap();
     assert!(view.is_known() && !view.is_free());
+
     let holding = view.holder().unwrap();
     let holder = holding.holder.clone().unwrap();
     assert!(!holder.host.is_empty());
@@ -37,6 +39,7 @@ fn holder_shows_host_process_and_description() {
         holding.to_string().contains(&format!(" pid {} (nightly run) for ", std::process::id())),
         "{holding}"
     );
+
     block_on(guard.release()).unwrap();
     eventually("nobody is shown", || block_on(other.look("a")).unwrap().is_free());
     assert!(block_on(other.look("")).is_err());
@@ -70,6 +73,7 @@ fn description_can_change_during_a_hold() {
     let guard = block_on(locks.lock("a").acquire()).unwrap();
     let since = holder_of(&other, "a").unwrap().since;
     assert_eq!(text_of(&other, "a").as_deref(), Some(""));
+
     for text in ["one", "two\nlines \u{1b}[2J", ""] {
         block_on(guard.describe(text)).unwrap();
         assert_eq!(text_of(&other, "a").as_deref(), Some(text));
@@ -79,10 +83,12 @@ fn description_can_change_during_a_hold() {
         assert_eq!(text_of(&other, "a").as_deref(), Some(text));
     }
     assert_eq!(holder_of(&other, "a").unwrap().since, since);
+
     let long = "é".repeat(Description::MAX_BYTES);
     block_on(guard.describe(&*long)).unwrap();
     let shown = text_of(&other, "a").unwrap();
     assert!(shown.len() > 900 && long.starts_with(&shown));
+
     let view = guard.held();
     block_on(guard.release()).unwrap();
     assert!(block_on(view.describe("too late")).is_err());

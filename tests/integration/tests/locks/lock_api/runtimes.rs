@@ -21,11 +21,13 @@ fn a_guard_outlives_the_runtime_and_the_locks_that_made_it() {
         tokio::spawn(async move { lock.acquire().await }).await.unwrap().unwrap()
     });
     drop(runtime);
+
     let end = guard.valid_until();
     eventually("it has been renewed past the validity that it began with", || {
         assert!(guard.is_valid());
         Instant::now() > end
     });
+
     // The guard also works on another thread.
     thread::spawn(move || {
         let before = guard.valid_until();

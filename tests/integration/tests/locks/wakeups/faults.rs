@@ -30,17 +30,20 @@ fn waiter_polls_until_tracking_is_permitted() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = without_right(&fleet, "client|tracking");
     fleet.iter().for_each(occupy);
+
     let first = waiter(&locks);
     eventually("it polls", || fleet.iter().all(|server| calls(server, "evalsha") > 20));
     assert!(fleet.iter().all(|server| listeners(server) == 0));
     fleet.iter().for_each(free);
     block_on(first.join().unwrap().release()).unwrap();
+
     fleet.iter().for_each(occupy);
     // A new connection checks the permissions again.
     for server in &fleet {
         server.command(&["ACL", "SETUSER", "locker", "+client|tracking"]).unwrap();
         server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
     }
+
     let second = waiter(&locks);
     // Once a quorum notifies, the client does not retry the other nodes soon.
     eventually("a quorum tells", || fleet.iter().filter(|server| listeners(server) == 1).count() >= 2);
@@ -82,6 +85,7 @@ fn hung_minority_blocks_no_notification() {
 fn notifications_resume_after_hang_restart_or_disconnect() {
     let fleet = RedisFleet::start(1).unwrap();
     let locks = connect(&fleet);
+
     let hangs = |server: &RedisServer| {
         server.pause().unwrap();
         let watch = || Arc::clone(&locks.nodes()[0]).watch(LockName::new("b").unwrap());
@@ -91,6 +95,7 @@ fn notifications_resume_after_hang_restart_or_disconnect() {
     let is_restarted = |server: &RedisServer| server.restart().unwrap();
     let hangs_up =
         |server: &RedisServer| drop(server.command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap());
+
     let server = fleet.server(0);
     for happens in [&hangs as &dyn Fn(&RedisServer), &is_restarted, &hangs_up] {
         for disturb in [happens, &|_: &RedisServer| ()] {

@@ -130,17 +130,20 @@ fn a_leave_notifies_the_waiter_32_places_behind() {
         fill_queue(server);
         block_on(node().watch_blocker(Blocker::FullQueue(place(rank)))).unwrap()
     };
+
     server.command(&["LPUSH", OVERFLOW, "a malformed list counts as empty"]).unwrap();
     // Neither the order of arrival nor a repetition changes the list.
     drop([70, 66, 70].map(watch));
     let mut watches: Vec<_> = (65..=110).map(|rank| (rank, watch(rank))).collect();
     assert_eq!(length(server, OVERFLOW), 46 * Ticket::BYTES as u64);
+
     for leaving in [33, 64, 65, 78] {
         block_on(node().leave_queue(place(leaving))).unwrap();
         let index = watches.iter().position(|(rank, _)| *rank == leaving + 32).unwrap();
         block_on(watches.remove(index).1).unwrap();
         assert!(watches.iter_mut().all(|(_, watch)| watch.now_or_never().is_none()));
     }
+
     assert_eq!(length(server, OVERFLOW), 44 * Ticket::BYTES as u64);
     assert!(watch(32).now_or_never().is_some(), "there is room");
 }

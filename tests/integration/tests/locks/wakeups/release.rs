@@ -36,6 +36,7 @@ fn waiter_needs_a_free_quorum() {
     let waiter = waiter(&locks);
     eventually_watched(&fleet);
     fleet.iter().for_each(reset_calls);
+
     fleet.iter().take(2).for_each(free);
     // The waiter is notified, but needs a third node. It inspects the other nodes periodically.
     eventually("it has read the two free keys", || {
@@ -46,6 +47,7 @@ fn waiter_needs_a_free_quorum() {
     });
     assert!(!waiter.is_finished());
     fleet.iter().for_each(|server| assert_eq!(calls(server, "set"), 0));
+
     free(fleet.server(2));
     drop(waiter.join().unwrap());
     assert!(fleet.iter().take(3).all(|server| calls(server, "set") > 0));

@@ -23,6 +23,7 @@ fn handoffs_cause_no_self_wait_warning() {
     let locks = stage.build(support::builder(&fleet));
     let lock = locks.lock(stage.name("brisk")).ttl(Duration::from_millis(600));
     let started = std::time::Instant::now();
+
     // The last waiter queues behind many short holds.
     std::thread::scope(|scope| {
         for _ in 0..24 {
@@ -35,6 +36,7 @@ fn handoffs_cause_no_self_wait_warning() {
             });
         }
     });
+
     let said = "acquisition waits for a lock that this process holds itself";
     assert_eq!(stage.said(said, "lock", &stage.name("brisk")), 0);
 }
@@ -51,13 +53,16 @@ fn clock_jump_is_logged_once() {
     let builder = Locks::builder().env(sim.env()).ttl(TTL).max_ttl(TTL);
     let builder = links.iter().fold(builder, |builder, link| builder.node(Arc::clone(link) as Arc<dyn Node>));
     let _locks = metrics::with_local_recorder(&stage.recorder, || sim.block_on(builder.init())).unwrap();
+
     // The client needs this time to observe the clocks.
     sim.advance(2 * TTL);
     let looks = || links[0].log().iter().filter(|event| event.op == Op::Probe).count();
     let before = looks();
+
     links[0].set_for(Op::Mark, Fault::refuse());
     nodes[0].step_clock(60_000_000);
     sim.advance(2 * TTL);
+
     assert!(looks() > before + 5, "it is looked at again and again: {before}, {}", looks());
     stage.only("clock of node has moved", "node", "clock-0");
     assert_eq!(stage.recorder.value("redlock_clock_jumps_total", &[]), 1.0);

@@ -459,6 +459,7 @@ fn every_check_detects_its_defect() {
         let check = suite.iter().find(|check| check.name() == name);
         check.unwrap_or_else(|| panic!("there is no check {name}")).run(&on.subject())
     };
+
     // The report's tests have a store with one namespace.
     let mut found = BTreeSet::from(["namespaces_are_separate"]);
     let all = [holding(), counting(), revoking(), queueing(), sharing(), telling(), sending(), remembering()];
@@ -472,6 +473,7 @@ fn every_check_detects_its_defect() {
             assert!(found.insert(name), "{name}: one defect a check is enough");
         }
     }
+
     assert_eq!(found, suite.iter().map(|check| check.name()).collect());
 }
 

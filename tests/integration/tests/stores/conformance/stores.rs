@@ -200,6 +200,7 @@ fn an_etcd() {
     // With fsync, a busy disk delays the checks beyond their timeouts. A killed process loses no write.
     let ensemble = Arc::new(EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap());
     let url = ensemble.url();
+
     keeps_the_contract(
         // etcd refuses to read a lease if the writes of other checks are not applied within a second.
         pass_in_turn,

@@ -175,9 +175,11 @@ fn a_zookeeper_session_outlasts_new_certificates() {
         .setting("ssl.clientAuth", "need")
         .start(1)
         .unwrap();
+
     let config = ZooKeeperConfig::new([format!("127.0.0.1:{port}")]).unwrap().session_timeout(session);
     let guard =
         hold(without_nodes().zookeeper(config).tls(files.mutual()).ttl(session / 2).start_without_quorum());
+
     reissue(&files);
     ensemble.member(0).restart().unwrap();
     assert_renews(&guard);

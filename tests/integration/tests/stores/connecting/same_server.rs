@@ -66,13 +66,16 @@ fn redis_counts_once_with_and_without_a_marker() {
         let fleet = RedisFleet::start(3).unwrap();
         let (builder, resolver) = resolving("redis", &addresses(&fleet));
         let locks = block_on(builder.restart_guard(has_marker).init()).unwrap();
+
         resolver.set_host(HOSTS[0], &fleet.server(1).address());
         await_move(&locks);
         // Two distinct servers are still a quorum.
         eventually("a lock is acquired", || matches!(block_on(locks.lock("a").try_acquire()), Ok(Some(_))));
+
         fleet.server(2).kill();
         assert_counts_once(&locks);
         assert_eq!(block_on(locks.look("unused")).unwrap().occupancy(), Occupancy::Unknown);
+
         let errors = [
             block_on(locks.list()).unwrap_err().to_string(),
             block_on(locks.revoke("unused")).unwrap_err().to_string(),

@@ -70,6 +70,7 @@ fn a_timeout_names_the_slow_step() {
     let silent = BlackHole::new();
     let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
     let frozen = frozen.local_addr().unwrap().to_string();
+
     let mut cases = Vec::new();
     for scheme in [
         "redis",
@@ -92,6 +93,7 @@ fn a_timeout_names_the_slow_step() {
             });
         }
     }
+
     block_on(join_all(cases));
 }
 

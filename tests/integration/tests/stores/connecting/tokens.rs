@@ -153,6 +153,7 @@ fn a_failing_provider_is_named_in_the_error() {
                 _ => std::future::pending().await,
             }
         };
+
         let timeout = if behaviour == "hangs" { Duration::from_millis(200) } else { CONNECT_TIMEOUT };
         let builder = client(&server.admin_url()).connect_timeout(timeout);
         let error = block_on(builder.credentials_provider(provider).build()).unwrap_err().to_string();

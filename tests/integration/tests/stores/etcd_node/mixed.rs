@@ -11,6 +11,7 @@ fn tokens_rise_with_redis_or_etcd_down() {
     // A Redis that was restarted would not vote for the longest TTL.
     let builder = patient().nodes(nodes).restart_guard(false);
     let locks = block_on(builder.ttl(millis(30_000)).build()).unwrap();
+
     let mut last = None;
     let mut turn = |when: &str| {
         let guard = block_on(locks.lock("a").wait_at_most(millis(20_000)).acquire()).unwrap();
@@ -18,6 +19,7 @@ fn tokens_rise_with_redis_or_etcd_down() {
         last = guard.fencing_token();
         block_on(guard.release()).unwrap();
     };
+
     turn("with all");
     redis.server(0).kill();
     turn("without a Redis");

@@ -42,14 +42,17 @@ fn first_opener_chooses_the_folder_for_its_clock() {
         let node = begin(config, Arc::clone(&env) as _);
         block_on(Arc::clone(&node).probe()).map(|_| node)
     };
+
     let container = start("container", 1).unwrap();
     let first = token(&container, "a", 1, 60_000);
     let machine = start("machine", 1).unwrap();
     refusal(acquire(&machine, "a", 2, 60_000), RefusalReason::Held);
+
     drop(container);
     // The host keeps its folder, and another container joins it there.
     refusal(acquire(&start("another", 1).unwrap(), "a", 3, 60_000), RefusalReason::Held);
     assert_eq!(start("machine", 2).unwrap_err().kind, NodeErrorKind::Foreign, "that is another clock");
+
     drop(machine);
     directory.wait_until_unused();
     // No user is left, so the next one may be from another boot.

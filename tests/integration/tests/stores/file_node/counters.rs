@@ -43,16 +43,19 @@ fn unused_files_are_swept_without_lowering_counters() {
     let mut kept = acquisition("kept", 1, 20);
     kept.fence = Some(Fence::new(0, 1, Duration::from_secs(3_600)));
     assert!(is_granted(&block_on(Arc::clone(&node).acquire(kept))));
+
     for round in 0..300 {
         token(&node, &format!("used once {round}"), 1, 20);
         // This exceeds the retention of the counters.
         env.pass(3 * SECOND);
     }
+
     let files = directory.files();
     assert!(files.len() < 150, "{} files", files.len());
     assert!(!files.iter().any(|path| path.ends_with("first")));
     assert!(files.iter().any(|path| path.ends_with("kept")), "for as long as it was asked for");
     refusal(acquire(&node, "held", 2, 20), RefusalReason::Held);
+
     // The wall clock alone would give a smaller token.
     env.set_wall(-HOUR);
     assert!(token(&node, "first", 2, 20) > first);

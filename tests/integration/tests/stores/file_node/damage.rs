@@ -15,10 +15,12 @@ fn damaged_record_never_counts_as_free() {
     let good = fs::read(&file).unwrap();
     release(&node, "a", 1).unwrap();
     let free = fs::read(&file).unwrap();
+
     let differs = good.iter().zip(&free).position(|(one, other)| one != other).unwrap();
     let mut flipped = free.clone();
     flipped[free.len() / 2] ^= 1;
     let torn = [&free[..differs + 10], &good[differs + 10..]].concat();
+
     for damaged in [&b""[..], b"x", &good[..good.len() / 2], &flipped, &torn, &[0; 4_096]] {
         fs::write(&file, damaged).unwrap();
         for result in [acquire(&node, "a", 2, 60_000), extend(&node, "a", 1, 60_000)] {
@@ -32,6 +34,7 @@ fn damaged_record_never_counts_as_free() {
         // Other locks are unaffected.
         assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
     }
+
     fs::write(&file, &good).unwrap();
     refusal(acquire(&node, "a", 2, 60_000), RefusalReason::Held);
     fs::remove_file(&file).unwrap();

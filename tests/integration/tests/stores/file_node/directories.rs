@@ -43,6 +43,7 @@ fn denied_access_comes_with_advice() {
     token(&directory.node(), "a", 1, 60_000);
     // Make the parent directory accessible.
     fs::set_permissions(directory.parent.path(), fs::Permissions::from_mode(0o755)).unwrap();
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_holder"));
     command.args(["hold", "a", "10000", &directory.url()]).stdin(Stdio::null());
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
@@ -56,6 +57,7 @@ fn denied_access_comes_with_advice() {
     } else {
         fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o000)).unwrap();
     }
+
     let ran = finish(command);
     let _ = fs::set_permissions(directory.path(), fs::Permissions::from_mode(0o700));
     assert_ne!(ran.code, Some(0));

@@ -18,16 +18,19 @@ fn full_server_refuses_acquires_and_keeps_held_locks() {
     let node = probe(config(&server)).unwrap();
     assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
     fill(&server);
+
     for _ in 0..3 {
         // A meta `ms` in mode add would have deleted it here.
         refusal(acquire(&node, "a", 2, 60_000), RefusalReason::Held);
     }
+
     let error = acquire(&node, "b", 2, 60_000).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::ReadOnly, Effect::None), "{error}");
     let error = extend(&node, "a", 1, 900_000).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::ReadOnly, "{error}");
     assert!(look(&node, "a").held);
     assert!(release(&node, "a", 1).unwrap().was_held);
+
     // Confirm that the server has this flaw. Once it is fixed, meta commands can store locks too.
     ask(&server, "delete fill00000");
     ask(&server, "delete fill00001");

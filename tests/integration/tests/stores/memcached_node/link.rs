@@ -59,6 +59,7 @@ fn listen(serve: impl Fn(TcpStream) + Copy + Send + 'static) -> MemcachedConfig 
 fn non_memcached_server_is_reported() {
     const OLD: &[u8] =
         b"STAT pid 1\r\nSTAT uptime 1\r\nSTAT time 1700000000\r\nSTAT version 1.4.39\r\nEND\r\nERROR\r\n";
+
     for (answer, closes, kind) in [
         (&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], true, NodeErrorKind::Protocol),
         (b"\xff\xfe\x00\r\n", false, NodeErrorKind::Protocol),
@@ -81,6 +82,7 @@ fn non_memcached_server_is_reported() {
         let error = probe(config).unwrap_err();
         assert_eq!(error.kind, kind, "{:?}: {error}", String::from_utf8_lossy(answer));
     }
+
     let config = MemcachedConfig::new("no-such-host.invalid");
     let node = MemcachedNode::start(config, Resolver::new(&[]), Protections::default()).unwrap();
     let error = block_on(node.probe()).unwrap_err();
@@ -123,6 +125,7 @@ fn malformed_or_missing_reply_has_an_unknown_effect() {
         b"STORED\r\nVA 40 c1 t9\r\n",
         b"",
     ];
+
     // The cases run concurrently, because some wait for the node's timeout.
     thread::scope(|scope| {
         for answer in answers {

@@ -51,6 +51,7 @@ fn unusable_file_is_named_with_its_expected_content() {
         let config = MemcachedConfig::new("127.0.0.1").tls(tls);
         MemcachedNode::start(config, real_env().unwrap(), Protections::default()).unwrap_err()
     };
+
     for (tls, file) in [
         (files.trusting().ca(files.path("missing")), "missing"),
         (files.trusting().ca(files.path("empty")), "empty"),
@@ -62,6 +63,7 @@ fn unusable_file_is_named_with_its_expected_content() {
             "{error}"
         );
     }
+
     let mismatched = refused(files.mutual().key(files.path("server.key")));
     assert!(matches!(mismatched, MemcachedConfigError::Tls { .. }), "{mismatched}");
 }

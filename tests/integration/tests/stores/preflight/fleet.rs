@@ -66,8 +66,10 @@ fn report_is_sorted_by_severity_and_gives_advice() {
     set(second, "appendfsync", "everysec");
     set(third, "appendfsync", "everysec");
     set(third, "timeout", "300");
+
     let report = block_on(locks.preflight());
     assert_eq!(report.worst(), Severity::Error);
+
     let text = report.to_string();
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines[0], "Checked 3 nodes, of which 2 must grant: 1 error, 1 warning");

@@ -19,13 +19,16 @@ fn each_setting_has_its_finding() {
         ClientsNearlyFull, ClosesIdle, Durable, Evicts, ForgetsOnRestart, MemoryNearlyFull, NeverEvicts,
     };
     use Severity::{Good, Note, Warning};
+
     let forgets = |kind: &FindingKind, expected: Persistence| match kind {
         ForgetsOnRestart { persistence } => *persistence == expected,
         _ => false,
     };
     let logs = |fsync: &str| Persistence::AppendOnly { fsync: fsync.to_owned() };
+
     let server = RedisServer::start().unwrap();
     let locks = build([server.admin_url()]);
+
     // Settings carry over to later cases. The last case blocks new connections.
     let cases: [Case<'_>; 13] = [
         (&[], Good, &|kind| matches!(kind, FindingKind::IndependentMaster)),
@@ -50,6 +53,7 @@ fn each_setting_has_its_finding() {
         (&[("timeout", "300")], Note, &|kind| matches!(kind, ClosesIdle { after } if after.as_secs() == 300)),
         (&[("maxclients", "1")], Warning, &|kind| matches!(kind, ClientsNearlyFull { .. })),
     ];
+
     none(&block_on(locks.preflight()), |kind| {
         matches!(kind, Durable | MemoryNearlyFull { .. } | ClientsNearlyFull { .. } | ClosesIdle { .. })
     });
@@ -64,6 +68,7 @@ fn a_server_that_evicts_is_refused_whatever_its_policy() {
     let fleet = good_fleet(3);
     let server = fleet.server(1);
     set(server, "maxmemory", "100mb");
+
     for (keys, by) in
         [("volatile", ["lru", "lfu", "random", "ttl"]), ("allkeys", ["lru", "lfu", "random", "lru"])]
     {
@@ -80,6 +85,7 @@ fn a_server_that_evicts_is_refused_whatever_its_policy() {
             assert!(text.contains("set maxmemory-policy to noeviction"), "{text}");
         }
     }
+
     // The build is also refused without a quorum.
     fleet.server(0).kill();
     fleet.server(2).kill();

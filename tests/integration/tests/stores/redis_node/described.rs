@@ -47,6 +47,7 @@ fn description_does_not_affect_the_counter() {
     // A counter in the format of an earlier version, and ahead of every hint.
     let ahead = acquire(&node, 9, u64::MAX, None) + 3_600_000_000;
     release(&node, "a", 9).unwrap();
+
     for earlier in
         [ahead.to_string(), format!("{ahead} 01010101 somebody who was there"), format!("{ahead} ")]
     {
@@ -60,12 +61,14 @@ fn description_does_not_affect_the_counter() {
         assert_eq!(stored(), (ahead + 6).to_string());
         release(&node, "a", 2).unwrap();
     }
+
     // Counters with fewer digits than any timestamp, followed by other text.
     for odd in ["7 01010101 short", "12345678901234 5 x", "9007199254740 "] {
         store(odd);
         assert!(acquire(&node, 1, 0, said("one")) > ahead - 4_000_000_000, "{odd:?}");
         release(&node, "a", 1).unwrap();
     }
+
     store(&format!("{} x", FencingToken::MAX - 1));
     assert_eq!(acquire(&node, 1, 0, said("the last")), FencingToken::MAX);
     assert_eq!(stored(), format!("{} 01010101 the last", FencingToken::MAX));
@@ -102,6 +105,7 @@ fn description_costs_no_extra_command() {
             extend(&node, number, 1, description.map(Description::new));
             release(&node, "a", number).unwrap();
         }
+
         let stats = say(&server, &["INFO", "commandstats"]);
         let [scripts, time, others @ ..] = ["evalsha", "time", "get", "set", "del", "pttl"].map(|command| {
             let of = format!("cmdstat_{command}:calls=");
@@ -111,6 +115,7 @@ fn description_costs_no_extra_command() {
         // The client also sends TIME and its echo to test the connection.
         (scripts - time, others)
     };
+
     // The first acquisition creates the counter.
     commands(None);
     assert_eq!(commands(Some("web-3 812 1700000000000 nightly run")), commands(None));

@@ -178,6 +178,7 @@ fn manual_shows_the_acl_rule() {
         ("in another database", added(&plain().db(1), &plain())),
     ];
     let line = format!("ACL SETUSER locker reset on >PASSWORD {}", guarded.acl_rule());
+
     let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap();
     for file in ["redlock/src/backend/redis.rs", "docs/configuration.md"] {
         let text = std::fs::read_to_string(workspace.join(file)).unwrap();

@@ -42,6 +42,7 @@ fn malformed_reply_has_an_unknown_effect() {
     let without = Protections::without("reply_id").unwrap();
     let node = RedisNode::start(redis_config(&way.url()), real_env().unwrap(), without).unwrap();
     block_on(Arc::clone(&node).probe()).unwrap();
+
     for odd in [
         "+OK\r\n",
         "*2\r\n:0\r\n:0\r\n",
@@ -55,9 +56,11 @@ fn malformed_reply_has_an_unknown_effect() {
         assert_eq!(error.effect, Effect::Unknown, "{odd:?}: {error}");
         let kinds = [NodeErrorKind::Protocol, NodeErrorKind::Disconnected];
         assert!(kinds.contains(&error.kind), "{odd:?}: {error}");
+
         way.be_honest();
         eventually("the connection is replaced", || acquire(&node, "a", 1, 1_000).is_ok());
     }
+
     // A reply that is valid for one operation can be invalid for another: a release is never stale.
     way.on("EVALSHA", Treatment::Replace(b"*2\r\n:3\r\n:1700000000000000\r\n".to_vec()));
     assert_eq!(release(&node, "a", 1).unwrap_err().kind, NodeErrorKind::Protocol);
@@ -86,6 +89,7 @@ fn non_redis_server_is_reported() {
     });
     let flooding = listen(|mut stream| while stream.write_all(&[0xff; 4_096]).is_ok() {});
     let http = listen(|stream| repeat(stream, "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"));
+
     for (config, kind, what) in [
         (listen(drop), Unreachable, "closed the connection"),
         (listen(|mut stream| drop(stream.read(&mut [0]))), Unreachable, "closed the connection"),

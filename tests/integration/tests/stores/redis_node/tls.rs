@@ -66,6 +66,7 @@ fn unusable_file_is_named_with_its_expected_content() {
     };
     fs::write(files.path("empty"), "").unwrap();
     fs::write(files.path("torn"), "-----BEGIN CERTIFICATE-----\nAAAA").unwrap();
+
     for (tls, file) in [
         (files.trusting().ca(files.path("missing")), "missing"),
         (files.trusting().ca(files.path("empty")), "empty"),
@@ -79,8 +80,10 @@ fn unusable_file_is_named_with_its_expected_content() {
         let is_named = matches!(&error, RedisConfigError::TlsFile { path, .. } if *path == files.path(file));
         assert!(is_named && error.to_string().contains("in PEM form"), "{error}");
     }
+
     let mismatched = refused(files.mutual().key(files.path("server.key")));
     assert!(matches!(mismatched, RedisConfigError::Tls { .. }), "{mismatched}");
+
     let cert = files.trusting().cert(files.path("client.crt"));
     assert_eq!(refused(cert), RedisConfigError::TlsIncomplete { given: "certificate", missing: "key" });
     let key = files.trusting().key(files.path("client.key"));

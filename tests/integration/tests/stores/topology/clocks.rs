@@ -182,12 +182,15 @@ fn moved_queue_regains_its_order() {
                 _ => None,
             }
         };
+
         assert!(is_granted(&acquire(&test.node, &test.lock, 1)));
         assert!(wait(2).is_some() && wait(3).is_some());
+
         test.migrate();
         eventually("the later waiter is behind the earlier one", || {
             [wait(2), wait(3)] == [Some(None), Some(Some(Ticket::new(2, 0)))]
         });
+
         release(&test.node, &test.lock, 1).unwrap();
         eventually("the entry of a dead waiter expires", || wait(3).is_none());
     });

@@ -13,15 +13,18 @@ fn names_route_by_slot_and_probes_list_all_masters() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let config = of_cluster(&cluster);
     assert_eq!(connected(config).address(), format!("cluster:{}", cluster.addresses().join(",")));
+
     // Seeds may be down as long as one answers.
     let seeds = [nobody(), nobody(), cluster.master(2).address()];
     let node = connected(RedisConfig::cluster(seeds).unwrap());
+
     let mut expected = vec![Vec::new(); 3];
     for (home, name) in names(&cluster).iter().enumerate() {
         assert!(is_granted(&acquire(&node, name, 1)));
         expected[home] = vec![format!("redlock:{name}")];
         assert_eq!(cluster.lock_keys().unwrap(), expected);
     }
+
     let instance = block_on(Arc::clone(&node).probe()).unwrap().instance.unwrap();
     for master in cluster.masters() {
         let info = master.command(&["INFO", "server"]).unwrap();
@@ -70,11 +73,13 @@ fn when_a_master_dies_its_replica_is_found() {
     let lock = &names(&cluster)[0];
     assert!(is_granted(&acquire(&node, lock, 1)));
     assert!(release(&node, lock, 1).unwrap().was_held);
+
     cluster.master(0).kill();
     let error = acquire(&node, lock, 1).unwrap_err();
     let expected = [NodeErrorKind::Unreachable, NodeErrorKind::Disconnected];
     assert!(expected.contains(&error.kind), "{error}");
     assert!(error.to_string().contains(&format!("master {}", cluster.master(0).address())), "{error}");
+
     promote_replica(&cluster);
     acquire_eventually(&node, lock, 1);
     let replica = cluster.replica().unwrap();
@@ -82,6 +87,7 @@ fn when_a_master_dies_its_replica_is_found() {
     eventually("all masters are connected", || {
         block_on(Arc::clone(&node).probe()).is_ok_and(|identity| identity.instance != before.instance)
     });
+
     assert!(release(&node, lock, 1).unwrap().was_held);
     assert!(replica.lock_keys().unwrap().is_empty());
 }

@@ -15,6 +15,7 @@ fn quorum_can_mix_cluster_and_sentinel_nodes() {
     let locks = block_on(builder.redis(of_cluster(&cluster)).nodes([other.url()]).init()).unwrap();
     let address = format!("sentinel:mymaster@{}", sentinels.sentinel_addresses().join(","));
     assert_eq!(locks.nodes()[0].address(), address);
+
     for (home, lock) in names(&cluster).iter().enumerate() {
         let guard = block_on(locks.lock(lock).acquire()).unwrap();
         let keepers = [sentinels.server(0), cluster.master(home), &other];
@@ -23,6 +24,7 @@ fn quorum_can_mix_cluster_and_sentinel_nodes() {
         });
         block_on(guard.extend()).unwrap();
         block_on(guard.release()).unwrap();
+
         let read = || block_on(locks.lock(lock).shared().acquire()).unwrap();
         let readers = [read(), read()];
         eventually("all have both readers", || {
@@ -42,6 +44,7 @@ fn failover_finds_the_new_master_process() {
     let node = connected(by_sentinels(&sentinels));
     let before = block_on(Arc::clone(&node).probe()).unwrap();
     assert!(is_granted(&acquire(&node, "a", 1)));
+
     sentinels.server(0).kill();
     let error = {
         let mut last = None;
@@ -52,11 +55,13 @@ fn failover_finds_the_new_master_process() {
         last.unwrap()
     };
     assert!(matches!(error.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected), "{error}");
+
     acquire_eventually(&node, "c", 1);
     let master = sentinels.master().unwrap();
     assert_ne!(master.address(), sentinels.server(0).address());
     assert!(master.lock_keys().unwrap().contains(&"redlock:c".to_owned()));
     assert_ne!(block_on(Arc::clone(&node).probe()).unwrap().instance, before.instance);
+
     assert!(release(&node, "c", 1).unwrap().was_held);
     for released in ["a", "b"] {
         release(&node, released, 1).unwrap();
@@ -69,16 +74,19 @@ fn demoted_master_refuses_and_its_successor_is_found() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     let node = connected(by_sentinels(&sentinels));
     assert!(is_granted(&acquire(&node, "a", 1)));
+
     // As a failover does, but without closing the connection.
     let (old, new) = (sentinels.server(0), sentinels.server(1));
     new.command(&["REPLICAOF", "NO", "ONE"]).unwrap();
     old.command(&["REPLICAOF", "127.0.0.1", &new.port().to_string()]).unwrap();
+
     let error = acquire(&node, "b", 1).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::ReadOnly, "{error}");
     eventually("the connection is given up", || {
         let error = acquire(&node, "b", 1).unwrap_err();
         error.kind == NodeErrorKind::Unreachable && error.to_string().contains(&old.address())
     });
+
     for index in 0..3 {
         rename(&sentinels, index, new);
     }
@@ -145,7 +153,9 @@ fn servers_and_sentinels_may_each_have_a_password() {
         let config = RedisConfig::sentinel("mymaster", sentinels.sentinel_addresses()).unwrap();
         config.password(master).sentinel_password(sentinel)
     };
+
     assert!(is_granted(&acquire(&connected(config("mast3r", "w4tcher")), "a", 1)));
+
     let master = sentinels.server(0).address();
     for (config, culprit) in [
         (config("wr0ng", "w4tcher"), format!("master {master}: ")),

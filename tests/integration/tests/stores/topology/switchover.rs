@@ -123,8 +123,10 @@ fn renewal_at_the_moment_of_promotion_fails() {
         true => Treatment::Replace(named.clone().into()),
         false => Treatment::Pass,
     });
+
     let node = connected(RedisConfig::sentinel("mymaster", [address(&sentinel)]).unwrap());
     assert!(is_granted(&acquire(&node, "a", 1)));
+
     // The replica stays attached, but does not apply the renewal before its promotion.
     replica.command(&["CLIENT", "PAUSE", "300000", "WRITE"]).unwrap();
     let promoted = Arc::clone(&replica);
@@ -212,6 +214,7 @@ fn planned_failover_gives_no_second_holder_at_any_ttl() {
     let [holder, rival] = [(); 2].map(|()| locks(by_sentinels(&group)));
     let names = [500, 1_000, 3_000, 20_000].map(|ttl| (ttl.to_string(), Duration::from_millis(ttl)));
     let guards = names.each_ref().map(|(name, ttl)| block_on(holder.lock(name).ttl(*ttl).acquire()).unwrap());
+
     eventually("a sentinel begins", || group.fail_over().is_ok());
     let mut promoted = None;
     eventually("a replica is promoted", || {
@@ -219,6 +222,7 @@ fn planned_failover_gives_no_second_holder_at_any_ttl() {
         promoted.is_some()
     });
     let (promoted, since) = (promoted.unwrap(), Instant::now());
+
     while since.elapsed() < Duration::from_secs(6) {
         for ((name, _), guard) in names.iter().zip(&guards) {
             let has_key = promoted.lock_keys().unwrap().contains(&format!("redlock:{name}"));
@@ -228,5 +232,6 @@ fn planned_failover_gives_no_second_holder_at_any_ttl() {
         }
         std::thread::sleep(Duration::from_millis(20));
     }
+
     eventually("the long lock has followed", || block_on(guards[3].extend()).is_ok());
 }

@@ -16,17 +16,20 @@ fn clash(reply: Result<Reply, NodeError>, path: &str) {
 fn name_that_clashes_with_an_outer_prefix_is_refused() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let (outer, inner) = (connected(config(&ensemble, "app")), connected(config(&ensemble, "app/jobs")));
+
     let first = counter(acquire(&outer, "jobs", 1, 40_000));
     clash(acquire(&inner, "lock", 2, 40_000), "/app/jobs/lock");
     release(&outer, "jobs", 1);
     for name in ["lock", "wait-0000000007"] {
         clash(acquire(&inner, name, 2, 40_000), &format!("/app/jobs/{name}"));
     }
+
     // Other names do not clash, and the first application keeps working.
     for name in ["locks", "wait-for-it", "a"] {
         counter(acquire(&inner, name, 2, 40_000));
     }
     assert!(counter(acquire(&outer, "jobs", 1, 40_000)) > first);
+
     // The clashing path cannot be a prefix either.
     let folder = start(config(&ensemble, "app/jobs/lock"));
     let error = block_on(Arc::clone(&folder).probe()).unwrap_err();

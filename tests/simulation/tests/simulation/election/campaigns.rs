@@ -19,6 +19,7 @@ fn waiting_candidate_leads_right_after_the_release() {
     let (process, other) = (world.process(), world.process());
     let second = process.locks.election(NAME);
     assert_ne!(process.election.candidate(), second.candidate());
+
     let follows = |election: &Election, letting_go: &mut dyn FnMut() -> BoxFuture<'static, ()>| {
         let released = world.sim.now().saturating_add(SECOND);
         let letting_go = async {
@@ -32,6 +33,7 @@ fn waiting_candidate_leads_right_after_the_release() {
         assert_eq!((&leader.candidate, leader.epoch), (election.candidate(), leadership.epoch()));
         leadership
     };
+
     // The predecessor is an ordinary lock of the same process, and then a leadership. A local handoff would
     // leave the predecessor's name on the nodes.
     let mut guard = Some(world.sim.block_on(process.locks.lock(NAME).acquire()).unwrap());
@@ -39,6 +41,7 @@ fn waiting_candidate_leads_right_after_the_release() {
         let guard = guard.take().unwrap();
         Box::pin(async move { guard.release().await.unwrap() })
     });
+
     for next in [&second, &other.election] {
         let mut former = Some(leadership);
         leadership = follows(next, &mut || {
@@ -104,11 +107,13 @@ fn ineligible_candidate_waits_and_ineligible_leader_is_notified() {
     let world = World::new(5);
     let (process, other) = (world.process(), world.process());
     let election = &process.election;
+
     // A candidate can also become ineligible while it waits.
     let mut theirs = world.campaign(&other);
     let mut campaign = Box::pin(election.campaign());
     assert!((&mut campaign).now_or_never().is_none());
     world.sim.advance(SECOND);
+
     election.set_eligible(false);
     assert!(!election.is_eligible());
     world.sim.block_on(theirs.resign()).unwrap();
@@ -117,11 +122,13 @@ fn ineligible_candidate_waits_and_ineligible_leader_is_notified() {
     else {
         panic!("it won");
     };
+
     election.set_eligible(true);
     let leadership = world.sim.block_on(campaign).unwrap();
     election.clone().set_eligible(false);
     assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::Ineligible);
     assert_eq!(leadership.state(), LeadershipState::Leading, "it is up to the leader to resign");
+
     election.retire();
     election.set_eligible(true);
     assert_eq!(world.sim.block_on(leadership.stop_requested()), StopReason::Retired);

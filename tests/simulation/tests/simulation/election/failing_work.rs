@@ -19,6 +19,7 @@ fn pause_grows_to_a_limit_and_starts_over() {
     // The length of each term in seconds, its result, and the least pause after it in milliseconds.
     let mut terms = [500, 1_000, 2_000, 4_000, 5_000, 5_000].map(|pause| (0, FAILURE, pause)).to_vec();
     terms.extend([(60, FAILURE, 500), (0, FAILURE, 1_000), (0, Ok(()), 50), (0, FAILURE, 500)]);
+
     let mut starts = Vec::new();
     let running = election.keep_running(|_| {
         let (length, result, _) = terms.get(starts.len()).copied().unwrap_or_else(|| {
@@ -32,6 +33,7 @@ fn pause_grows_to_a_limit_and_starts_over() {
         }
     });
     world.within(HOUR, running).unwrap();
+
     for (term, &(length, _, least)) in terms.iter().enumerate() {
         let pause = starts[term + 1].saturating_since(starts[term]) - length * SECOND;
         assert!((least * MS..(2 * least + 10) * MS).contains(&pause), "term {term}: {pause:?}");

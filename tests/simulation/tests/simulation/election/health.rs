@@ -106,6 +106,7 @@ fn dropped_run_is_healthy_if_withdrawn_or_still_running() {
             run_and_drop(world, process);
         },
     ];
+
     for reason in reasons {
         let world = World::new(5);
         let leader = world.process();

@@ -111,6 +111,7 @@ fn proclaimed_value_never_reverts() {
     let leadership = world.campaign(&one);
     world.sim.block_on(leadership.proclaim("first")).unwrap();
     world.sim.advance(10 * MS);
+
     // The second value reaches one node alone.
     one.links.iter().skip(1).for_each(|link| link.set(Fault::drop_request()));
     assert!(world.sim.block_on(leadership.proclaim("second")).is_err());
@@ -118,6 +119,7 @@ fn proclaimed_value_never_reverts() {
         other.reconnect();
         other.links[node].set(Fault::delay(20 * MS, 20 * MS));
     };
+
     late(4);
     let mut observer = other.election.observe().unwrap();
     while !matches!(next(&world, &mut observer), Observation::Leader(leader) if leader.value == "second") {}

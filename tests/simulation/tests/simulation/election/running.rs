@@ -89,8 +89,10 @@ fn a_leader_that_continues_leaves_the_others_their_turn() {
             ControlFlow::<()>::Continue(())
         }
     };
+
     let both = select(Box::pin(one.election.run(work("one"))), Box::pin(other.election.run(work("other"))));
     drop(world.sim.block_on(select(both, world.sim.sleep(2 * SECOND))));
+
     let turns = turns.lock().unwrap();
     for who in ["one", "other"] {
         let theirs = turns.iter().filter(|turn| **turn == who).count();
@@ -143,6 +145,7 @@ fn a_run_survives_the_loss_of_a_quorum_and_leads_again() {
         epochs.lock().unwrap().push(term.epoch());
         stops_after(term, &world, &diary, MS)
     });
+
     let disturbing = async {
         for _ in 0..3 {
             world.sim.sleep(3 * TTL).await;
@@ -153,6 +156,7 @@ fn a_run_survives_the_loss_of_a_quorum_and_leads_again() {
         world.sim.sleep(3 * TTL).await;
         process.election.retire();
     };
+
     let (value, ()) = world.sim.block_on(join(running, disturbing));
     assert_eq!(value.unwrap(), Some(()));
     let epochs = epochs.lock().unwrap();
@@ -190,6 +194,7 @@ fn shutdown_notifies_the_leader_and_awaits_its_work() {
     let process = world.process();
     let diary = Diary::default();
     let mut shut_down = None;
+
     let running = run(&process, &world, &diary, SECOND);
     let shutting = async {
         while diary.at("began").is_none() {
@@ -198,6 +203,7 @@ fn shutdown_notifies_the_leader_and_awaits_its_work() {
         shut_down = Some(world.sim.now());
         process.locks.shutdown(3 * SECOND).await
     };
+
     let (ran, report) = world.sim.block_on(join(running, shutting));
     assert!(matches!(ran, Ok(None)), "{ran:?}");
     assert_eq!((report.open_guards, report.unsettled), (0, 0));

@@ -41,6 +41,7 @@ fn stepped_clocks_regain_trust() {
     ] {
         let (world, client) = World::initialised(count);
         world.sim.advance(TTL * 2);
+
         for (node, by) in world.nodes.iter().zip(moves) {
             node.step_clock(by * SECOND);
         }

@@ -16,6 +16,7 @@ fn held_lock_is_busy_at_any_wait_limit() {
     let (holder, waiter) = (world.client(), world.client());
     waiter.meets(&Fault::delay(5 * MS, 5 * MS));
     let guard = world.acquire(&holder, "a", 30 * SECOND);
+
     for limit in (1..100).map(|limit| limit * MS) {
         let started = world.sim.now();
         let error = world.sim.block_on(waiter.locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
@@ -25,6 +26,7 @@ fn held_lock_is_busy_at_any_wait_limit() {
         assert!((limit..=limit + 10 * MS).contains(&world.since(started)), "{limit:?}");
     }
     drop(guard);
+
     // A limit that is shorter than a round trip is no outage, and the lock is not busy.
     for limit in (1..10).map(|limit| limit * MS) {
         world.sim.advance(100 * MS);
@@ -32,6 +34,7 @@ fn held_lock_is_busy_at_any_wait_limit() {
         assert!(error.is_unavailable() && error.readiness().is_none() && !error.is_overloaded(), "{error}");
         assert!(error.to_string().contains("the nodes had too little time to reply"), "{error}");
     }
+
     world.sim.advance(100 * MS);
     assert_eq!(world.holders("a"), 0);
 }
@@ -71,16 +74,19 @@ fn error_lists_the_reply_of_each_node() {
     world.occupy(0, 30 * SECOND);
     client.links[1].set(Fault::refuse());
     client.links[2].set(Fault::drop_request());
+
     let started = world.sim.now();
     let error = world.within(SECOND, client.locks.lock("a").ttl(SECOND).retries(0).acquire()).unwrap_err();
     assert!(
         world.since(started) < 400 * MS,
         "rounds for longer than a node timeout, and a look at who has it"
     );
+
     let AcquireError::Busy { nodes, attempts: 1, .. } = &error else { panic!("{error}") };
     assert!(matches!(&nodes[0].vote, NodeVote::Refused(refusal) if refusal.remaining > Some(29 * SECOND)));
     assert!(matches!(&nodes[1].vote, NodeVote::Failed(error) if error.kind == NodeErrorKind::Unreachable));
     assert!(matches!(&nodes[2].vote, NodeVote::Failed(error) if error.kind == NodeErrorKind::Timeout));
+
     let text = error.to_string();
     for part in [
         "node-0: held by another owner for another 29.",

@@ -36,6 +36,7 @@ fn handoffs_are_ordered_and_local_with_rising_tokens() {
         world.sim.advance(10 * MS);
         let requests = client.requests();
         let line: Vec<_> = (0..8).map(|_| waiter(client.locks.lock("a"))).collect();
+
         let began = world.sim.now();
         for next in line {
             let before = guard.fencing_token().map(|token| token.get());
@@ -45,6 +46,7 @@ fn handoffs_are_ordered_and_local_with_rising_tokens() {
             assert_eq!(guard.fencing_token().map(|token| token.get()), before.map(|token| token + 1));
         }
         assert_eq!((world.sim.now(), client.requests()), (began, requests));
+
         // A long wait sends no request either.
         let _waiter = waiter(client.locks.lock("a"));
         world.sim.advance(4 * SECOND);
@@ -117,6 +119,7 @@ fn handoff_limits_give_another_process_its_turn() {
             client.meets(&Fault::delay(MS, MS));
             client
         });
+
         let served = Cell::new(0);
         let work = async |acquiring: Acquire| {
             let guard = acquiring.await.unwrap();
@@ -124,6 +127,7 @@ fn handoff_limits_give_another_process_its_turn() {
             world.sim.sleep(hold).await;
             drop(guard);
         };
+
         // All local waiters arrive before the other process.
         let first = world.acquire(&client, "a", 30 * SECOND);
         let line: Vec<_> = (0..40).map(|_| waiter(client.locks.lock("a"))).collect();

@@ -116,6 +116,7 @@ fn a_release_ends_a_renewal_that_is_under_way() {
         let client = world.client();
         let guard = world.acquire(&client, "a", 30 * SECOND);
         let held = guard.held();
+
         // One node has renewed already when the release comes.
         client.links.iter().skip(1).for_each(|link| link.next(Op::Extend, Fault::delay(30 * MS, 30 * MS)));
         let releasing = async {
@@ -126,9 +127,11 @@ fn a_release_ends_a_renewal_that_is_under_way() {
             }
             guard.release().await
         };
+
         let (renewed, released) = world.within(SECOND, join(held.extend(), releasing));
         assert!(released.is_ok(), "{released:?}");
         assert!(matches!(renewed, Err(ExtendError::Released)), "{renewed:?}");
+
         world.sim.advance(SECOND);
         assert_eq!(world.holders("a"), 0);
         assert_eq!(
@@ -150,9 +153,11 @@ fn shutdown_refuses_acquires_and_keeps_held_locks() {
         world.sim.sleep(SECOND).await;
         drop(closing);
     };
+
     let shutdown = client.locks.shutdown(2 * SECOND);
     let (report, refused, ()) =
         world.within(3 * SECOND, async { join3(shutdown, waiting, letting_go).await });
+
     assert!(matches!(refused, Err(AcquireError::ShutDown)), "{refused:?}");
     assert_eq!((report.open_guards, report.unsettled), (1, 0));
     assert_eq!(world.holders("closing"), 0, "at once: nothing is left to be done");
@@ -160,6 +165,7 @@ fn shutdown_refuses_acquires_and_keeps_held_locks() {
         assert!(matches!(world.within(MS, locks.lock("a").acquire()), Err(AcquireError::ShutDown)));
         assert!(matches!(world.within(MS, locks.lock("a").try_acquire()), Err(AcquireError::ShutDown)));
     }
+
     // The open guard is no longer renewed.
     assert_eq!(open.state(), LockState::Held);
     let valid_until = open.valid_until();
@@ -179,10 +185,12 @@ fn many_locks_outlast_a_short_outage() {
         }
         guards
     });
+
     // Every renewal waits for its node timeout of 150 ms.
     client.links.iter().take(3).for_each(|link| link.hang());
     world.sim.advance(2 * SECOND);
     assert!(guards.iter().all(|guard| matches!(guard.state(), LockState::Suspect { .. })));
+
     // The locks have a second left when a quorum replies again.
     client.links.iter().take(3).for_each(|link| link.resume());
     world.sim.advance(900 * MS);

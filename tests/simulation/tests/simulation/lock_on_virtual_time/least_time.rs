@@ -11,6 +11,7 @@ use crate::world::{MS, SECOND, World};
 fn job_started_on_three_machines_runs_once() {
     let world = World::new(5);
     let hosts = [(); 3].map(|()| world.client());
+
     let mut runs = 0;
     for host in &hosts {
         let job = host.locks.lock("nightly").hold_at_least(30 * SECOND);
@@ -23,8 +24,10 @@ fn job_started_on_three_machines_runs_once() {
         }
         world.sim.advance(5 * SECOND);
     }
+
     assert_eq!(runs, 1);
     assert!(hosts.iter().all(|host| host.arrivals(Op::Release).is_empty()));
+
     let again = |host: usize| {
         let job = hosts[host].locks.lock("nightly").hold_at_least(30 * SECOND);
         world.within(SECOND, job.try_acquire()).unwrap()

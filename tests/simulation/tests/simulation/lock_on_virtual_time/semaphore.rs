@@ -46,16 +46,19 @@ fn waiter_gets_any_freed_permit() {
                 .map(Result::unwrap)
                 .collect::<Vec<_>>()
         });
+
         let freed = permits.swap_remove(1);
         let (slot, started) = (freed.slot(), world.sim.now());
         let release = async {
             world.sim.sleep(300 * MS).await;
             freed.release().await.unwrap();
         };
+
         let waiting = waiter.locks.semaphore("a", 3);
         let (next, ()) = world.within(SECOND, async { futures::join!(waiting.acquire(), release) });
         assert_eq!(next.unwrap().slot(), slot);
         assert!(world.since(started) < 350 * MS, "{:?}", world.since(started));
+
         drop(permits);
         world.sim.advance(100 * MS);
     }
@@ -77,6 +80,7 @@ fn handoffs_never_exceed_the_number_of_permits() {
             permit.finish().await;
         }
     };
+
     let started = world.sim.now();
     world.within(SECOND, join_all((0..12).map(work)));
     assert_eq!(held.borrow().1, 120);

@@ -40,6 +40,7 @@ fn opposite_lock_orders_never_deadlock() {
         };
         [locks(&world.nodes[0]), locks(&world.nodes[1])]
     };
+
     let ([east, west], [other_east, other_west]) = (client(), client());
     let lock = |locks: &Locks, name| locks.lock(name).wait_at_most(60 * SECOND);
     let pairs = [
@@ -47,6 +48,7 @@ fn opposite_lock_orders_never_deadlock() {
         ([lock(&east, "a"), lock(&east, "b")], [lock(&other_east, "b"), lock(&other_east, "a")]),
         ([lock(&east, "a"), lock(&west, "a")], [lock(&other_west, "a"), lock(&other_east, "a")]),
     ];
+
     let caller = async |locks: [Lock; 2]| {
         for turn in 0..20 {
             let each = Lock::acquire_each(locks.clone()).await.unwrap();
@@ -57,6 +59,7 @@ fn opposite_lock_orders_never_deadlock() {
             }
         }
     };
+
     for (one, other) in pairs {
         world.sim.block_on(join(caller(one), caller(other)));
     }
@@ -148,8 +151,10 @@ fn duplicates_get_the_strictest_options() {
         if is_reversed {
             twice.reverse();
         }
+
         let guards = world.within(SECOND, Lock::acquire_all(twice)).unwrap();
         assert!(matches!(&guards[..], [guard] if !guard.is_shared() && guard.ttl().get() == 2 * SECOND));
+
         drop(guards);
         world.sim.advance(19 * SECOND);
         assert_eq!(world.holders("a"), 3);

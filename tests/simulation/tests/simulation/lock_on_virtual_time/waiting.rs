@@ -20,12 +20,14 @@ fn n_retries_are_n_plus_one_attempts() {
         AcquireError::Busy { attempts, .. } => attempts,
         error => panic!("{error}"),
     };
+
     for retries in [0, 1, 3] {
         let client = world.client_with(|builder| builder.retries(2));
         assert_eq!(attempts(client.locks.lock("a").retries(retries)), retries + 1);
         assert_eq!(client.arrivals(Op::Acquire).len(), 3 * (retries as usize + 1));
         assert_eq!(attempts(client.locks.lock("a")), 3, "the default of all locks");
     }
+
     let text = "[lock.memory]\nacquireMaxRetries = 1\nacquireInterval = '1ms'";
     let config = Config::from_toml_str(text, Path::new("etc.toml")).unwrap();
     let locks = config.into_builder().unwrap().build_blocking().unwrap();
@@ -87,15 +89,18 @@ fn nodes_without_notifications_are_polled_only_if_needed() {
     let world = World::new(5);
     let holder = world.client();
     let _held = world.acquire(&holder, "a", 30 * SECOND);
+
     for (silent, polls) in [(2, false), (3, true)] {
         // Two waiters start at the same moment.
         let waiting = [world.client(), world.client()];
         for way in waiting.iter().flat_map(|client| client.links.iter().take(silent)) {
             way.set_for(Op::Watch, Fault::refuse());
         }
+
         let locks = waiting.each_ref().map(|client| client.locks.lock("a").wait_at_most(10 * SECOND));
         let answers = world.within(11 * SECOND, join_all(locks.iter().map(Lock::acquire)));
         assert!(answers.iter().all(Result::is_err));
+
         let rounds = waiting.each_ref().map(|client| {
             let mut rounds = client.arrivals(Op::Acquire);
             assert_eq!(rounds.len() % 5, 0);
@@ -115,12 +120,14 @@ fn cancelled_waiter_passes_its_wake_up_on() {
     let world = World::new(3);
     // The waiter can succeed in time only by a wake-up.
     let client = world.client_with(|builder| builder.acquire_interval(HOUR));
+
     for gives_up_first in [true, false] {
         let held = world.acquire(&client, "a", 30 * SECOND);
         let lock = client.locks.lock("a");
         let (mut first, mut second) = (Box::pin(lock.acquire()), Box::pin(lock.acquire()));
         assert!((&mut first).now_or_never().is_none() && (&mut second).now_or_never().is_none());
         world.sim.advance(MS);
+
         if gives_up_first {
             drop(first);
             world.within(SECOND, held.release()).unwrap();
@@ -128,6 +135,7 @@ fn cancelled_waiter_passes_its_wake_up_on() {
             world.within(SECOND, held.release()).unwrap();
             drop(first);
         }
+
         let guard = world.within(SECOND, second).unwrap();
         world.within(SECOND, guard.release()).unwrap();
     }
@@ -163,6 +171,7 @@ fn without_the_queue_woken_waiters_take_turns() {
         (0..CLIENTS).map(|_| world.client_with(|it| it.wait_queue(false))).collect::<Vec<_>>(),
     );
     let held = world.acquire(&holder, "a", 30 * SECOND);
+
     let turn = async |client: &Client| {
         client.meets(&Fault::delay(Duration::ZERO..2 * MS, Duration::ZERO..2 * MS));
         let guard = client.locks.lock("a").acquire().await.unwrap();
@@ -173,6 +182,7 @@ fn without_the_queue_woken_waiters_take_turns() {
         world.sim.sleep(SECOND).await;
         held.release().await.unwrap();
     };
+
     world.within(3 * SECOND, join(join_all(clients.iter().map(turn)), release));
     let asked: usize = clients.iter().map(|client| client.arrivals(Op::Acquire).len() / 5).sum();
     // If every waiter tried on every notification, they would need twice as many rounds.

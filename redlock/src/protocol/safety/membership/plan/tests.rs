@@ -42,6 +42,7 @@ fn addresses(nodes: Vec<&SeenNode<'_>>) -> String {
 #[test]
 fn old_list_must_fit_the_markers_and_the_roster() {
     let opened_from_one = OPENED.at(Stage::Open { nodes: 1, quorum: 1 });
+
     for (case, second, lines, fits) in [
         ("listed node is away", AWAY, ABC, true),
         ("behind proxies", AWAY, "set 0 3 x y z", true),

@@ -168,6 +168,7 @@ fn control_characters_from_nodes_are_escaped() {
         ExaminedNode { address: "n1".into(), has_settable_clock: false, reply: Err(error) },
         node(2, |identity, _| identity.version = Some("7".to_owned())),
     ];
+
     let report = Report::new(measure(3).quorum, &examined, judge(&examined, measure(3)));
     let text = report.to_string();
     assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
