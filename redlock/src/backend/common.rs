@@ -61,7 +61,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 use crate::node::{Incarnation, Refusal, RefusalReason, Reply};
 
-/// A refusal with only a reason.
+/// A refusal that has a reason but no further details.
 pub(crate) fn refused(reason: RefusalReason) -> Reply {
     Reply::Refused(Refusal::new(reason, None))
 }
@@ -72,7 +72,8 @@ pub(crate) fn version_numbers(version: &str) -> Option<(u32, u32)> {
     Some((numbers.next()??, numbers.next()??))
 }
 
-/// The incarnation of a store without a marker, from the values that identify it. It is valid only in this process.
+/// Derives an incarnation for a store without a marker by hashing the values that identify the
+/// store. The result is only meaningful within this process.
 pub(crate) fn incarnation_of(identity: impl Hash) -> Incarnation {
     Incarnation::new(BuildHasherDefault::<DefaultHasher>::default().hash_one(identity))
 }

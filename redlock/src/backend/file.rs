@@ -1,12 +1,12 @@
-//! A directory as a node: a lock between the processes of one machine.
+//! A backend that uses a directory as its node, for locks between the processes of one machine.
 //!
 //! Each lock is a small text file, which is read and changed under flock(2). Its times are those of
 //! `CLOCK_BOOTTIME`, which all users of the directory share, so TTLs and deadlines are exact. These rules
 //! hold:
 //!
-//! * A holder that is killed (`kill -9`) keeps others out until its TTL has passed. A kill leaves either the
-//!   old or the new record. Any other content was written by somebody else. It is never mistaken for a free
-//!   lock, and an error names the file.
+//! * If a holder is killed (`kill -9`), its lock stays held until the TTL has passed. A kill during a write leaves either the
+//!   old or the new record, so any other content must come from another program. Such a file is never mistaken for a free
+//!   lock, and causes an error that names it.
 //! * After a reboot all locks are free, since their holders are gone. Fencing tokens continue from where they
 //!   were, even after a power failure and with a wrong wall clock. To achieve that, one number is synced to
 //!   disk in advance, about once per minute of use. Locking never waits for the disk.
@@ -17,8 +17,8 @@
 //!   process whose time namespace differs from that of the directory's current users. Containers of one
 //!   machine share its clock, whatever boot id they show.
 //! * Removing, replacing or moving the directory frees its locks. A holder notices at its next renewal.
-//!   Fencing tokens then restart from the clock, above the earlier ones unless the clock was set back
-//!   meanwhile. With the restart guard, a client that had the old directory open stops acquiring locks for
+//!   Fencing tokens then restart from the clock, so they are higher than the earlier ones unless the clock was set back
+//!   in the meantime. With the restart guard, a client that had the old directory open stops acquiring locks for
 //!   `maxExpiration`.
 //!
 //! Choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when no holder
@@ -26,23 +26,23 @@
 //! [preflight](crate::preflight) warns about this. systemd-tmpfiles does not remove old files while a process
 //! uses the directory.
 //!
-//! On Linux inotify(7) wakes waiters. Without it they poll.
+//! On Linux, waiters are woken through inotify(7). Where that is unavailable, they poll.
 //!
-//! Files get the permissions of the directory. A directory that the node creates is for its user alone. For
-//! several users, create it beforehand with a group that they share:
-//! `install -d -m 2770 -g GROUP /run/lock/orders`. Files created by root also get the directory's owner.
-//! Symbolic links in the directory are refused.
+//! Files inherit the permissions of the directory. If the node creates the directory, only the
+//! current user can access it. To share it among several users, create it beforehand with a common
+//! group: `install -d -m 2770 -g GROUP /run/lock/orders`. Files created by root are given to the
+//! directory's owner. Symbolic links in the directory are refused.
 //!
-//! Each held lock and each period needs a block and an inode. systemd clears `/tmp` and `/var/tmp` after 10 or 30
-//! days without use.
+//! Each held lock and each period record takes one disk block and one inode. Note that systemd
+//! removes unused files from `/tmp` after 10 days, and from `/var/tmp` after 30 days.
 //!
 //! # On macOS
 //! * **A reboot frees all locks.** The directory stores the id of the boot (`kern.bootsessionuuid`).
 //! * **Network file systems are refused:** every mount that is not local, FUSE, and shared folders of virtual
 //!   machines.
-//! * **Names must differ in more than case** on a volume that ignores case, which is the default. The second name
-//!   gets an error.
-//! * Each clean-up also lists names that it does not check.
+//! * **Names must differ in more than case** on a case-insensitive volume, which is the default. Otherwise, using the second name
+//!   fails with an error.
+//! * **Removing unused files is slower,** because each pass has to list the directory from the start, up to the files that it checks.
 
 mod carry;
 mod clock_folder;
@@ -105,7 +105,8 @@ pub struct FileNode {
     env: Arc<dyn Env>,
     protections: Protections,
     opening: Arc<LazyDirectory>,
-    /// One request at a time for each name, in the order in which they were begun.
+    /// Mutexes that make the requests for one name run one at a time, in the order in which they
+    /// started.
     turns: Vec<tokio::sync::Mutex<()>>,
     watchers: Arc<Watchers<LockName, ()>>,
     #[cfg(target_os = "linux")]
@@ -118,11 +119,11 @@ impl std::fmt::Debug for FileNode {
     }
 }
 
-/// The number of turns, which names share.
+/// The number of mutexes in `turns`. Names are assigned to them by hash.
 const TURNS: usize = 64;
-/// How soon a busy file is tried again.
+/// The initial pause before retrying a file that another process has locked.
 const FIRST_PAUSE: Duration = Duration::from_micros(50);
-/// That pause doubles up to this value.
+/// The maximum pause between retries. The pause doubles until it reaches this value.
 const MAX_PAUSE: Duration = Duration::from_millis(5);
 /// The minimum timeout of a request without a deadline.
 const MIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -131,14 +132,17 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 enum Step<T> {
     /// The request has ended with this value.
     Done(T),
-    /// Another process has locked the file, or it has changed meanwhile.
+    /// The attempt must be retried, because another process has locked the file or changed it in
+    /// the meantime.
     Again,
-    /// The counter would go beyond what is reserved.
+    /// This counter value exceeds the reserved range, so it must be reserved before the next
+    /// attempt.
     Reserve(u64),
 }
 
 impl FileNode {
-    /// Creates a node for this directory. Nothing is opened yet: [`Node::probe`] does it, or the first request.
+    /// Creates a node for this directory. The directory is not opened until [`Node::probe`] or the
+    /// first request.
     ///
     /// # Errors
     /// [`FileConfigError`] if the path is invalid, or the prefix is too long.
@@ -170,8 +174,9 @@ impl FileNode {
         Key::new(&self.prefix, name.as_bytes())
     }
 
-    /// Repeats `step` on the file of `key` until it is done or too late. Once begun, this goes on even if
-    /// nobody polls it, since others wait for its turn to end.
+    /// Retries `step` on the file of `key` until it is done or the deadline has passed. Once
+    /// started, the work continues even if this future is no longer polled, because later requests
+    /// are waiting for its mutex in `turns`.
     async fn perform<T: Send + 'static>(
         self: &Arc<Self>,
         key: Key,
@@ -183,7 +188,7 @@ impl FileNode {
         done.await.unwrap_or_else(|| Err(open::ended().to_error(&self.address)))
     }
 
-    /// Waits for the earlier requests that share the key's turn, and then repeats `step`.
+    /// Locks the key's mutex in `turns`, and then retries `step` until it is done.
     async fn take_turn<T>(
         &self,
         key: &Key,
@@ -203,7 +208,8 @@ impl FileNode {
             let directory = self.opening.directory().await.map_err(failed)?;
             let outcome = step(self, &directory, key);
 
-            // Nobody else finds what was written to a moved or removed directory, so that outcome does not count.
+            // Discard the outcome if the directory was moved or removed, because other processes
+            // will not see what we wrote there.
             if !directory.is_in_place() {
                 if self.env.now() > give_up_at {
                     return Err(failed(cannot("use", &directory.folder.path)(Errno::NOENT)));
@@ -238,7 +244,7 @@ impl FileNode {
         NodeError::not_applied(&self.address, NodeErrorKind::Timeout, problem)
     }
 
-    /// Writes the record that `decide` returns, by the deadline.
+    /// Applies `decide` to the stored record and writes the result, retrying until the deadline.
     async fn decide(
         self: &Arc<Self>,
         key: Key,
@@ -249,7 +255,7 @@ impl FileNode {
             .await
     }
 
-    /// Decides on the stored record, and writes the new one.
+    /// Makes one attempt to read the stored record, apply `decide` to it, and write the new record.
     fn change<T>(
         &self,
         directory: &OpenDirectory,
@@ -263,14 +269,16 @@ impl FileNode {
             Found::Locked(locked) => locked.record.clone(),
         };
 
-        // A missing counter may have been swept, so it begins above all that were removed.
+        // A sweep may have removed this lock's counter, so start a new counter at the floor, which
+        // is at least as high as every removed one.
         let floor = if record.counter == 0 { directory.floor()? } else { 0 };
         let clocks = Clocks::read(&*self.env);
         let rules = Rules { now: clocks.now, wall: clocks.wall, floor, protections: self.protections };
         let (value, new) = decide(rules, &record);
         let Some(new) = new else { return Ok(Step::Done(value)) };
 
-        // Only the mark survives a power failure, so it must cover a counter before that is granted.
+        // Only the directory's mark survives a power failure, so the mark must be at least as high
+        // as a counter before we grant it.
         if new.counter > directory.mark() {
             return Ok(Step::Reserve(new.counter));
         }
@@ -283,20 +291,21 @@ impl FileNode {
         let created = directory.with_space(clocks, || directory.create(key, new.clone()))?;
         let Some(created) = created else { return Ok(Step::Again) };
 
-        // While this process was held up, the lock may have been used and swept. The new counter could then be
-        // too low, so the grant is taken back before anybody can read it.
+        // If the floor has risen since we read it, another process may have used this lock and
+        // swept its file in between. Our counter could then be too low, so undo the grant before
+        // anybody can read it.
         if directory.floor()? != floor {
             created.write(key, &Record { written: clocks.now, ..Record::default() })?;
             return Ok(Step::Again);
         }
 
-        // The sweep comes last, because it raises the floor.
+        // Sweep only after the check above, because a sweep raises the floor.
         drop(created);
         directory.sweep(clocks);
         Ok(Step::Done(value))
     }
 
-    /// The stored record, and the present time.
+    /// Returns the stored record and the current time.
     async fn read(self: &Arc<Self>, name: &LockName) -> Result<(Record, Instant), NodeError> {
         if self.opening.is_unused().await.map_err(|failure| failure.to_error(&self.address))? {
             return Ok((Record::default(), self.env.now()));
@@ -353,7 +362,7 @@ impl FileNode {
         }
     }
 
-    /// A watch on the file of `name`; `None` if there is none.
+    /// Starts watching the file of `name`. Returns `None` if the file does not exist.
     #[cfg(target_os = "linux")]
     async fn ticket(&self, name: &LockName) -> Result<Option<notify::Ticket>, NodeError> {
         let directory = self.opening.for_query().await.map_err(|failure| failure.to_error(&self.address))?;

@@ -1,4 +1,4 @@
-//! The connection settings that all kinds of servers have.
+//! The connection settings that are common to all kinds of servers.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::protections::Protections;
 pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits the rate of DNS lookups if `maxExpiration` is short.
 const MIN_RESOLVE_INTERVAL: Duration = Duration::from_millis(100);
-/// Limits the time until a moved name is noticed if `maxExpiration` is long.
+/// Limits how long it takes to notice that a host name has moved, if `maxExpiration` is long.
 const MAX_RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Login, TLS and timeouts of a node. `Debug` shows no password.
@@ -26,11 +26,11 @@ pub(crate) struct Access {
     pub(crate) node_timeout: Option<Duration>,
     /// How often the host name of an open connection is resolved again.
     pub(crate) resolve_interval: Duration,
-    /// A scheme that other settings suggest for this node. The server must then reply in plain text before it gets the
-    /// password.
+    /// The URL scheme that the user probably meant for this node, judging by the other settings. If
+    /// set, the password is only sent after the server has replied in plain text.
     pub(crate) likely_scheme: Option<&'static str>,
-    /// The request for that reply, which the dialer sends on a connection of its own. Redis needs none, because its
-    /// connections begin with `PING`.
+    /// A request that checks whether the server replies in plain text. The dialer sends it on a
+    /// separate connection. Redis does not need one, because its connections begin with `PING`.
     pub(crate) greeting: Option<&'static [u8]>,
 }
 
@@ -49,7 +49,7 @@ impl Default for Access {
 }
 
 impl Access {
-    /// Adds the likely scheme to the failure of a server that has not replied.
+    /// Suggests `likely_scheme` in the error message. Use it when a server has not replied.
     pub(crate) fn advise_scheme(&self, mut failure: Failure) -> Failure {
         let Some(scheme) = self.likely_scheme else { return failure };
 
@@ -70,12 +70,14 @@ impl Access {
         failure
     }
 
-    /// How long a backend waits for a reply: its own minimum, or longer if the settings allow it.
+    /// Returns how long to wait for a reply: the node timeout (or else the connect timeout), but at
+    /// least `min`.
     pub(crate) fn reply_timeout(&self, min: Duration) -> Duration {
         self.node_timeout.unwrap_or(self.connect_timeout).max(min)
     }
 
-    /// Makes sure that a moved name is noticed long before the quarantine of its new server ends.
+    /// Sets `resolve_interval` so that we notice a moved host name long before its new server
+    /// leaves quarantine.
     pub(crate) fn resolve_within(&mut self, max_ttl: Duration, protections: &Protections) {
         let interval = (max_ttl / 10).clamp(MIN_RESOLVE_INTERVAL, MAX_RESOLVE_INTERVAL);
         self.resolve_interval = if protections.moved_name() { interval } else { Duration::MAX };

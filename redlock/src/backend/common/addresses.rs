@@ -1,4 +1,5 @@
-//! Reports addresses of one node that lead to different stores. `protocol::safety::addresses` has the rule.
+//! Reports when the addresses of one node lead to different stores. The rule itself is in
+//! `protocol::safety::addresses`.
 
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -16,23 +17,24 @@ use crate::protections::Protections;
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity, group_by_store};
 use crate::telemetry::events;
 
-/// The connections that an operator's check opens to one address. A balancer that chooses between two servers
-/// at random hides from them in one of 128 checks.
+/// The number of connections that an operator's check opens to each address. A load balancer that
+/// picks one of two servers at random goes undetected in one of 128 checks.
 const CONNECTIONS: usize = 8;
 
 pub(crate) const STRAY_ADVICE: &str = "remove that address from the list, or let its server join the others";
 
-/// The words for one kind of store.
+/// The store-specific parts of this module's messages.
 #[derive(Debug)]
 pub(crate) struct Wording {
-    /// The stores in the plural, such as "etcd clusters". Follows "lead to different".
+    /// The plural name of the store, such as "etcd clusters". Completes the phrase "lead to
+    /// different ...".
     pub(crate) stores: &'static str,
-    /// The advice for addresses that lead to several of them.
+    /// The advice to give when the addresses lead to different stores.
     pub(crate) remedy: &'static str,
 }
 
 impl Wording {
-    /// The failure of a node whose addresses are in conflict.
+    /// The error for a node whose addresses `first` and `second` lead to different stores.
     pub(crate) fn conflict(&self, first: &dyn Display, second: &dyn Display) -> Failure {
         let detail = format!("{}; {}", self.describe_conflict(first, second), self.remedy);
         Failure::new(NodeErrorKind::Foreign, detail)
@@ -50,14 +52,15 @@ impl Wording {
     }
 }
 
-/// Logs each stray address of a node once, until it is a member again.
+/// Logs each stray address of a node once. An address is only logged again if it has rejoined the
+/// store in between.
 #[derive(Debug, Default)]
 pub(crate) struct StrayLog {
     logged: Mutex<Vec<usize>>,
 }
 
 impl StrayLog {
-    /// `addresses` are in the order of the evidence.
+    /// Logs the strays that are new. The indices in `agreement` refer to `addresses`.
     pub(crate) fn record(
         &self,
         node: &str,
@@ -84,7 +87,8 @@ impl StrayLog {
 /// `None` if that fails or times out.
 pub(crate) type Identify<'a, T> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Sync + 'a;
 
-/// Checks for an operator that these addresses lead to one store, with several connections to each.
+/// Checks that all addresses lead to the same store, by opening several connections to each. Runs
+/// at an operator's request.
 pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'a>(
     dialer: &Dialer,
     wording: &Wording,
@@ -96,7 +100,8 @@ pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'a>(
         return findings;
     }
 
-    // A restart between two connections looks like two stores, but only once.
+    // A server that restarts between two connections looks like two stores, so repeat the check
+    // before reporting a problem.
     compare_once(dialer, wording, addresses, identify).await
 }
 
@@ -110,7 +115,8 @@ async fn compare_once<'a, T: StoreIdentity + Send + 'a>(
 
     let mut findings = Vec::new();
     let mut evidence = Vec::new();
-    // The node works, so some address should have replied. Beside one that has, a dead address is no gap.
+    // The node works, so at least one address should have replied. If one did, the check still
+    // counts as complete when another address is down.
     let has_no_reply = samples.iter().all(|sample| sample.replies.is_empty());
 
     for (address, Sample { mut replies, is_incomplete }) in addresses.iter().zip(samples) {
@@ -131,7 +137,7 @@ async fn compare_once<'a, T: StoreIdentity + Send + 'a>(
 /// The replies on several connections to one address.
 struct Sample<T> {
     replies: Vec<Evidence<T>>,
-    /// Whether a server that runs has left out some replies.
+    /// Whether a server replied on its first connection, but not on enough of the others.
     is_incomplete: bool,
 }
 
@@ -139,7 +145,7 @@ impl<T> Sample<T> {
     const EMPTY: Self = Self { replies: Vec::new(), is_incomplete: false };
 }
 
-/// Covers all addresses of the host name.
+/// Reads the store's identity from every IP address that the host name resolves to.
 async fn sample<'a, T: Send + 'a>(
     dialer: &Dialer,
     address: &'a Endpoint,
@@ -163,17 +169,20 @@ async fn identify_repeatedly<'a, T: Send + 'a>(
     count: usize,
     identify: &Identify<'a, T>,
 ) -> Sample<T> {
-    // The first connection goes alone, so that its failure shows a dead server and not an overloaded one.
+    // Open the first connection on its own, so that a failure means that the server is down, and
+    // not that we have overloaded it.
     let Some(first) = identify(address, target).await else { return Sample::EMPTY };
 
-    // A balancer that counts connections shows its other servers only to simultaneous ones.
+    // Open the others concurrently, because a least-connections load balancer would send sequential
+    // ones to the same server.
     let queries = (1..count).map(|_| identify(address, target));
     let mut replies = vec![Evidence::Store(first)];
     for store in join_all(queries).await.into_iter().flatten() {
         replies.push(Evidence::Store(store));
     }
 
-    // So many logins at once can be too many, so the failed ones are repeated in turn.
+    // The server may not cope with that many logins at once, so retry the failed connections one at
+    // a time.
     while replies.len() < count {
         let Some(store) = identify(address, target).await else { break };
         replies.push(Evidence::Store(store));
@@ -237,7 +246,8 @@ mod tests {
         }
     }
 
-    /// Compares three addresses. The function names the store for a port and the number of a connection.
+    /// Compares three addresses. `store_of` maps a port and a connection number to the store that
+    /// replies.
     async fn severities(store_of: fn(usize, usize) -> Option<usize>) -> Vec<Severity> {
         let dialer = Dialer::new(&Default::default(), Default::default(), &(ManualEnv::new() as _)).unwrap();
         let wording = Wording { stores: "stores", remedy: "" };

@@ -12,7 +12,8 @@ use tokio::sync::Notify;
 use super::helper_threads::HelperThreads;
 use crate::env::{Env, catch_panic, spawn_callback};
 
-/// The threads on which one node calls the provider. The second one serves while an earlier call hangs.
+/// The threads on which one node calls the provider. There are two, so that one hung call does not
+/// block the next.
 pub(crate) type ProviderThreads = HelperThreads<2>;
 
 /// The result of a [credentials provider](crate::LocksBuilder::credentials_provider). `Debug` does not show
@@ -36,7 +37,7 @@ impl Credentials {
         Self { username: Some(username.into()), ..self }
     }
 
-    /// States how long the token is valid from now on. Connections to Redis log in again after half of that
+    /// Sets how long the token remains valid. Connections to Redis log in again after half of that
     /// time.
     #[must_use]
     pub fn valid_for(self, remaining: Duration) -> Self {
@@ -48,7 +49,7 @@ impl Credentials {
         self.username.as_deref().unwrap_or_default()
     }
 
-    /// A likely reason why a server refuses the password, to be appended to its error. Usually empty.
+    /// A hint to append to the error if a server rejects the password. Usually empty.
     pub(crate) fn hint(&self) -> &'static str {
         if self.password.ends_with(char::is_whitespace) {
             "; the password ends with white space"
@@ -85,8 +86,8 @@ impl Provider {
         Self(Arc::new(AssertUnwindSafe(Box::new(fetch))))
     }
 
-    /// Calls the provider. Each poll runs on a helper thread, so a provider that blocks stops no renewal. A provider
-    /// that waits occupies no thread.
+    /// Calls the provider. Each poll runs on a helper thread, so a provider that blocks cannot
+    /// delay renewals. No thread is occupied while the provider's future is pending.
     pub(crate) async fn fetch(
         &self,
         server: &str,
@@ -113,9 +114,10 @@ impl Provider {
     }
 }
 
-/// One call of the provider. After a timeout, its destructors run on a helper thread too.
+/// One call to the provider. If the call is abandoned, as after a timeout, its future is dropped on
+/// a helper thread too.
 struct Call {
-    /// `None` once it has ended.
+    /// `None` once the future has completed or panicked.
     future: Option<BoxFuture<'static, Result<Credentials, String>>>,
     env: Arc<dyn Env>,
 }

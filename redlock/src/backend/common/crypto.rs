@@ -1,5 +1,6 @@
-//! Chooses the cryptography for TLS: what the program has installed in rustls, or else what a cargo feature
-//! names. Nothing is installed here, since a process has only one default, and the program chooses it.
+//! Chooses the crypto provider for TLS: the one that the program has installed in rustls, or else
+//! the one selected by a cargo feature. We never install a provider, because the process-wide
+//! default is the program's choice.
 
 use std::sync::Arc;
 
@@ -14,7 +15,8 @@ use rustls::crypto::CryptoProvider;
 )]
 pub(crate) struct NoProvider;
 
-/// Called for every configuration, since a program may install its provider late.
+/// Returns the provider to use. The result is not cached, because a program may install its
+/// provider later.
 pub(crate) fn provider() -> Result<Arc<CryptoProvider>, NoProvider> {
     choose(CryptoProvider::get_default(), built_in())
 }
@@ -26,7 +28,8 @@ fn choose(
     installed.cloned().or_else(|| built_in.map(Arc::new)).ok_or(NoProvider)
 }
 
-/// ring wins if both features are on, so that `tls` always means the same.
+/// The provider selected by cargo features. If both are enabled, ring wins, so that the `tls`
+/// feature always selects the same provider.
 #[allow(deprecated, reason = "newer rustls deprecates ring, which has no post-quantum algorithms")]
 fn built_in() -> Option<CryptoProvider> {
     #[cfg(feature = "tls")]

@@ -11,13 +11,15 @@ use crate::node::{Diagnosis, FindingKind, LockDurations};
 
 type Check = BoxFuture<'static, Vec<FindingKind>>;
 
-/// The check runs on the I/O thread, because the caller may have no runtime in which a connection can be opened.
+/// Wraps `check` so that it runs on the I/O thread. The caller may not have a runtime in which to
+/// open connections.
 pub(crate) fn on_io_thread<S: Send + Sync + 'static>(
     env: &Arc<dyn Env>,
     state: &Arc<S>,
     check: fn(Arc<S>, LockDurations) -> Check,
 ) -> Diagnosis {
-    // An examination that the caller keeps must not keep the node and its threads.
+    // Use weak references, so that a caller who keeps the examination does not keep the node and
+    // its threads alive.
     let env = Arc::downgrade(env);
     let state = Arc::downgrade(state);
 

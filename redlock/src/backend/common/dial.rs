@@ -34,8 +34,9 @@ pub(crate) use stream::{ReadHalf, Stream, WriteHalf};
 
 /// The head start of one address before the next one is tried as well (RFC 8305).
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
-/// Lookups of names and credentials get this many connect timeouts. A resolver waits 5 s for a silent name
-/// server before it tries the next one.
+/// Name lookups and credential fetches may take this multiple of the connect timeout. They need
+/// longer because a resolver waits 5 s for an unresponsive name server before it tries the next
+/// one.
 const LOOKUP_FACTOR: u32 = 3;
 
 /// Connects to the servers of one node.
@@ -44,8 +45,9 @@ pub(crate) struct Dialer {
     pub(crate) access: Access,
     #[cfg(feature = "_tls")]
     pub(crate) tls: Option<Arc<Tls>>,
-    /// Counts steps that timed out. The next attempt begins with another address, because a frozen server
-    /// still accepts connections.
+    /// The number of steps that have timed out. Each timeout makes the next attempt start with a
+    /// different address, because a frozen server still accepts connections and would be picked
+    /// again.
     timeouts: AtomicUsize,
     /// Whether any attempt to connect has failed.
     has_failed: AtomicBool,
@@ -77,7 +79,8 @@ impl Dialer {
         }))
     }
 
-    /// Warnings of certificates that expire soon: this client's, and those that servers have shown.
+    /// Returns warnings about certificates that expire soon, both this client's and those that
+    /// servers have presented.
     pub(crate) fn expiring_certificates(self: &Arc<Self>) -> Expiring {
         #[cfg(feature = "_tls")]
         if let Some(tls) = &self.tls {
@@ -86,7 +89,8 @@ impl Dialer {
         Expiring::default()
     }
 
-    /// Runs one step of connecting within the connect timeout. `name` follows "no reply during".
+    /// Runs one step of connecting within the connect timeout. `name` describes the step in the
+    /// timeout's error message.
     pub(crate) fn step<'a, T, E: From<Failure>>(
         &'a self,
         name: &str,
@@ -95,7 +99,7 @@ impl Dialer {
         self.long_step(1, name, work)
     }
 
-    /// As [`step`](Self::step), within `factor` connect timeouts.
+    /// Like [`step`](Self::step), but allows `factor` times the connect timeout.
     pub(crate) fn long_step<'a, T, E: From<Failure>>(
         &'a self,
         factor: u32,
@@ -105,7 +109,8 @@ impl Dialer {
         self.step_or(factor, name, work, |timeout| timeout)
     }
 
-    /// As [`long_step`](Self::long_step), if a timeout can have another cause than a silent server. `explain` adds it.
+    /// Like [`long_step`](Self::long_step), for steps that can time out for reasons other than an
+    /// unresponsive server. `explain` adjusts the timeout error accordingly.
     pub(crate) fn step_or<'a, T, E: From<Failure>>(
         &'a self,
         factor: u32,
@@ -130,7 +135,7 @@ impl Dialer {
         self.open_at(server, self.resolve(server).await?).await
     }
 
-    /// As [`open`](Self::open), for a name that is resolved already.
+    /// Like [`open`](Self::open), for a host name that has already been resolved.
     pub(crate) fn open_at<'a>(
         &'a self,
         server: &'a Endpoint,
@@ -162,19 +167,21 @@ impl Dialer {
             #[cfg(feature = "_tls")]
             if let Some(config) = self.tls_config(server).await {
                 let handshake = super::tls::handshake(config, &server.host, stream);
-                // A server without TLS takes the handshake for an unfinished command, and waits for its end.
+                // A server without TLS mistakes the handshake for an incomplete command and waits
+                // for the rest, so the step times out.
                 let stream =
                     self.step_or(1, "the TLS handshake", handshake, super::handshake::may_lack_tls).await?;
                 return Ok((Stream::Tls(Box::new(stream)), peer));
             }
 
-            // The port may expect TLS. No password is sent before it has replied in plain text.
+            // The port may expect TLS, so do not send a password until the server has replied in
+            // plain text.
             if let Some(greeting) = self.access.greeting {
                 let greeted =
                     self.step("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
                 greeted.map_err(|failure| self.access.advise_scheme(failure))?;
 
-                // The check has used up its connection.
+                // `greet` has consumed the connection, so open a new one.
                 let (stream, _) = self.open_tcp(vec![peer]).await?;
                 return Ok((Stream::Tcp(stream), peer));
             }
@@ -183,7 +190,7 @@ impl Dialer {
         })
     }
 
-    /// Tries the addresses side by side, one shortly after the other. The first connection wins.
+    /// Connects to the addresses concurrently, with staggered starts. The first connection wins.
     pub(crate) fn open_tcp(
         &self,
         mut addresses: Vec<SocketAddr>,
@@ -192,7 +199,7 @@ impl Dialer {
             let count = addresses.len().max(1);
             addresses.rotate_left(self.timeouts.load(Ordering::Relaxed) % count);
 
-            // Every address must get its turn within the timeout.
+            // Shorten the delay if necessary, so that every address is tried before the timeout.
             let share = self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX);
             self.step_or(1, "the TCP connect", self.race(addresses, ATTEMPT_DELAY.min(share)), no_contact)
                 .await
@@ -241,7 +248,8 @@ impl Dialer {
     }
 }
 
-/// Whether a new connection gets a reply to this request, or is refused or closed. A slow server does neither.
+/// Whether the server reacts to a new connection, either by replying to `request` or by refusing or
+/// closing the connection. A server that is merely slow does not react.
 #[cfg(any(feature = "redis", feature = "memcached"))]
 pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8]) -> bool {
     match opened {
@@ -253,7 +261,8 @@ pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8
     }
 }
 
-/// Succeeds if the server replies. A port with TLS that gets plain text closes the connection, or sends an alert.
+/// Sends `greeting`, and succeeds if the server replies in plain text. A TLS port closes the
+/// connection or sends an alert instead.
 async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
     /// The first byte of a TLS record with an alert.
     const TLS_ALERT: u8 = 0x15;
@@ -276,7 +285,7 @@ async fn connect(address: SocketAddr) -> io::Result<(TcpStream, SocketAddr)> {
     Ok((stream, address))
 }
 
-/// The failure of a connect, from the error of each address.
+/// Combines the connection errors of all addresses into one failure.
 fn connect_failure(errors: &[io::Error]) -> Failure {
     let mut reasons: Vec<_> = errors.iter().map(io_message).collect();
     reasons.dedup();

@@ -1,10 +1,13 @@
 //! Runs a backend's requests on the library's own executor, for client libraries that need their own kind of
 //! runtime.
 //!
-//! This keeps the promises of [`Node`](crate::node::Node) that do not depend on the store. A request is sent
-//! on its first poll. Requests about one name run one after the other, in the order of their first polls. A
-//! request goes on when nobody waits for it any more, and ends in time. The number of waiting requests is
-//! limited.
+//! This module upholds the guarantees of [`Node`](crate::node::Node) that do not depend on the
+//! store:
+//!
+//! * A request is sent on its first poll.
+//! * Requests for the same name run one at a time, in the order of their first polls.
+//! * A request continues if its caller stops waiting, and ends by its deadline.
+//! * The number of pending requests is limited.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -30,13 +33,13 @@ pub(crate) struct Dispatch {
 #[derive(Default)]
 struct Queues {
     waiting: usize,
-    /// The last request of each name. A name's queue is a chain, in which each request waits for the end of
-    /// the one before it.
+    /// The most recent request for each name. The requests for a name form a chain, in which each
+    /// one waits for its predecessor to finish.
     last: HashMap<LockName, Last>,
     tickets: u64,
 }
 
-/// The latest request about a name.
+/// The most recent request for a name.
 struct Last {
     ticket: u64,
     /// Completes when that request has ended.
@@ -48,9 +51,11 @@ impl Dispatch {
         Arc::new(Self { node: Arc::clone(node), env: Arc::clone(env), queues: Mutex::default() })
     }
 
-    /// Runs `work` behind all earlier requests about `name`. Without a name it runs beside all others. It is
-    /// given up at `deadline`, and its effect is unknown then. Dropped after its first poll, the work goes
-    /// on.
+    /// Runs `work` after all earlier requests for `name`, or concurrently with all others if `name`
+    /// is `None`.
+    ///
+    /// At `deadline` the work is abandoned, and its effect is unknown. Dropping the returned future
+    /// after its first poll does not cancel the work.
     pub(crate) fn run<T: Send + 'static>(
         self: &Arc<Self>,
         name: Option<LockName>,
@@ -65,8 +70,9 @@ impl Dispatch {
         })
     }
 
-    /// As [`run`](Self::run), but starts at once and passes the result to `callback`. That gets a timeout at
-    /// `give_up_at`, while the work keeps its turn until `deadline`.
+    /// Like [`run`](Self::run), but queues the work immediately and passes the result to
+    /// `callback`. The callback gets a timeout error at `give_up_at`, but the work continues, and
+    /// holds up later requests for `name`, until `deadline`.
     pub(crate) fn submit<T: Send, F: Future<Output = Result<T, NodeError>> + Send>(
         self: &Arc<Self>,
         name: Option<LockName>,
@@ -104,7 +110,8 @@ impl Dispatch {
                 return callback(Err(timeout));
             }
 
-            // The work keeps its turn, so that a release which follows the timeout cannot overtake it.
+            // Keep the work's place in the queue, so that a release sent after the timeout cannot
+            // overtake it.
             callback(Err(timeout));
             until(&*dispatch.env, deadline, unfinished).await;
         }));
@@ -114,7 +121,7 @@ impl Dispatch {
         NodeError::maybe_applied(&self.node, NodeErrorKind::Timeout, detail)
     }
 
-    /// Takes a place behind all earlier requests about this name.
+    /// Joins the queue for `name`, behind all earlier requests.
     fn enter(self: &Arc<Self>, name: LockName) -> Result<Turn, NodeError> {
         let mut queues = lock(&self.queues);
         if queues.waiting >= MAX_WAITING_REQUESTS {
@@ -135,7 +142,7 @@ impl Dispatch {
     }
 }
 
-/// A place among the requests about one name. Dropping it lets the next one begin.
+/// A place in the queue for one name. Dropping it lets the next request start.
 struct Turn {
     dispatch: Arc<Dispatch>,
     name: LockName,
@@ -147,7 +154,7 @@ struct Turn {
 impl Turn {
     async fn wait(&mut self) {
         if let Some(before) = self.before.take() {
-            // The sender is never used: it is dropped.
+            // Nothing is ever sent. The previous request signals its end by dropping the sender.
             let _ = before.await;
         }
     }
@@ -158,7 +165,7 @@ impl Drop for Turn {
         let mut queues = lock(&self.dispatch.queues);
         queues.waiting -= 1;
 
-        // The entry stays if a later request has replaced it.
+        // Remove the entry, unless a later request has replaced it.
         if queues.last.get(&self.name).is_some_and(|last| last.ticket == self.ticket) {
             queues.last.remove(&self.name);
         }
@@ -223,7 +230,7 @@ mod tests {
         let second = dispatch.run(Some(name("a")), soon(), note("second"));
         assert!((&mut first).now_or_never().is_none(), "it is on its way");
 
-        // Abandoned: it goes on.
+        // The first request continues although its future is dropped.
         drop(first);
         let mut second = second;
         assert!((&mut second).now_or_never().is_none());

@@ -1,4 +1,4 @@
-//! Where servers listen.
+//! Parses and formats the `host:port` addresses of servers.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -14,24 +14,24 @@ pub(crate) struct Endpoint {
     pub(crate) port: u16,
 }
 
-/// An error in a list of endpoints. Their numbers count from 1.
+/// An error in a list of endpoints. Items are numbered from 1.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ListError {
-    /// The list has no endpoint.
+    /// The list is empty.
     Empty,
-    /// An item is no endpoint.
+    /// An item is not a valid endpoint.
     Invalid { number: usize, reason: &'static str },
     /// An item repeats an earlier one.
     Duplicate { number: usize, endpoint: Endpoint },
 }
 
-/// The reason of an error where no host is named.
+/// The error message for an address without a host.
 pub(crate) const MISSING_HOST: &str = "the host is missing";
 
 impl Endpoint {
     /// Reads `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. The host becomes lower case, so that one server has one spelling.
     ///
-    /// The error says what is wrong. It repeats no part of the text, which may hold a password.
+    /// The error never quotes the input, which may contain a password.
     pub(crate) fn parse(text: &str, default_port: u16) -> Result<Self, &'static str> {
         let text = typos::trim(text);
         if text.contains([',', ';', ' ', '\n']) {
@@ -52,7 +52,8 @@ impl Endpoint {
         self.host.parse::<IpAddr>().is_err()
     }
 
-    /// The address that one server reports for another. `None`: nothing could listen there.
+    /// Validates an address that one server reports for another. Returns `None` if the host or port
+    /// is invalid.
     pub(crate) fn from_server(host: &str, port: u64) -> Option<Self> {
         let port = u16::try_from(port).ok()?;
         if port == 0 || !is_host(host) {
@@ -62,7 +63,7 @@ impl Endpoint {
         Some(Self { host: host.to_ascii_lowercase(), port })
     }
 
-    /// Reads at least one endpoint, and none of them twice.
+    /// Parses a list of endpoints, which must not be empty or contain duplicates.
     pub(crate) fn parse_list(
         texts: impl IntoIterator<Item: AsRef<str>>,
         default_port: u16,
@@ -135,7 +136,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// `a:1,b:2`
+/// Formats endpoints as `a:1,b:2`.
 pub(crate) fn join(endpoints: &[Endpoint]) -> String {
     endpoints.iter().map(Endpoint::to_string).collect::<Vec<_>>().join(",")
 }

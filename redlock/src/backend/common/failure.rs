@@ -1,4 +1,4 @@
-//! Why a connection or a request failed, before it is known on which node.
+//! Connection and request errors that are not yet tied to a node.
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,8 @@ impl Failure {
         }
     }
 
-    /// The failure of a store whose addresses have all failed. `detail` quotes them.
+    /// Combines the failures of a store whose addresses have all failed. `detail` should describe
+    /// the individual failures.
     pub(crate) fn of_addresses(kind: NodeErrorKind, detail: String, failed: &[(Endpoint, Self)]) -> Self {
         let causes: Vec<_> = failed.iter().map(|(_, failure)| failure.cause).collect();
         let mut questions = failed.iter().map(|(_, failure)| failure.tls_question);
@@ -40,19 +41,20 @@ impl Failure {
         Self { cause: Cause::of_addresses(&causes), tls_question, ..Self::new(kind, detail) }
     }
 
-    /// The failure of a connection that the system reports.
+    /// Converts an I/O error on a connection.
     pub(crate) fn of_io(error: &io::Error) -> Self {
         Self::new(NodeErrorKind::Unreachable, io_message(error)).with_cause(io_cause(error))
     }
 
-    /// The failure of a kind of node that Windows does not have.
+    /// The error for a kind of node that is not supported on Windows.
     #[cfg(windows)]
     pub(crate) fn unix_only(what: &str) -> Self {
         let advice = "on Windows, use a server over TCP, such as redis://127.0.0.1:6379";
         Self::new(NodeErrorKind::Unsupported, format!("{what} needs Linux or macOS; {advice}"))
     }
 
-    /// The end of a connection on which a reply did not name its request. A new connection mends that.
+    /// The error for closing a connection because a reply did not match its request. Reconnecting
+    /// fixes the problem.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     pub(crate) fn reply_mismatch() -> Self {
         let detail =
@@ -60,7 +62,8 @@ impl Failure {
         Self::new(NodeErrorKind::Unreachable, detail)
     }
 
-    /// A failure with [`Cause::Unmatched`]. `wrong_protocol` words it for one kind of server.
+    /// A failure with [`Cause::Unmatched`]. `wrong_protocol` builds the message for the backend's
+    /// kind of server.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     pub(crate) fn unmatched(wrong_protocol: fn(&str) -> Self) -> Self {
         Self { cause: Cause::Unmatched, ..wrong_protocol("its replies do not match the requests") }
@@ -74,7 +77,7 @@ impl Failure {
         Self { effect, ..self }
     }
 
-    /// The same failure with a context: `what` names the server or the operation.
+    /// Prefixes the message with `what`, which names the server or the operation.
     pub(crate) fn about(self, what: &str) -> Self {
         Self { detail: format!("{what}: {}", self.detail), ..self }
     }
@@ -89,13 +92,14 @@ impl Failure {
         self
     }
 
-    /// Appends a question about TLS to the failure of a new connection that was closed or silent.
+    /// Appends a question about the TLS settings to the message. Used when a new connection was
+    /// closed or got no reply.
     pub(crate) fn with_tls_question(self, question: &'static str) -> Self {
         let cause = if self.cause == Cause::Silent { Cause::SilentHandshake } else { Cause::SchemeInDoubt };
         Self { cause, detail: format!("{}; {question}", self.detail), tls_question: question, ..self }
     }
 
-    /// Takes that question back, because the settings have worked before.
+    /// Undoes `with_tls_question`. Used when the settings have worked before.
     pub(crate) fn without_tls_question(self) -> Self {
         if self.kind != NodeErrorKind::Unreachable || self.tls_question.is_empty() {
             return self;
@@ -131,8 +135,8 @@ pub(crate) fn io_cause(error: &io::Error) -> Cause {
     if error.kind() == io::ErrorKind::ConnectionRefused { Cause::Refused } else { Cause::Other }
 }
 
-/// The lack of file descriptors that a message reports in the system's words, if any. Public errors about files keep
-/// only the text of their cause.
+/// Recognises the system's "too many open files" error in a message. We have to search the text,
+/// because the public errors about files do not keep the original `io::Error`.
 pub(crate) fn lack_of_descriptors(message: &str) -> Option<io::Error> {
     NO_DESCRIPTORS
         .iter()
@@ -140,7 +144,8 @@ pub(crate) fn lack_of_descriptors(message: &str) -> Option<io::Error> {
         .find(|error| message.contains(&error.to_string()))
 }
 
-/// The permanent kind of failure of a group in which any member could serve. `None` if most members may recover.
+/// Decides whether a group of interchangeable servers has failed permanently, given each member's
+/// error kind. Returns the first permanent kind, or `None` if most of the errors are transient.
 pub(crate) fn permanent_kind(members: impl IntoIterator<Item = NodeErrorKind>) -> Option<NodeErrorKind> {
     let (transient, permanent): (Vec<_>, Vec<_>) = members.into_iter().partition(|kind| kind.is_transient());
     if transient.len() > permanent.len() {
@@ -150,9 +155,9 @@ pub(crate) fn permanent_kind(members: impl IntoIterator<Item = NodeErrorKind>) -
     permanent.first().copied()
 }
 
-/// The text of an I/O error as part of a sentence, without its number.
+/// Formats an I/O error for use within a sentence, without its error code.
 pub(crate) fn io_message(error: &io::Error) -> String {
-    // Users search for these words. Windows has others, in the user's language.
+    // Users search for this exact phrase, but Windows words it differently and translates it.
     if error.kind() == io::ErrorKind::ConnectionRefused {
         return "connection refused".to_owned();
     }

@@ -1,11 +1,11 @@
-//! Merges the findings of the servers that divide the keys of one node.
+//! Merges the findings of a node whose keys are sharded across several servers.
 
 use std::mem::discriminant;
 
 use crate::node::{FindingKind, Severity};
 
-/// Returns each finding once. A check passes only if all servers pass it. A note names the servers with a problem
-/// that others do not have.
+/// Merges the servers' findings, without duplicates. A check passes only if all servers pass it. If
+/// only some servers have a problem, an extra note names them.
 pub(crate) fn merge(servers: &[(impl AsRef<str>, Vec<FindingKind>)]) -> Vec<FindingKind> {
     let mut merged: Vec<FindingKind> = Vec::new();
     for finding in servers.iter().flat_map(|(_, findings)| findings) {
@@ -28,7 +28,8 @@ pub(crate) fn merge(servers: &[(impl AsRef<str>, Vec<FindingKind>)]) -> Vec<Find
     merged
 }
 
-/// Whether the finding means that its server grants no locks. Its text has only rounded numbers.
+/// Whether the finding means that the server is too full to grant locks. The finding's text cannot
+/// show this, because its numbers are rounded.
 fn is_full(finding: &FindingKind) -> bool {
     matches!(finding, FindingKind::MemoryNearlyFull { used, maxmemory } if used >= maxmemory)
 }
@@ -44,7 +45,7 @@ fn servers_with<'a>(
 }
 
 fn is_alike(one: &FindingKind, other: &FindingKind) -> bool {
-    // Only the text tells two of these apart.
+    // `Other` findings can only be told apart by their text.
     if matches!(one, FindingKind::Other { .. }) {
         return one.to_string() == other.to_string();
     }

@@ -42,9 +42,9 @@ pub(crate) fn node_set() -> NodeSetConfig {
 pub(crate) struct ManualEnv {
     elapsed: Mutex<Duration>,
     pub(crate) wall_lead_micros: Mutex<i64>,
-    /// The results of the next lookups of any host name. The last one stays.
+    /// The results of the next lookups, for any host name. The last result repeats forever.
     pub(crate) lookups: Mutex<Vec<Vec<SocketAddr>>>,
-    /// `None` once the lookup that [`Self::hold_lookup`] has prepared is under way.
+    /// The lookup that [`Self::hold_lookup`] has prepared. Becomes `None` once that lookup starts.
     pub(crate) held_lookup: Mutex<Option<oneshot::Receiver<io::Result<Vec<SocketAddr>>>>>,
 }
 
@@ -75,7 +75,8 @@ impl Env for ManualEnv {
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        // A longer timer is a timeout or starts a ping. A busy machine must not let it interfere.
+        // Longer timers are timeouts or ping intervals. Stretch them, so that they do not fire just
+        // because the machine is busy.
         let time = at.saturating_since(self.now());
         Box::pin(tokio::time::sleep(if time > MAX_PAUSE { TEST_TIMEOUT } else { time }))
     }
@@ -117,12 +118,14 @@ where
     local(port)
 }
 
-/// An address that refuses connections. The socket keeps other tests from its port.
+/// Returns an address that refuses connections. The returned socket stops other tests from taking
+/// its port.
 pub(crate) async fn refusing() -> (Endpoint, TcpStream) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind(socket_address(&local(0))).unwrap();
 
-    // Some systems ignore a connection to a socket that is only bound.
+    // Connect the socket, because some systems ignore connections to a socket that is only bound,
+    // instead of refusing them.
     let peer = listen(|_| async { None }).await;
     let stream = socket.connect(socket_address(&peer)).await.unwrap();
     (local(stream.local_addr().unwrap().port()), stream)

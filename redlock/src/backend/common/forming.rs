@@ -1,4 +1,5 @@
-//! Limits the time for which a store counts as being created. Afterwards the same state is a wrong setting.
+//! Limits how long we wait for a store that is still being set up. After that, an unfinished store
+//! counts as a configuration error.
 
 use std::time::Duration;
 
@@ -6,17 +7,18 @@ use super::failure::Failure;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
-/// Tools create a store within seconds. An orchestrator may need several rounds.
+/// Setup tools create a store within seconds, but an orchestrator may need several passes.
 const MAX_FORMING: Duration = Duration::from_secs(60);
 
-/// The time since which a store has looked unfinished.
+/// Tracks how long a store has looked unfinished.
 #[derive(Debug, Default)]
 pub(crate) struct Forming {
     since: Option<Instant>,
 }
 
 impl Forming {
-    /// The failure of a store that looks unfinished now. It is transient at first.
+    /// Returns the error for a store whose setup still looks unfinished. The error is transient for
+    /// `MAX_FORMING`, and permanent afterwards.
     pub(crate) fn failure(&mut self, detail: String, now: Instant) -> Failure {
         let since = *self.since.get_or_insert(now);
         if now.saturating_since(since) < MAX_FORMING {

@@ -1,14 +1,15 @@
-//! Explains failed TLS handshakes to people.
+//! Turns TLS handshake errors into messages that users can act on.
 
 use std::io;
 
 use super::failure::Failure;
 use crate::node::{Cause, NodeErrorKind};
 
-/// Parts of rustls' errors for a reply in plain text.
+/// Substrings of the errors that rustls reports when the server replies in plain text.
 const PLAIN_TEXT: &[&str] = &["InvalidContentType", "corrupt message"];
 
-/// Explanations of rustls' errors. Each is known by a part of its text or its name, since clients pass on either.
+/// Explanations of rustls errors. Each error is matched by a substring of its message or of its
+/// name, because client libraries may pass on either.
 const MEANINGS: &[(&[&str], &str)] = &[
     (
         &["presented: []", "not valid for any names"],
@@ -21,7 +22,8 @@ const MEANINGS: &[(&[&str], &str)] = &[
          clients use, or connect with a name that it lists",
     ),
     (
-        // `BadSignature` comes from an authority with the name of a trusted one.
+        // `BadSignature` occurs if the issuer has the same name as a trusted authority, but a
+        // different key.
         &["UnknownIssuer", "BadSignature"],
         "the server's certificate was issued by an authority that is not trusted here; configure that \
          authority's certificate (caFile, REDLOCK_CA_FILE)",
@@ -66,8 +68,9 @@ pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Failure {
         return failure("the server does not speak TLS on this port").with_cause(Cause::PlainText);
     }
 
-    // Redis closes a connection that exceeds its limit before the handshake, and so cannot say why.
-    // This also happens to settings that have worked before, so it is no part of the question.
+    // Redis closes connections beyond its limit before the handshake, so it cannot tell us why.
+    // This can also happen with settings that have worked before, so keep the hint out of the TLS
+    // question, which is removed in that case.
     let reason = if kind == NodeErrorKind::Unreachable {
         format!("{error}; the server may be restarting, or at its connection limit (Redis: maxclients)")
     } else {
@@ -77,12 +80,12 @@ pub(crate) fn failed(kind: NodeErrorKind, error: &str) -> Failure {
         .with_tls_question("does the server speak TLS, and do both sides trust each other's certificates?")
 }
 
-/// Explains the timeout of a handshake.
+/// Adds a hint to a handshake timeout that the server may not speak TLS.
 pub(crate) fn may_lack_tls(timeout: Failure) -> Failure {
     timeout.with_tls_question("does the server speak TLS?")
 }
 
-/// Classifies an error of a TLS stream. rustls reports a refusal as invalid data.
+/// Classifies an error on a TLS stream. rustls reports a rejected handshake as `InvalidData`.
 pub(crate) fn of_io(error: &io::Error) -> Failure {
     let kind = match error.kind() {
         io::ErrorKind::InvalidData => NodeErrorKind::Tls,

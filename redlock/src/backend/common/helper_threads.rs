@@ -1,4 +1,4 @@
-//! Runs work that may block for ever on helper threads, and limits the threads that it can use up.
+//! Runs work that may block forever on helper threads, and limits how many threads it can occupy.
 
 use std::sync::{Arc, Mutex};
 
@@ -7,7 +7,7 @@ use tokio::sync::{Semaphore, oneshot};
 use crate::env::{Env, lock, spawn_callback};
 use crate::id::Instant;
 
-/// A share of `N` helper threads.
+/// Allows up to `N` helper threads to be in use at a time.
 pub(crate) struct HelperThreads<const N: usize> {
     free: Arc<Semaphore>,
     latest_start: Mutex<Option<Instant>>,
@@ -20,8 +20,8 @@ impl<const N: usize> Default for HelperThreads<N> {
 }
 
 impl<const N: usize> HelperThreads<N> {
-    /// Waits for a free thread, and runs `work` there. Returns `None` if it has panicked, or could not run.
-    /// The work keeps its thread when this future is dropped.
+    /// Waits for a free thread and runs `work` on it. Returns `None` if the work panicked or could
+    /// not run. If this future is dropped, work that has started still occupies its thread.
     pub(crate) async fn run<T: Send + 'static>(
         &self,
         env: &dyn Env,
@@ -42,7 +42,7 @@ impl<const N: usize> HelperThreads<N> {
         receiver.await.ok()
     }
 
-    /// The time since which all threads are in use, if they are.
+    /// Returns when the last free thread was taken, or `None` if a thread is free.
     pub(crate) fn busy_since(&self) -> Option<Instant> {
         if self.free.available_permits() > 0 {
             return None;

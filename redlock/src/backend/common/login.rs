@@ -11,7 +11,8 @@ use super::small_file;
 use crate::env::lock;
 use crate::node::Cause;
 
-/// The longest password in a file, in bytes. Tokens have a few thousand.
+/// The maximum length of a password in a file, in bytes. Access tokens can be a few thousand bytes
+/// long.
 const MAX_PASSWORD_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -78,9 +79,9 @@ pub(crate) struct PasswordFile {
     reading: Arc<Mutex<()>>,
 }
 
-/// A password file cannot be used at the moment.
+/// The reason why a password file cannot be used at the moment.
 pub(crate) struct UnusableFile {
-    /// Repeats nothing of the content.
+    /// A message for the user. It never quotes the file's content.
     pub(crate) reason: String,
     pub(crate) cause: Cause,
 }
@@ -110,7 +111,7 @@ impl PasswordFile {
                 return Ok(password.to_owned());
             }
             Ok(None) => "expected one line with the password".to_owned(),
-            // The error would show a byte of the password.
+            // Do not pass on the original error, which would reveal a byte of the password.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => "expected text in UTF-8".to_owned(),
             Err(error) => return Err(UnusableFile { reason: error.to_string(), cause: io_cause(error) }),
         };
@@ -126,7 +127,8 @@ impl PartialEq for PasswordFile {
 
 impl Eq for PasswordFile {}
 
-/// The first line, if only blank lines follow. Its spaces stay, since a password may have them.
+/// Returns the first line, provided that any further lines are blank. Spaces are not trimmed,
+/// because they may be part of the password.
 fn only_line(text: &str) -> Option<&str> {
     let mut lines = text.lines();
     let first = lines.next()?;

@@ -1,10 +1,10 @@
-//! The main key of a lock, which is `prefix:name` on every store, and the way back to the name.
+//! Converts between a lock's name and its main key, which is `prefix:name` on every store.
 
 use crate::id::LockName;
 
-/// All keys of ours begin like this, except main keys.
+/// The prefix of all of this library's keys, except main keys.
 pub(crate) const LEAD: &[u8] = b"#redlock:";
-/// The prefix of a main key that would begin with [`LEAD`].
+/// Prepended to a main key that would otherwise begin with [`LEAD`].
 pub(crate) const ESCAPED: &[u8] = b"#redlock:esc:";
 
 /// `prefix:name`, or the name alone without a prefix.
@@ -22,7 +22,7 @@ fn write_plain(prefix: &str, name: &[u8], key: &mut Vec<u8>) {
     key.extend_from_slice(name);
 }
 
-/// The name in `prefix:name`. `None`: it has another prefix.
+/// Extracts the name from `prefix:name`. Returns `None` if the key has a different prefix.
 pub(crate) fn name_in_plain(prefix: &str, plain: &[u8]) -> Option<LockName> {
     let name = match prefix {
         "" => plain,
@@ -31,12 +31,12 @@ pub(crate) fn name_in_plain(prefix: &str, plain: &[u8]) -> Option<LockName> {
     LockName::new(name).ok()
 }
 
-/// The key of this name on a store that takes any bytes.
+/// The main key for `name` on a store whose keys may contain any bytes.
 pub(crate) fn main(prefix: &str, name: &LockName) -> Vec<u8> {
     escaped(plain(prefix, name.as_bytes()))
 }
 
-/// Replaces the content of `key` by the [`main`] key.
+/// Writes the [`main`] key into `key`, replacing its content.
 #[cfg(feature = "redis")]
 pub(crate) fn write_main(prefix: &str, name: &LockName, key: &mut Vec<u8>) {
     key.clear();
@@ -44,17 +44,18 @@ pub(crate) fn write_main(prefix: &str, name: &LockName, key: &mut Vec<u8>) {
     *key = escaped(std::mem::take(key));
 }
 
-/// The name that has this key there. `None`: it has another prefix.
+/// Extracts the name from a main key. Returns `None` if the key has a different prefix.
 pub(crate) fn name_of(prefix: &str, main: &[u8]) -> Option<LockName> {
     name_in_plain(prefix, unescaped(main))
 }
 
-/// The `prefix:name` of a main key.
+/// Undoes the escaping of a main key, leaving `prefix:name`.
 pub(crate) fn unescaped(main: &[u8]) -> &[u8] {
     main.strip_prefix(ESCAPED).unwrap_or(main)
 }
 
-/// Escapes a main key, or the beginning of one, if it begins like our other keys.
+/// Escapes a main key, or the start of one, if it begins with [`LEAD`] and so could collide with
+/// our other keys.
 pub(crate) fn escaped(plain: Vec<u8>) -> Vec<u8> {
     if plain.starts_with(LEAD) { [ESCAPED, &plain].concat() } else { plain }
 }

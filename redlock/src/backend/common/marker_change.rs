@@ -1,4 +1,5 @@
-//! How a request changes a marker, for every server that keeps one.
+//! Computes the new marker for a [`MarkRequest`]. Shared by all backends whose servers store a
+//! marker.
 
 use std::time::Duration;
 
@@ -9,9 +10,9 @@ use crate::node::{Incarnation, Mark, MarkRequest, NodeSetConfig};
 /// When the quarantine in a new marker starts and ends.
 #[derive(Clone, Copy)]
 pub(crate) enum QuarantineTimes {
-    /// At these times on the server's clock, in microseconds.
+    /// The quarantine starts and ends at these times on the server's clock, in microseconds.
     Fixed { start: u64, end: u64 },
-    /// It starts when the marker is written, and lasts this long.
+    /// The quarantine starts when the marker is written, and lasts this long.
     FromNow(Duration),
 }
 
@@ -25,8 +26,10 @@ pub(crate) struct NewMarker<'a> {
     pub(crate) not_before: Option<u64>,
 }
 
-/// The marker after `request`. `None`: nothing changes. `past` is the part of a quarantine that is over when
-/// it begins.
+/// Applies `request` to the stored marker `text`. Returns `None` if nothing changes.
+///
+/// `past` is subtracted from the length of a new quarantine. It is zero unless the
+/// `quarantine_from_marker` safeguard is off.
 pub(crate) fn changed<'a>(
     request: &'a MarkRequest,
     text: Option<&Text>,
@@ -59,7 +62,8 @@ fn join<'a>(text: &Text, config: &'a NodeSetConfig) -> Option<NewMarker<'a>> {
 /// Ends a quarantine once its time is over, or makes a provisional floor final.
 fn admit<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> Option<NewMarker<'a>> {
     if text.marker.provisional {
-        // A provisional floor has replaced the end of the quarantine, which is long past.
+        // The provisional admission overwrote the quarantine's end time. That time is long past, so
+        // the start time can stand in for it.
         let times = QuarantineTimes::Fixed { start: text.born, end: text.born };
         let floor = text.marker.floor.max(Some(floor));
         return Some(NewMarker { times, floor, ..with_config(text, config) });
@@ -72,7 +76,8 @@ fn admit<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> Option<NewMa
     Some(NewMarker { floor: Some(floor), not_before: Some(text.marker.until), ..with_config(text, config) })
 }
 
-/// Ends a quarantine with a provisional floor, once its time has been over for `after`.
+/// Ends a quarantine with a provisional floor, no earlier than `after` past the quarantine's end
+/// time.
 fn admit_provisionally<'a>(
     text: &Text,
     config: &'a NodeSetConfig,
@@ -118,7 +123,8 @@ fn init<'a>(
     })
 }
 
-/// Raises the floor. A node in quarantine gets none, because that would admit it.
+/// Raises the floor. A quarantined node does not get a floor, because storing one would admit the
+/// node.
 fn raise<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> NewMarker<'a> {
     let floor = text.marker.floor.map(|old| old.max(floor));
     NewMarker { floor, ..with_config(text, config) }
@@ -157,7 +163,8 @@ mod tests {
         parse(&format!("{head} 1700000000000000 {UNTIL} - - 0a1b cdef")).unwrap()
     }
 
-    /// The marker after the change, as the next client reads it, and the earliest time for the change.
+    /// Applies `mark`. Returns the new marker as the next client would read it, and the earliest
+    /// time at which it may be written.
     fn after(text: &Text, mark: Mark) -> Option<(Text, Option<u64>)> {
         let request = MarkRequest::new(config(), mark);
         let new = changed(&request, Some(text), Duration::ZERO)?;

@@ -1,20 +1,21 @@
-//! The marker that a server keeps about its own data, as text.
+//! The text format of the marker that a server stores alongside its data.
 //!
-//! A marker is one line of fields with single blanks between them:
+//! A marker is one line of fields, separated by single spaces:
 //! * `1`, the version of this format
 //! * the incarnation and the fleet
-//! * the number of the node set: `e` when settled, `e-n-q` while open to clients of the earlier set of n nodes with quorum q,
-//!   `e-` once closed to them
+//! * the number `e` of the node set: just `e` once the change is settled, `e-n-q` while the set is open to clients of the previous
+//!   set (with `n` nodes and quorum `q`), and `e-` once it is closed to them
 //! * the number of nodes, the quorum, and maxExpiration in milliseconds
-//! * birth and end of the quarantine, in the server's microseconds
+//! * the start and end of the quarantine, in microseconds on the server's clock
 //! * the floor, or `-` during the quarantine
 //! * `a` if every write is on disk before its reply, else `-`
 //! * `run_id` and `master_replid`
 //!
-//! Whoever changes a marker compares the whole text first. So only one of two clients succeeds.
+//! Markers are changed by compare-and-set on the whole text, so only one of two concurrent clients
+//! succeeds.
 //!
-//! A floor is provisional if the quarantine ends at 0. Clients that do not know this take the node for
-//! admitted, and keep both times when they change another field.
+//! A quarantine end of 0 marks the floor as provisional. Older clients that do not know this
+//! convention treat the node as admitted, and preserve both times when they change another field.
 
 use std::time::Duration;
 
@@ -25,12 +26,13 @@ use crate::node::Grant;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Text {
     pub(crate) marker: Marker,
-    /// When the marker was made, in the server's microseconds.
+    /// When the marker was created, in microseconds on the server's clock.
     pub(crate) born: u64,
     pub(crate) durable: bool,
-    /// The process in which it was made.
+    /// The id of the server process in which the marker was created.
     pub(crate) process: String,
-    /// Changes when the server takes over another's data.
+    /// Identifies the history of the server's data. In Redis this is `master_replid`, which changes
+    /// when the server takes over another server's data. In memcached it is the number of flushes.
     pub(crate) history: String,
 }
 
@@ -39,7 +41,8 @@ pub(crate) struct Text {
 pub(crate) enum MarkerState<S> {
     /// The marker is not read, because the restart guard is off.
     Unguarded,
-    /// The present incarnation has no marker. `earlier` belongs to an earlier one.
+    /// The current incarnation has no marker. `earlier` is a marker left over from an earlier
+    /// incarnation, if there is one.
     Unmarked { stored: S, earlier: Option<Text> },
     /// The marker belongs to the present incarnation.
     Marked { stored: S, text: Text },
@@ -56,7 +59,7 @@ impl<S> MarkerState<S> {
         }
     }
 
-    /// The value of the marker's key. `None`: it was not read.
+    /// The raw value of the marker's key, or `None` if the marker is not read.
     pub(crate) fn stored(&self) -> Option<&S> {
         match self {
             Self::Unguarded => None,
@@ -72,7 +75,8 @@ impl<S> MarkerState<S> {
         }
     }
 
-    /// The present incarnation. Without the restart guard the server's process stands for it.
+    /// The current incarnation. Without the restart guard, the identity of the server process is
+    /// used instead.
     pub(crate) fn incarnation(&self, process: impl FnOnce() -> Option<Incarnation>) -> Option<Incarnation> {
         match self {
             Self::Unguarded => process(),
@@ -80,19 +84,19 @@ impl<S> MarkerState<S> {
         }
     }
 
-    /// Adds to a grant the node's incarnation, and the settings that its clients have agreed on.
+    /// Attaches the node's incarnation, and the configuration stored in its marker, to a grant.
     pub(crate) fn sign(&self, grant: Grant, incarnation: Option<Incarnation>) -> Grant {
         grant.in_memory(incarnation).under(self.marker().map(|marker| marker.charter))
     }
 }
 
-/// Stands for the end of the quarantine if the floor is provisional. No real quarantine ends then.
+/// The quarantine end time that marks a floor as provisional. A real quarantine never ends at 0.
 pub(crate) const PROVISIONAL: u64 = 0;
 
-/// The longest marker. No field is longer than a number or a server's identity.
+/// The maximum length of a marker. Each field is at most a number or a server id.
 const MAX_MARKER_BYTES: usize = 400;
 
-/// The fields before birth.
+/// Formats the fields that come before the quarantine's start time.
 pub(crate) fn head(incarnation: Incarnation, config: &NodeSetConfig) -> String {
     let NodeSetConfig { fleet, epoch, nodes, quorum, max_ttl, .. } = config;
     let stage = match config.stage {
@@ -103,18 +107,18 @@ pub(crate) fn head(incarnation: Incarnation, config: &NodeSetConfig) -> String {
     format!("1 {incarnation} {fleet:016x} {epoch}{stage} {nodes} {quorum} {}", max_ttl.as_millis())
 }
 
-/// The field behind the end of the quarantine.
+/// Formats the floor field, which follows the quarantine's end time.
 pub(crate) fn floor(floor: Option<u64>) -> String {
     floor.map_or_else(|| "-".to_owned(), |floor| floor.to_string())
 }
 
-/// The fields behind the floor.
+/// Formats the fields that come after the floor.
 pub(crate) fn tail(durable: bool, process: &str, history: &str) -> String {
     let durable = if durable { "a" } else { "-" };
     format!("{durable} {process} {history}")
 }
 
-/// Whether a text may become part of a script.
+/// Whether `text` is safe to embed in a script without escaping.
 pub(crate) fn is_plain(text: &str) -> bool {
     if text.len() > MAX_MARKER_BYTES {
         return false;
@@ -123,14 +127,14 @@ pub(crate) fn is_plain(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'z' | b' ' | b'-'))
 }
 
-/// Whether only a later version of this library can read this marker. Such a marker must not be replaced,
-/// since it may matter.
+/// Whether the marker has a format that only a later version of this library can read. Such a
+/// marker must not be overwritten, because newer clients may depend on it.
 pub(crate) fn is_of_a_later_version(text: &str) -> bool {
     let version = text.split_once(' ').and_then(|(version, _)| version.parse::<u32>().ok());
     version.is_some_and(|version| version > 1)
 }
 
-/// Reads a marker. Any other text was written by something else, and is no marker.
+/// Parses a marker. Returns `None` for text in any other format.
 pub(crate) fn parse(text: &str) -> Option<Text> {
     if !is_plain(text) {
         return None;
@@ -191,7 +195,7 @@ fn parse_id(text: &str) -> Option<u64> {
     u64::from_str_radix(text, 16).ok()
 }
 
-/// The number of the node set, and the stage of the change to it.
+/// Parses the node set field into the set's number and the stage of the change to that set.
 fn parse_node_set(text: &str) -> Option<(u64, Stage)> {
     let Some((number, stage)) = text.split_once('-') else {
         return Some((text.parse().ok()?, Stage::Settled));

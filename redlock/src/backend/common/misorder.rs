@@ -3,13 +3,13 @@
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// The fault of one reply.
+/// The fault to inject into one reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
     None,
     Lose,
     Repeat,
-    /// It arrives behind the next one.
+    /// The reply arrives after the next one.
     Swap,
 }
 

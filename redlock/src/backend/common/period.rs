@@ -4,7 +4,8 @@ use super::failure::Failure;
 use crate::env::Env;
 use crate::node::{NodeErrorKind, PeriodRecord};
 
-/// Parses the value of `key`. A damaged record never counts as "due".
+/// Parses the record stored at `key`. A damaged record is an error, so that it never makes a job
+/// look due.
 pub(crate) fn parse(key: impl AsRef<[u8]>, stored: &[u8]) -> Result<PeriodRecord, Failure> {
     PeriodRecord::parse(stored).ok_or_else(|| {
         let key = String::from_utf8_lossy(key.as_ref());
@@ -12,8 +13,8 @@ pub(crate) fn parse(key: impl AsRef<[u8]>, stored: &[u8]) -> Result<PeriodRecord
     })
 }
 
-/// Picks the records that a store without expiry checks whenever it adds one. At most about a quarter of all
-/// records is then obsolete.
+/// Picks a few random records to check for removal. Stores without expiry do this whenever they add
+/// a record, which keeps obsolete records to at most about a quarter of the total.
 pub(crate) fn sweep_sample<T>(env: &dyn Env, mut all: Vec<T>) -> Vec<T> {
     const SAMPLE_SIZE: usize = 4;
 

@@ -10,7 +10,8 @@ use crate::protocol::safety::replacement::QuarantineTimer;
 use crate::telemetry::events;
 use crate::telemetry::log::Route;
 
-/// A quarantine that only this client knows. Extensions go on in it, so that holders can restore their locks.
+/// A quarantine that is tracked by this client and not stored on the node. Extensions are still
+/// allowed during it, so that holders can restore their locks.
 #[derive(Debug)]
 pub(crate) struct Quarantine {
     node: Arc<str>,
@@ -37,12 +38,14 @@ impl Quarantine {
         lock(&self.timer).left(self.env.now())
     }
 
-    /// The reply to an acquire. `None`: the store decides.
+    /// Returns the refusal for an acquire during the quarantine, or `None` if the acquire may go to
+    /// the store.
     pub(crate) fn refusal(&self) -> Option<Reply> {
         Some(Reply::Refused(Refusal::new(RefusalReason::Quarantined, Some(self.left()?))))
     }
 
-    /// Fails while a missing lock may still have a holder.
+    /// Fails during the quarantine, when a lock that is missing from the store may still have a
+    /// holder.
     pub(crate) fn validate_vacancy(&self) -> Result<(), Failure> {
         let Some(left) = self.left() else { return Ok(()) };
 

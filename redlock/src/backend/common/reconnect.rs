@@ -1,7 +1,8 @@
-//! Keeps a connection to a server: opens it, publishes its state, and opens it again after growing pauses.
+//! Maintains a connection to a server: opens it, publishes its state, and reconnects with backoff.
 //!
-//! A caller that needs the server shortens the pause. Otherwise a rolling restart would stop the next server before
-//! clients have noticed that the previous one is back.
+//! A caller that needs the server can request an *early attempt*, which shortens the backoff.
+//! Otherwise a rolling restart would stop the next server before clients have noticed that the
+//! previous one is back.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,13 +16,13 @@ use super::task::within;
 use crate::node::{Cause, NodeError, NodeErrorKind, NodeFuture};
 use crate::telemetry::Link;
 
-/// The longest pause before the first new attempt. It doubles with each failure.
+/// The upper limit of the first backoff pause. The limit doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-/// The doubling of the pause ends here.
+/// The maximum backoff pause.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
-/// The pause before an early attempt grows by this much with each of them.
+/// Each early attempt raises the limit of the pause before the next one by this much.
 const EARLY_PAUSE_STEP: Duration = Duration::from_millis(20);
-/// The growth of the pause before an early attempt ends here.
+/// The pause before an early attempt stops growing at this value.
 const MAX_EARLY_PAUSE: Duration = Duration::from_millis(400);
 
 /// Whether a server can be used.
@@ -52,7 +53,7 @@ impl<S> ConnectionState<S> {
 #[derive(Debug)]
 pub(crate) struct Connectivity<S> {
     state: watch::Sender<ConnectionState<S>>,
-    /// Requests for an early attempt. Several count as one.
+    /// Signalled when a caller requests an early attempt. Concurrent requests are coalesced.
     demand: Arc<Notify>,
 }
 
@@ -69,8 +70,9 @@ impl<S> Connectivity<S> {
         self.state.send_replace(state);
     }
 
-    /// Records that the server has accepted a TCP connection. Callers then wait for the set-up, instead of taking
-    /// an earlier refusal for current.
+    /// Records that the server has accepted a TCP connection. This replaces an earlier "connection
+    /// refused" error, so that callers wait for the setup instead of assuming that the server is
+    /// still down.
     pub(crate) fn on_opened(&self) {
         self.state.send_if_modified(|state| {
             let is_outdated =
@@ -83,7 +85,8 @@ impl<S> Connectivity<S> {
         });
     }
 
-    /// Waits for a state for which `is_wanted` holds. It returns the session of that state, or why there is none.
+    /// Waits for a state that satisfies `is_wanted`. Returns that state's session, or its failure
+    /// if it has no session.
     pub(crate) async fn wait_for(
         &self,
         is_wanted: impl FnMut(&ConnectionState<S>) -> bool,
@@ -91,7 +94,7 @@ impl<S> Connectivity<S> {
         match self.state.subscribe().wait_for(is_wanted).await.as_deref() {
             Ok(ConnectionState::Connected(session)) => Ok(Arc::clone(session)),
             Ok(ConnectionState::Disconnected(failure)) => Err(failure.clone()),
-            // The sender lives in `self`, so that waiting cannot fail.
+            // The wait cannot fail, because `self` owns the sender.
             Ok(ConnectionState::Connecting) | Err(_) => Err(not_yet()),
         }
     }
@@ -127,10 +130,12 @@ impl<S> Connectivity<S> {
         })
     }
 
-    /// Waits until `is_changed` holds for a later session than `old`. `refresh` requests the next one.
+    /// Calls `refresh` to request a new session, and waits for one that is newer than `old` and
+    /// satisfies `is_changed`. Gives up after three tries, or if the connection is down.
     pub(crate) async fn refresh(&self, old: &Arc<S>, refresh: impl Fn(), is_changed: impl Fn(&S) -> bool) {
         let mut seen = Arc::clone(old);
-        // A refresh that was under way may have read the server before it was changed.
+        // Try more than once, because a refresh that was already running may have read the server
+        // before the change.
         for _ in 0..3 {
             refresh();
             let is_new =
@@ -145,8 +150,8 @@ impl<S> Connectivity<S> {
     }
 }
 
-/// Requests an early attempt to connect, and returns `None`. If none is needed or none can help, returns the
-/// result of the reconnect instead.
+/// Requests an early attempt to connect, and returns `None`. If we are already connected, or an
+/// early attempt would not help, returns the final result of the reconnect instead.
 fn request_early_attempt<S>(
     state: &ConnectionState<S>,
     demand: &Notify,
@@ -164,16 +169,17 @@ fn request_early_attempt<S>(
     }
 }
 
-/// A request to the task that keeps a connection.
+/// A request to the task that maintains a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ControlRequest {
     /// The server has changed since the connection was set up, and must be checked again.
     SetUp,
-    /// Close the connection: its replies make no sense.
+    /// The server's replies make no sense, so the connection must be closed.
     Close,
 }
 
-/// Takes requests to the task that keeps a connection. Several of one kind count as one.
+/// Delivers requests to the task that maintains a connection. Pending requests of the same kind are
+/// coalesced.
 #[derive(Debug, Default)]
 pub(crate) struct Control {
     set_up: Notify,
@@ -200,12 +206,13 @@ impl Control {
     }
 }
 
-/// The failure of a request that came before the first attempt to connect had ended.
+/// The error for a request that arrives before the first connection attempt has finished.
 pub(crate) fn not_yet() -> Failure {
     Failure::new(NodeErrorKind::Unreachable, "the first attempt is under way")
 }
 
-/// Opens one connection after the other. `connection` lasts as long as one of them, and returns why it ended.
+/// Reconnects forever, with backoff. Each call to `connection` runs one connection until it ends,
+/// and returns the reason.
 pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
     dialer: &Dialer,
     telemetry: &Link,
@@ -233,7 +240,8 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
             early_attempts = 0;
         }
 
-        // The wait at an address that the server may have left is no sign of an overload.
+        // Do not count the time spent on a remembered address that the server may have left. That
+        // delay is not a sign of overload.
         let waited_for_server = lasted.min(ended.saturating_since(dialer.fallback_failed_at()));
 
         // The next attempt follows the regular pause, or a shorter one if a caller needs the server.
@@ -253,19 +261,22 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
     }
 }
 
-/// Runs a connection, and a second one at once if the first has ended with [`Cause::Unmatched`].
+/// Runs a connection. If it ends with [`Cause::Unmatched`], immediately runs a second one to
+/// confirm the result.
 pub(crate) async fn confirm_unmatched<F: Future<Output = Failure>>(connection: impl Fn() -> F) -> Failure {
     let failure = connection().await;
     if failure.cause == Cause::Unmatched { connection().await } else { failure }
 }
 
-/// Whether a restart of the server causes such a failure. An early attempt does not help against a wrong password.
+/// Whether a server restart could cause this failure. Early attempts do not help with other
+/// failures, such as a wrong password.
 fn may_be_restarting(failure: &Failure) -> bool {
     matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected | NodeErrorKind::NotReady)
 }
 
-/// The pause before an early attempt, after so many of them. It is no shorter than the last `attempt`, so clients
-/// slow down with an overloaded server.
+/// The pause before the next early attempt, given how many there have been. The pause is at least
+/// `attempt`, the duration of the last attempt, so that clients slow down when the server is
+/// overloaded.
 fn early_pause(early_attempts: u32, attempt: Duration, random: u64) -> Duration {
     let limit = EARLY_PAUSE_STEP.saturating_mul(early_attempts.saturating_add(1)).min(MAX_EARLY_PAUSE);
 
@@ -280,8 +291,8 @@ pub(crate) fn max_pause(failures: u32) -> Duration {
     FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(MAX_PAUSE)
 }
 
-/// A pause after this many failures in a row. It is drawn from zero up, so that not all clients come back
-/// together.
+/// The backoff pause after this many consecutive failures. It uses full jitter, so that clients do
+/// not all reconnect at once.
 pub(crate) fn pause(failures: u32, random: u64) -> Duration {
     below(max_pause(failures), random)
 }

@@ -1,5 +1,5 @@
-//! How a request changes the record of a lock, in stores that keep such records themselves. There is no I/O:
-//! time is an argument.
+//! Applies requests to a lock's record, for the backends that manage such records themselves. There
+//! is no I/O here, and the time is passed in as an argument.
 
 use std::time::Duration;
 
@@ -18,9 +18,9 @@ pub(crate) struct Record {
     pub(crate) owner: Option<OwnerToken>,
     /// The end of the owner's TTL.
     pub(crate) ends: Instant,
-    /// When this was written.
+    /// When this record was written.
     pub(crate) written: Instant,
-    /// 0: it was never used.
+    /// The fencing counter, or 0 if it has never been used.
     pub(crate) counter: u64,
     /// The counter must be kept until this time.
     pub(crate) kept: Instant,
@@ -55,13 +55,13 @@ impl Record {
     }
 }
 
-/// When, and by which rules, a record is changed.
+/// The inputs for changing a record: the current time, the floor and the enabled safeguards.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
     pub(crate) now: Instant,
-    /// The node's own time in microseconds, which fencing counters follow.
+    /// The node's wall clock in microseconds. Fencing counters follow this clock.
     pub(crate) wall: u64,
-    /// Counters begin above this.
+    /// New fencing counters start above this value.
     pub(crate) floor: u64,
     pub(crate) protections: Protections,
 }
@@ -83,7 +83,7 @@ impl Rules {
             return self.refuse_as_held(record, owner);
         }
 
-        // A repeated acquire must not take back what an extension has given meanwhile.
+        // A repeated acquire must not shorten a lock that has been extended in the meantime.
         let ends = self.end_without_shortening(record, request.ttl);
         let mut new = self.owned(record, request.owner, ends);
         new.description.clone_from(&request.description);
@@ -104,7 +104,8 @@ impl Rules {
         (Reply::Granted(grant), Some(new))
     }
 
-    /// Extends the owner's lock. A free lock is granted only to a restore.
+    /// Extends the owner's lock. If the lock is free, it is granted only if `request.restore` is
+    /// set.
     pub(crate) fn extend(&self, record: &Record, request: &ExtendRequest) -> Decision<Reply> {
         if self.is_stale(request.deadline) {
             return (refused(RefusalReason::Stale), None);
@@ -120,7 +121,8 @@ impl Rules {
             return self.refuse_as_held(record, owner);
         }
 
-        // The owner may rely on the end that an earlier grant has given.
+        // Never shorten the lock, because the owner may rely on the expiry time of an earlier
+        // grant.
         let ends = if self.protections.never_shorten() {
             self.end_without_shortening(record, request.ttl)
         } else {
@@ -158,7 +160,8 @@ impl Rules {
         (Reply::Granted(grant), Some(new))
     }
 
-    /// Puts the owner's tombstone in its place, or where nobody has the lock. Another holder is never replaced.
+    /// Writes the owner's tombstone if that owner holds the lock, or if the lock is free. Another
+    /// holder is never replaced.
     pub(crate) fn revoke(&self, record: &Record, request: &RevokeRequest) -> Decision<Reply> {
         if self.is_stale(request.deadline) {
             return (refused(RefusalReason::Stale), None);
@@ -205,7 +208,8 @@ impl Rules {
         self.now.saturating_add(ttl.get())
     }
 
-    /// The end of `ttl`, or the current holder's end if that is later.
+    /// The expiry time for `ttl` counted from now, or the current holder's expiry time if that is
+    /// later.
     fn end_without_shortening(&self, record: &Record, ttl: Ttl) -> Instant {
         match record.holder(self.now) {
             Some((_, ends)) => self.end_of(ttl).max(ends),
@@ -224,7 +228,7 @@ impl Rules {
 
     /// Raises the counter to at least the requested value.
     fn raise_counter(&self, record: &mut Record, raise: Raise, ttl: Ttl) -> Grant {
-        // A value above the greatest token is not stored. The caller sees that in the reply.
+        // Cap the value at the largest token. The caller can tell from the counter in the reply.
         let value = self.counter(record).max(raise.to.min(FencingToken::MAX));
         let keep = keep_for(value, self.wall, ttl.get(), raise.retention);
         record.kept = record.kept.max(self.now.saturating_add(keep));

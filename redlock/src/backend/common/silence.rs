@@ -1,12 +1,16 @@
-//! Notices that a connection is dead, because its server stays silent.
+//! Detects a dead connection by the lack of replies from its server.
 //!
-//! A slow server is silent for a while too. So a connection with a long TTL may stay silent for longer, unless a new
-//! connection gets a reply or is refused. That test is repeated. Meanwhile, an acquire with a shorter TTL fails as if
-//! the connection were closed, so its caller waits for the node as after a disconnect.
+//! A connection counts as *silent* if its requests get no reply for `nodeTimeout`, and for at least
+//! a second. A silent connection is normally closed.
 //!
-//! A connection counts as silent if requests get no reply for `nodeTimeout`, and at least a second. The client tests it
-//! with one new connection at a time. If those hang too, the old connection stays for up to 10 s, depending on the TTL,
-//! so that late replies can still renew a lock.
+//! However, a server that is merely slow is also silent for a while, and its late replies can still
+//! renew a lock. So a long TTL *excuses* the silence for up to 10 s, depending on the TTL. During
+//! that time the client keeps testing the server with one new connection at a time. If a new
+//! connection gets a reply or is refused, the server is not just slow, and the old connection is
+//! closed.
+//!
+//! While a silence is excused, an acquire whose own TTL is too short to excuse it fails as if the
+//! connection were closed. Its caller then waits for the node, as it would after a disconnect.
 
 use std::pin::Pin;
 use std::sync::Mutex;
@@ -25,29 +29,32 @@ use crate::node::{Cause, NodeErrorKind};
 
 /// A connection with waiting requests is closed after this time without a reply, or after a longer node timeout.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
-/// A long TTL raises the limit up to here.
+/// The longest silence that a long TTL can excuse.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// The limit is the TTL divided by this. That covers the wait of a repeated renewal, and leaves time to connect again.
+/// A TTL excuses a silence of the TTL divided by this. That is long enough to wait for a retried
+/// renewal, and still leaves time to reconnect.
 const TTL_DIVISOR: u32 = 8;
 /// The time between two checks of a connection, and the unit in which a silence is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A new connection that hangs is replaced after this time.
+/// A test connection that hangs is replaced after this time.
 const NEW_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle connection is tested after this many checks.
 const IDLE_CHECKS: u32 = 20;
 
-/// The longest TTL among the recent votes of a node, and the silence that it excuses.
+/// Tracks the longest TTL among a node's recent requests, which determines how long its connection
+/// may stay silent.
 #[derive(Default)]
 pub(crate) struct Ttls {
-    /// The longest one since the last check, in milliseconds.
+    /// The longest TTL since the last check, in milliseconds.
     new: AtomicU64,
-    /// The longest one before, and the time at which its lock has ended unless it was renewed.
+    /// The longest TTL from earlier checks, and when its lock expires unless it is renewed.
     known: Mutex<(Duration, Instant)>,
-    /// The current silence in milliseconds, if only a long TTL keeps the connection open. Otherwise 0.
+    /// The length of the current silence in milliseconds, if only a long TTL keeps the connection
+    /// open. Otherwise 0.
     excused_millis: AtomicU64,
-    /// The connection's number of replies before that silence.
+    /// The number of replies that the connection had received when the silence began.
     replies_before: AtomicU64,
-    /// Notified at each check during that silence.
+    /// Notified at each check while the silence is excused.
     excused: Notify,
 }
 
@@ -57,7 +64,8 @@ impl Ttls {
         self.new.fetch_max(ttl.as_millis_up(), Ordering::Relaxed);
     }
 
-    /// Fails if a client with this TTL alone would have closed the connection. `replies` counts its replies.
+    /// Fails if the connection has been silent for longer than `ttl` by itself would excuse.
+    /// `replies` returns the number of replies that the connection has received.
     #[inline]
     pub(crate) fn validate_silence(&self, ttl: Ttl, replies: impl FnOnce() -> u64) -> Result<(), Failure> {
         let millis = self.excused_millis.load(Ordering::Relaxed);
@@ -65,7 +73,7 @@ impl Ttls {
             return Ok(());
         }
 
-        // A reply ends the silence at once, although the next check comes later.
+        // A reply ends the silence immediately, even though the periodic check has not seen it yet.
         let has_ended = replies() != self.replies_before.load(Ordering::Relaxed);
         let silence = Duration::from_millis(millis);
         if has_ended || silence < ttl.get() / TTL_DIVISOR {
@@ -81,18 +89,20 @@ impl Ttls {
         self.excused_millis.load(Ordering::Relaxed) > 0
     }
 
-    /// Completes when only a long TTL keeps a silent connection open. A failover may have replaced its server.
+    /// Completes when only a long TTL keeps a silent connection open. This can be a sign that a
+    /// failover has replaced the server.
     #[cfg(feature = "redis")]
     pub(crate) async fn until_silence_is_excused(&self) {
         self.excused.notified().await;
     }
 
-    /// Takes in the TTLs since the last call, and returns the silence that the longest one in use excuses.
+    /// Processes the TTLs noted since the last call, and returns how long a silence the longest TTL
+    /// in use excuses.
     fn tolerated_silence(&self, now: Instant) -> Duration {
         let (ttl, ends) = &mut *lock(&self.known);
         let new = Duration::from_millis(self.new.swap(0, Ordering::Relaxed));
 
-        // A shorter TTL replaces a longer one only after that one's lock has ended.
+        // A shorter TTL only replaces a longer one after the lock with the longer TTL has expired.
         if new >= *ttl || now > *ends {
             *ttl = new;
             *ends = now.saturating_add(new);
@@ -102,8 +112,10 @@ impl Ttls {
     }
 }
 
-/// Completes when a connection has become silent. `ping` sends a request and waits for its reply. It
-/// fails when the connection has ended. `ping_anew` returns whether a new connection gets a reply or is refused.
+/// Completes when a connection has been silent for too long.
+///
+/// `ping` sends a request and waits for its reply, and fails if the connection has ended.
+/// `ping_anew` opens a new connection, and returns whether it gets a reply or is refused.
 pub(crate) async fn until_silent<
     F: Future<Output = Result<(), Failure>> + Send,
     N: Future<Output = bool> + Send,
@@ -119,11 +131,11 @@ pub(crate) async fn until_silent<
     let mut idle = 0;
 
     loop {
-        // All connections are checked at the same moments, so that the threads wake up once.
+        // Align the checks of all connections, so that a thread wakes up only once for all of them.
         env.sleep_until(env.now().next_tick(CHECK_INTERVAL)).await;
         idle += 1;
 
-        // This dates the TTLs since the last check.
+        // Called for its side effect, which records when the recently noted TTLs expire.
         ttls.tolerated_silence(env.now());
         if !has_waiting() && idle < IDLE_CHECKS {
             continue;
@@ -137,7 +149,8 @@ pub(crate) async fn until_silent<
             match within(env, CHECK_INTERVAL, silence.poll_beside(&mut ping)).await {
                 Some(Ok(())) => break,
                 Some(Err(failure)) => return failure,
-                // Checks are counted and not time: after a pause of this process the replies may be here, unread.
+                // Count checks instead of measuring time. If this process was suspended, replies
+                // may have arrived that we have not read yet.
                 None if replies() == silence.replies => silence.length += CHECK_INTERVAL,
                 None => silence = Silence::after(ttls, replies()),
             }
@@ -150,7 +163,8 @@ pub(crate) async fn until_silent<
                 silence.excuse();
             }
 
-            // The first attempt begins one check early, so that its result is known at the limit.
+            // Start the first test connection one check early, so that its result is known when the
+            // limit is reached.
             if tolerated > limit && silence.length + CHECK_INTERVAL >= limit {
                 silence.connect_if_due(&ping_anew);
             }
@@ -163,15 +177,16 @@ fn no_reply(silence: Duration) -> Failure {
         .with_cause(Cause::Silent)
 }
 
-/// A time without replies, and the new connections that are tried in it.
+/// A period without replies, and the test connections that are opened during it.
 struct Silence<'a, N> {
     ttls: &'a Ttls,
-    /// The number of replies before it.
+    /// The number of replies received before the silence began.
     replies: u64,
     length: Duration,
-    /// One at a time, because a slow server may also be short of connections.
+    /// The current test connection. There is only one at a time, because a slow server may also be
+    /// short of connections.
     attempt: Option<Pin<Box<N>>>,
-    /// The length at the start of the latest attempt.
+    /// The value of `length` when the latest test connection was started.
     attempted_after: Duration,
     /// A new connection has got a reply or was refused, so the server is not merely slow.
     is_overtaken: bool,
@@ -196,7 +211,8 @@ impl<'a, N: Future<Output = bool>> Silence<'a, N> {
         self.ttls.excused.notify_one();
     }
 
-    /// An attempt during an outage may hang for ever, so the next one replaces it.
+    /// Starts a test connection if none is running. Also replaces one that has been running for too
+    /// long, because a connection opened during an outage may hang forever.
     fn connect_if_due(&mut self, ping_anew: impl Fn() -> N) {
         if self.attempt.is_none() || self.length >= self.attempted_after + NEW_CONNECTION_INTERVAL {
             self.attempt = Some(Box::pin(ping_anew()));
@@ -204,7 +220,7 @@ impl<'a, N: Future<Output = bool>> Silence<'a, N> {
         }
     }
 
-    /// Runs the attempt until `ping` completes.
+    /// Drives the test connection while waiting for `ping` to complete.
     async fn poll_beside<T>(&mut self, mut ping: impl Future<Output = T> + Unpin) -> T {
         loop {
             tokio::select! {
@@ -235,8 +251,9 @@ mod tests {
     use crate::backend::common::task::sleep;
     use crate::testing::virtual_env::VirtualEnv;
 
-    /// The seconds after which a connection without replies is closed, if it has votes with these TTLs.
-    /// A new connection gets its reply after `anew` milliseconds, or fails at once.
+    /// Returns the number of seconds after which a silent connection is closed, given requests with
+    /// TTLs of `seconds`. A new connection gets a reply after `anew` milliseconds, or fails at once
+    /// if that is `None`.
     fn closed_after(ttls: &Ttls, sim: &VirtualEnv, seconds: &[u64], anew: Option<u64>) -> f64 {
         seconds.iter().for_each(|&ttl| ttls.note(Ttl::new(Duration::from_secs(ttl)).unwrap()));
         let env = sim.env();

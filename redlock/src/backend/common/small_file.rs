@@ -1,17 +1,17 @@
-//! Reads files that people name: settings and certificates. The size is limited, since such a name may lead
-//! to a device without an end.
+//! Reads files whose paths come from the user, such as settings and certificates. The size is
+//! limited, because the path may lead to an endless device such as `/dev/zero`.
 
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-/// The longest file, in bytes. Bundles of certificates have some 200 KB.
+/// The maximum file size, in bytes. For comparison, a certificate bundle has about 200 KB.
 pub(crate) const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// Reads a file, a pipe or a device to its end.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    // One byte more than allowed shows that the file is too long.
+    // Read one byte more than the limit, to detect a file that is too long.
     let read = File::open(trimmed(path))?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
     if u64::try_from(read).is_ok_and(|read| read <= MAX_FILE_BYTES) {
         return Ok(bytes);
@@ -20,7 +20,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     Err(io::Error::new(io::ErrorKind::FileTooLarge, problem))
 }
 
-/// Removes white space around a path, if the file exists only without it.
+/// Trims white space around a path, but only if the trimmed path exists and the original does not.
 pub(crate) fn trimmed(path: &Path) -> &Path {
     let Some(text) = path.to_str() else { return path };
     let short = Path::new(super::typos::trim(text));
@@ -36,7 +36,7 @@ pub(crate) fn is_stream(path: &Path) -> bool {
     path.metadata().is_ok_and(|data| !data.is_file())
 }
 
-/// A path that means the same file after the working directory has changed.
+/// Makes a path absolute, so that it still names the same file after the working directory changes.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
     std::path::absolute(trimmed(path)).unwrap_or_else(|_| path.to_owned())
 }
@@ -68,7 +68,7 @@ fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Result<String, Str
     }
 }
 
-/// The error names the first invalid byte and its line.
+/// Decodes UTF-8. The error names the first invalid byte and its line.
 fn decode_utf8(bytes: &[u8]) -> Result<String, String> {
     std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let (good, rest) = bytes.split_at(error.valid_up_to());

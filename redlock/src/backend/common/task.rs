@@ -1,4 +1,4 @@
-//! Work in the background, and limits in time.
+//! Background tasks and timeouts.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -34,7 +34,8 @@ impl Task {
     }
 }
 
-/// Work with a deadline. Its type does not depend on the work, so it is compiled only for each output.
+/// A future with a deadline. The work is boxed, so that this type is compiled once per output type
+/// instead of once per future.
 pub(crate) struct Timed<'a, T> {
     work: BoxFuture<'a, T>,
     timer: BoxFuture<'static, ()>,
@@ -51,7 +52,7 @@ impl<T> Future for Timed<'_, T> {
     }
 }
 
-/// Runs `work` until `deadline`. `None`: it took longer, and was dropped.
+/// Runs `work` until `deadline`. Returns `None` on a timeout.
 pub(crate) fn until<'a, T>(
     env: &dyn Env,
     deadline: Instant,
@@ -60,7 +61,7 @@ pub(crate) fn until<'a, T>(
     Timed { work: Box::pin(work), timer: env.sleep_until(deadline) }
 }
 
-/// Runs `work` for `limit` at most. `None`: it took longer, and was dropped.
+/// Runs `work` for at most `limit`. Returns `None` on a timeout.
 pub(crate) fn within<'a, T>(
     env: &dyn Env,
     limit: Duration,
@@ -69,7 +70,7 @@ pub(crate) fn within<'a, T>(
     until(env, env.now().saturating_add(limit), work)
 }
 
-/// Completes after `duration`, which begins now.
+/// Completes after `duration`, counted from this call and not from the first poll.
 pub(crate) fn sleep(env: &dyn Env, duration: Duration) -> BoxFuture<'static, ()> {
     env.sleep_until(env.now().saturating_add(duration))
 }

@@ -1,4 +1,4 @@
-//! From the files of TLS to a client's configuration.
+//! Builds a rustls client configuration from the TLS files.
 
 mod expiry;
 mod verifier;
@@ -38,13 +38,14 @@ pub(crate) const KEY: &str = "the private key of the client's certificate";
 /// The first byte of a binary certificate or key.
 const DER_SEQUENCE: u8 = 0x30;
 
-/// The text of OpenSSL's alert for a session that it cannot resume. fred passes on only the text.
+/// The error text when an OpenSSL server cannot resume a session. We match the text because fred
+/// passes on nothing else.
 const REJECTED_RESUMPTION: &str = "alert: InternalError";
 
 /// Sentinels and Clusters can keep announcing new servers, so only this many are remembered.
 const MAX_SERVERS: usize = 256;
 
-/// The TLS settings of a node, which follow its files.
+/// The TLS settings of a node, which are reloaded when its files change.
 pub(crate) struct Tls {
     files: TlsFiles,
     profile: TlsProfile,
@@ -52,11 +53,13 @@ pub(crate) struct Tls {
     current: Mutex<Arc<LoadedTls>>,
     /// The servers that were dialled, with the most recent one last.
     servers: Mutex<Vec<TlsServer>>,
-    /// Whether a server has aborted a handshake in the way that it rejects a resumed session.
+    /// Whether a server has aborted a handshake with the alert that suggests a rejected session
+    /// resumption.
     is_resumption_rejected: AtomicBool,
 }
 
-/// A server with a verifier of its own, because rustls does not tell a verifier which port a certificate came from.
+/// The TLS state for one server. Each server has its own verifier, because rustls does not tell a
+/// verifier which port a certificate came from.
 #[derive(Clone)]
 pub(crate) struct TlsServer {
     pub(crate) endpoint: Endpoint,
@@ -76,7 +79,7 @@ impl TlsServer {
     }
 }
 
-/// One valid version of the files.
+/// A valid version of the TLS files, and the configuration built from it.
 pub(crate) struct LoadedTls {
     pub(crate) pems: TlsPems,
     pub(crate) config: Arc<ClientConfig>,
@@ -101,7 +104,7 @@ impl Tls {
         })
     }
 
-    /// Reads the files again; blocks the thread meanwhile. After an error the last valid version stays.
+    /// Rereads the files, blocking the thread. On an error, the last valid version stays in use.
     pub(crate) fn reload(&self) -> Result<(), TlsProblem> {
         if self.files.paths().into_iter().flatten().any(small_file::is_stream) {
             return Ok(());
@@ -146,9 +149,9 @@ impl Tls {
     /// Runs `connect`, and repeats it once if the server has rejected a resumed session. The node
     /// then makes only full handshakes.
     ///
-    /// OpenSSL aborts each resumption if its server asks for client certificates but caches no
-    /// sessions, and rustls would offer the same session again. A client without a certificate can
-    /// meet such a server too, as with `tls-auth-clients optional`.
+    /// An OpenSSL server that asks for client certificates but has no session cache aborts every
+    /// resumption, and rustls would offer the same session again. This also affects clients without
+    /// a certificate, for example with `tls-auth-clients optional`.
     pub(super) async fn retry_without_resumption<T>(&self, connect: Connect<'_, T>) -> Result<T, Failure> {
         let may_resume = !self.is_resumption_rejected.load(Ordering::Relaxed);
 
@@ -244,7 +247,8 @@ impl TlsPems {
 
         config.alpn_protocols.extend(profile.alpn.map(Vec::from));
 
-        // A Redis that verifies clients rejects every resumption under `tls-session-caching no`.
+        // Do not resume sessions with a client certificate. A Redis that verifies clients rejects
+        // every resumption if it has `tls-session-caching no`.
         if profile.no_resumption || self.identity.is_some() {
             config.resumption = Resumption::disabled();
         }
@@ -252,7 +256,7 @@ impl TlsPems {
         Ok(Arc::new(LoadedTls { pems: self, config: Arc::new(config), validity, verifier }))
     }
 
-    /// Builds the verifier of servers.
+    /// Builds the verifier for server certificates.
     fn verifier(
         &self,
         provider: &Arc<CryptoProvider>,
@@ -282,7 +286,8 @@ impl TlsPems {
         }
 
         let found = load_native_certs();
-        // The roots are kept, so a shortage must not leave some of them out.
+        // Fail if we ran out of file descriptors. The roots are cached, so any that we missed now
+        // would stay missing.
         for error in &found.errors {
             if let rustls_native_certs::ErrorKind::Io { inner, .. } = &error.kind
                 && lacks_descriptors(inner)
@@ -312,7 +317,8 @@ impl PemFile {
             return Err(file.problem("it looks like DER or PKCS #12, so convert it"));
         }
 
-        // Joined files have byte order marks in the middle, and text from YAML is indented.
+        // Trim each line, because concatenated files can have byte order marks in the middle, and
+        // text copied from YAML is indented.
         let lines = text.split(['\r', '\n']).map(typos::trim).filter(|line| !line.is_empty());
         file.text = lines.flat_map(|line| [line, "\n"]).collect();
         Ok(file)
@@ -339,13 +345,15 @@ impl PemFile {
         Err(self.problem("there is no valid private key in it"))
     }
 
-    /// The reason never repeats a byte of the file, which may be a key.
+    /// Builds an error about this file. `reason` must not quote the content, which may be a private
+    /// key.
     fn problem(&self, reason: impl ToString) -> TlsProblem {
         TlsProblem::File { path: self.path.clone(), expected: self.expected, reason: reason.to_string() }
     }
 }
 
-/// Names the file at fault. rustls calls even the client's own certificate that of a peer.
+/// Rewords a rustls error about the client's certificate or key, so that it names the file at
+/// fault. rustls would call the client's own certificate a "peer certificate".
 fn refused_identity(error: &rustls::Error, cert: &PemFile, key: &PemFile) -> TlsProblem {
     let cert = cert.path.display();
     let key = key.path.display();

@@ -46,8 +46,8 @@ impl TlsFiles {
         [self.ca.as_deref(), self.cert.as_deref(), self.key.as_deref()]
     }
 
-    /// Certificate and key belong together. If one of them is missing, this returns the given and the missing
-    /// one.
+    /// Checks that the certificate and key are set together. If only one is set, returns the names
+    /// of the given and the missing one.
     pub(crate) fn incomplete(&self) -> Option<(&'static str, &'static str)> {
         match (&self.cert, &self.key) {
             (Some(_), None) => Some(("certificate", "key")),
@@ -57,7 +57,7 @@ impl TlsFiles {
     }
 }
 
-/// The TLS options in which the kinds of servers differ.
+/// The TLS options that differ between kinds of servers.
 #[derive(Default)]
 pub(crate) struct TlsProfile {
     /// The application protocol to negotiate.
@@ -76,7 +76,8 @@ pub(crate) enum TlsProblem {
     /// The client's certificate comes without its key, or the other way round.
     #[error("the client's {given} is given without its {missing}")]
     Incomplete { given: &'static str, missing: &'static str },
-    /// Certificates, key and the platform do not go together.
+    /// A TLS configuration cannot be built from the certificates, the key and the platform's
+    /// settings.
     #[error("{reason}")]
     Unusable { reason: String },
     /// TLS is configured, but no cargo feature for it is on.

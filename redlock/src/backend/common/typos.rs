@@ -1,6 +1,6 @@
-//! Cleans up typed values, and names the mistakes that are hard to see in them.
+//! Cleans up values that users have typed, and explains mistakes that are hard to spot.
 
-/// The reason of an error where a list stands in place of one address.
+/// The error message for a list of addresses where a single address was expected.
 pub(crate) const SEVERAL: &str =
     "it looks like several addresses; separate them by commas, and in a program pass `list.split(',')`";
 
@@ -9,10 +9,11 @@ pub(crate) fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\u{feff}')
 }
 
-/// Drops the blank item that a last comma leaves in a split list.
+/// Drops the blank item that a trailing comma leaves in a split list.
 ///
-/// Other blank items stay, and are refused later. They may be unset variables, and a majority of a list that lacks two
-/// nodes need not overlap a majority of the full list.
+/// Other blank items are kept, and rejected later. They may come from unset variables, and dropping
+/// them would be unsafe: a majority of a list that lacks two nodes need not overlap a majority of
+/// the full list.
 pub(crate) fn without_last_comma<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> Vec<T> {
     let mut items: Vec<T> = items.into_iter().collect();
     if matches!(&items[..], [_, .., last] if trim(last.as_ref()).is_empty()) {
@@ -21,7 +22,7 @@ pub(crate) fn without_last_comma<T: AsRef<str>>(items: impl IntoIterator<Item = 
     items
 }
 
-/// The character that people take this one for, in words.
+/// Describes the character that `c` is easily mistaken for.
 fn looks_like(c: char) -> Option<&'static str> {
     Some(match c {
         '\u{201c}'..='\u{201f}' | '\u{ab}' | '\u{bb}' | '\u{2033}' | '\u{ff02}' => "the quotation mark \"",
@@ -44,7 +45,8 @@ pub(crate) fn look_alike(text: &str) -> Option<String> {
     Some(format!("U+{:04X} only looks like {meant}", u32::from(character)))
 }
 
-/// Names quotation marks around a value, as an environment file of Docker keeps them.
+/// Explains the mistake if a value begins or ends with a quotation mark. Docker's environment
+/// files, for example, do not strip quotes.
 pub(crate) fn quotation_marks(text: &str) -> Option<String> {
     const QUOTES: [char; 3] = ['"', '\'', '`'];
     if !text.starts_with(QUOTES) && !text.ends_with(QUOTES) {
@@ -59,14 +61,15 @@ pub(crate) fn is_ensemble(scheme: &str) -> bool {
     ["etcd", "etcds", "zookeeper", "zookeepers"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
 }
 
-/// The spelling of an ensemble with this scheme.
+/// Advice on how to write the URL of an ensemble with this scheme.
 fn ensemble(scheme: &str) -> String {
     let scheme = scheme.to_ascii_lowercase();
     let path = if scheme.starts_with("zookeeper") { "/PATH" } else { "" };
     format!("the members of one ensemble share one URL, without spaces: {scheme}://A,B,C{path}")
 }
 
-/// Names the spelling if an invalid item without a scheme follows the URL of an ensemble.
+/// Explains how to write an ensemble's URL, if the invalid `item` has no scheme and follows such a
+/// URL in the list.
 pub(crate) fn torn_ensemble(earlier: &[&str], item: &str) -> Option<String> {
     let (scheme, _) = earlier.iter().rev().find_map(|url| trim(url).split_once("://"))?;
     if !is_ensemble(scheme) || item.contains("://") {
@@ -76,9 +79,11 @@ pub(crate) fn torn_ensemble(earlier: &[&str], item: &str) -> Option<String> {
     Some(format!("expected host:port; {}", ensemble(scheme)))
 }
 
-/// Whether the address B in `etcd://A, B` is a member. Otherwise it is a Redis node.
+/// Decides whether `B` in `etcd://A, B` is another member of the ensemble (`true`) or a Redis node
+/// (`false`).
 ///
-/// Fails unless its port shows which. Clients that guessed differently would count different quorums.
+/// Fails if the port does not settle the question, because clients that guessed differently would
+/// count different quorums.
 pub(crate) fn is_next_member(url: &str, address: &str) -> Result<bool, String> {
     let (scheme, members) = url.split_once("://").unwrap_or_default();
     match port(address) {
@@ -100,7 +105,7 @@ fn port(addresses: &str) -> Option<u16> {
     port.parse().ok()
 }
 
-/// Names our spelling for a scheme of other libraries.
+/// Suggests our equivalent of a URL scheme that other libraries use.
 fn foreign_scheme(scheme: &str) -> Option<String> {
     let spelling = match scheme.to_ascii_lowercase().as_str() {
         "zk" => "zookeeper://A,B,C/PATH",
@@ -111,8 +116,8 @@ fn foreign_scheme(scheme: &str) -> Option<String> {
     Some(format!("its scheme belongs to another library; write {spelling}"))
 }
 
-/// Names a common mistake in a URL that could not be read. The text repeats no part of the URL, which may
-/// hold a password.
+/// Explains a common mistake in a URL that failed to parse. The message does not quote the URL,
+/// which may contain a password.
 pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
     let url = trim(url);
     if url.is_empty() {

@@ -1,21 +1,21 @@
-//! URLs of servers. Unlike other URLs they may name several hosts.
+//! Parses server URLs. Unlike standard URLs, these may list several hosts.
 
 use percent_encoding::percent_decode_str;
 
 /// The parts of `scheme://[user[:password]@]host[:port][,host[:port]...][/path]`, still percent-encoded.
 pub(crate) struct ServerUrl<'a> {
-    /// In lower case.
+    /// The scheme, in lower case.
     pub(crate) scheme: String,
     /// User and password.
     pub(crate) login: Option<(&'a str, Option<&'a str>)>,
     pub(crate) endpoints: &'a str,
-    /// With its first slash.
+    /// The path, including its leading slash.
     pub(crate) path: &'a str,
-    /// The kind of part that follows the path, for errors.
+    /// Says whether a query or a fragment follows the path, for error messages.
     pub(crate) trailing: Option<&'static str>,
 }
 
-/// Why a text is no URL at all.
+/// The reason why a text cannot be parsed as a URL at all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UrlError {
     /// The text has a control character within it, such as a line break.
@@ -56,7 +56,8 @@ impl<'a> ServerUrl<'a> {
         Ok(Self { scheme: scheme.to_ascii_lowercase(), login, endpoints, path, trailing })
     }
 
-    /// Whether a later host has a scheme too, whose slashes look like the start of the path.
+    /// Whether the scheme is repeated, as in `etcd://a,etcd://b`. The second `//` is then parsed as
+    /// the start of the path.
     pub(crate) fn repeats_scheme(&self) -> bool {
         self.endpoints.ends_with(':') && self.path.starts_with("//")
     }

@@ -8,8 +8,8 @@ use tokio::sync::Notify;
 
 use crate::env::lock;
 
-/// The keys that somebody watches. Keys that nobody watches take no memory. The order of the keys is fixed,
-/// so that a simulation repeats itself.
+/// The keys that are being watched. Unwatched keys take no memory. The map is ordered, so that
+/// simulations are deterministic.
 #[derive(Debug)]
 pub(crate) struct Watchers<K, T> {
     table: Mutex<BTreeMap<K, Watched<T>>>,
@@ -37,7 +37,8 @@ struct Changes<T> {
 }
 
 impl<T> Changes<T> {
-    /// Counts a change, and then wakes the watchers. Their wakers may block, so do not hold the table.
+    /// Records a change and wakes the watchers. Do not call this while the table is locked, because
+    /// wakers may block.
     fn publish(&self, change: T) {
         let mut latest = lock(&self.latest);
         *latest = (latest.0 + 1, Some(change));
@@ -92,7 +93,7 @@ pub(crate) struct Watcher<K: Clone + Ord, T: Copy> {
     watchers: Arc<Watchers<K, T>>,
     key: K,
     changes: Arc<Changes<T>>,
-    /// The number of changes that the watcher knows.
+    /// The number of changes that this watcher has already seen.
     seen: u64,
 }
 
@@ -102,10 +103,12 @@ impl<K: Clone + Ord, T: Copy> Watcher<K, T> {
         self.seen = lock(&self.changes.latest).0;
     }
 
-    /// Completes after a change that the watcher does not know, and returns the latest one. Cancel safe.
+    /// Waits for a change that this watcher has not seen yet, and returns the latest one. Cancel
+    /// safe.
     pub(crate) async fn changed(&mut self) -> T {
         loop {
-            // This comes before the count is read, so that no change in between is missed.
+            // Register for notifications before reading the count, so that no change is missed in
+            // between.
             let notified = self.changes.notify.notified();
             let (count, latest) = *lock(&self.changes.latest);
             if let Some(latest) = latest

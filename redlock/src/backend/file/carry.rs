@@ -1,4 +1,5 @@
-//! Runs work to its end even if its caller stops polling, since others may wait for it.
+//! Runs work to completion even if its caller stops polling, because other requests may be waiting
+//! for it.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -7,8 +8,9 @@ use tokio::sync::oneshot;
 
 use crate::env::Env;
 
-/// Begins `work` in the caller's poll, where it usually ends. Otherwise the environment runs the rest to its
-/// end, whether anybody polls or drops this. `None`: the environment has ended first.
+/// Polls `work` once in the caller's task, which is usually enough to finish it. Otherwise the work
+/// is spawned, and runs to completion even if this future is dropped. Returns `None` if the
+/// environment shuts down first.
 pub(super) async fn carried<T: Send + 'static>(
     env: &dyn Env,
     work: impl Future<Output = T> + Send + 'static,

@@ -1,11 +1,13 @@
-//! Finds the folder for locks whose times are of this clock.
+//! Finds the folder for the locks that use this process's clock.
 //!
-//! Each boot and time namespace has a folder, because times of different clocks cannot be compared. A process
-//! with another clock is refused while a user of the first one lives.
+//! Each combination of boot and time namespace has its own folder, because times from different
+//! clocks cannot be compared. While any process uses a folder, processes with a different clock are
+//! refused.
 //!
-//! On macOS the folder's name is the same after every boot, and a stamp in it names the boot. A folder with the
-//! stamp of another boot is replaced, unless a process uses it. Clients up to 0.2.0 write no stamp, so a folder
-//! without one may be of this boot, and stays.
+//! On macOS the folder has the same name after every boot, and contains a *stamp* file with the
+//! boot id. A folder stamped by another boot is replaced, unless a process is using it. Clients up
+//! to 0.2.0 do not write a stamp, so an unstamped folder may belong to the current boot, and is
+//! kept.
 
 use std::path::{Path, PathBuf};
 
@@ -21,21 +23,21 @@ use crate::node::NodeErrorKind;
 
 /// The names of the folders in a directory of locks.
 pub(super) struct Folders {
-    /// The folder of this clock, which need not exist yet.
+    /// The folder for this process's clock. It may not exist yet.
     pub(super) own: PathBuf,
     /// Folders of other clocks that no process uses.
     abandoned: Vec<PathBuf>,
     pub(super) stamp: Stamp,
 }
 
-/// The boot that the stamp in the own folder names.
+/// The state of the stamp in our own clock's folder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stamp {
-    /// This boot, or the machine needs no stamp.
+    /// The stamp names the current boot, or this system does not need a stamp.
     Current,
     /// The folder may hold locks of this boot, but has no stamp that says so.
     Missing,
-    /// An earlier boot, and no process uses the folder.
+    /// The stamp names an earlier boot, and no process uses the folder.
     Outdated,
 }
 
@@ -43,14 +45,16 @@ pub(super) enum Stamp {
 const STAMP: &str = "boot";
 
 impl Folders {
-    /// Removes the locks of other clocks, and opens the own folder with its stamp.
+    /// Removes the folders of other clocks, and then opens our own folder, creating and stamping it
+    /// as needed.
     pub(super) fn prepare(&self, root: &Folder, machine: &Machine) -> Result<Folder> {
         for name in &self.abandoned {
             root.remove(name)?;
         }
 
         if self.stamp == Stamp::Outdated {
-            // A kill must not leave a part of the records under the name that is in use.
+            // Rename the folder before removing it, so that a kill cannot leave a half-deleted
+            // folder under the name that clients use.
             let old = self.own.with_extension("old");
             renameat(root, &self.own, root, &old).map_err(cannot("remove", &root.path.join(&self.own)))?;
             root.remove(&old)?;
@@ -105,8 +109,9 @@ fn has_our_clock(folder: &Path, machine: &Machine, file_system: FileSystem) -> b
         return true;
     }
 
-    // A container may have its own boot id and still share the kernel's clock. A process whose lock we see
-    // runs on this kernel.
+    // A container may have its own boot id and still share the kernel's clock. If this file
+    // system's locks are local, a process whose lock we can see runs on our kernel, so only the
+    // time namespace can differ.
     file_system.has_own_locks() && machine.shares_time_namespace(folder)
 }
 
@@ -115,7 +120,8 @@ fn read_stamp(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
     folder.read(STAMP)
 }
 
-/// A folder in use is of this boot, whatever its stamp says.
+/// Classifies the stored stamp. A folder that is in use belongs to the current boot, whatever its
+/// stamp says.
 fn classify(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
     match stored {
         Some(stored) if stored == boot.as_bytes() => Stamp::Current,
@@ -124,13 +130,13 @@ fn classify(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
     }
 }
 
-/// Whether a process has the locks in this folder open.
+/// Whether any process is using this folder.
 fn is_in_use(root: &Folder, name: &Path) -> Result<bool> {
     let Some(folder) = root.folder(name)? else { return Ok(false) };
-    // Without that file it was never used.
+    // A folder without an `alive` file has never been used.
     let Some(alive) = folder.open("alive", OFlags::RDWR)? else { return Ok(false) };
 
-    // Each user holds a shared lock on it.
+    // Every process that uses the folder holds a shared lock on `alive`.
     match flock(&alive, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(false),
         Err(Errno::WOULDBLOCK) => Ok(true),

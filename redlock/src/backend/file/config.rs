@@ -1,4 +1,4 @@
-//! Where the directory is.
+//! The configuration of the file backend.
 
 #[cfg(feature = "config")]
 use std::path::Path;
@@ -15,9 +15,9 @@ use crate::protocol::safety::replacement::QuarantineTimer;
 pub struct FileConfig {
     pub(crate) directory: PathBuf,
     prefix: String,
-    /// Instead of the machine that this is.
+    /// Overrides the detected boot id and time namespace, for tests.
     machine: Option<Machine>,
-    /// Whether a directory that is not there is an error.
+    /// Whether a missing directory is an error. Otherwise it is created.
     must_exist: bool,
     /// The longest node timeout of the client.
     pub(crate) node_timeout: Duration,
@@ -29,8 +29,8 @@ pub struct FileConfig {
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileConfigError {
-    /// The URL cannot be used. It is not repeated, since it may belong to another store and contain a
-    /// password.
+    /// The URL is invalid. The error does not quote it, because it may be meant for another store
+    /// and contain a password.
     #[error("invalid directory URL: {problem}; expected file:///directory, such as file:///run/lock/orders")]
     Url {
         /// The problem.
@@ -60,11 +60,13 @@ debug_as_message!(FileConfigError);
 impl FileConfig {
     /// The default prefix.
     pub const DEFAULT_PREFIX: &'static str = "redlock";
-    /// The longest prefix, in bytes. A record has to fit into one page, whatever the prefix and the name consist of.
+    /// The maximum length of the prefix, in bytes. It ensures that a record fits into one page with
+    /// any prefix and name.
     pub const MAX_PREFIX: usize = 400;
 
-    /// Keeps locks in this directory. The node creates it, for this user alone, if it is missing. A relative
-    /// path is resolved against the working directory when the node starts.
+    /// Keeps locks in this directory. If the directory is missing, the node creates it with access
+    /// for the current user only. A relative path is resolved against the working directory when
+    /// the node starts.
     ///
     /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are refused, and a
     /// user's files in `/dev/shm` are removed when they log out.
@@ -106,7 +108,8 @@ impl FileConfig {
             return Err(refused("it has a query or a fragment (write %3F for ?, %23 for #)"));
         }
 
-        // The rest of a list would become part of the path, and so name other locks.
+        // Reject a list of URLs. Its other items would become part of the path, so we would use the
+        // wrong directory.
         if is_like_list(path) {
             return Err(refused(
                 "it looks like a list; give each directory as a node of its own (in a path, %2C is a comma, %3B a \
@@ -118,9 +121,12 @@ impl FileConfig {
         Ok(Self::new(directory))
     }
 
-    /// The names of locks in the directory are `prefix:name`, or `name` if the prefix is empty; `redlock` by
-    /// default. Clients of one lock must agree on it. Prefix `a` with name `b:c` is the same lock as prefix
-    /// `a:b` with name `c`. At most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
+    /// Sets the prefix, which is `redlock` by default and may have at most
+    /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
+    ///
+    /// Locks are stored as `prefix:name`, or as `name` if the prefix is empty, so all clients of a
+    /// lock must use the same prefix. Prefix `a` with name `b:c` is the same lock as prefix `a:b`
+    /// with name `c`.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
@@ -133,9 +139,10 @@ impl FileConfig {
         Self { machine: Some(Machine::new(boot_id.into(), time_namespace)), ..self }
     }
 
-    /// Where it is: `file:///directory`.
+    /// The node's address, in the form `file:///directory`.
     pub fn address(&self) -> String {
-        // Windows only refuses it, and would put another drive before `/C:/locks`.
+        // Leave the path alone on Windows, where this backend is rejected anyway, and where
+        // `absolute` would put another drive letter before `/C:/locks`.
         let path = match std::path::absolute(&self.directory) {
             Ok(absolute) if cfg!(unix) => absolute,
             _ => self.directory.clone(),
@@ -154,7 +161,7 @@ impl FileConfig {
         Ok(())
     }
 
-    /// The directory, from the root on.
+    /// The absolute path of the directory.
     ///
     /// # Errors
     /// [`FileConfigError::Directory`].
@@ -175,14 +182,15 @@ impl FileConfig {
         self.machine.as_ref()
     }
 
-    /// The same, with a relative path that begins in `folder`.
+    /// Resolves a relative directory against `folder`.
     #[cfg(feature = "config")]
     pub(crate) fn in_folder(self, folder: &Path) -> Self {
         Self { directory: folder.join(&self.directory), ..self }
     }
 }
 
-/// Whether a path ends with a separator, or has another path or URL after one.
+/// Whether a path looks like a list: it ends with a comma or semicolon, or has another path or URL
+/// after a list separator.
 fn is_like_list(path: &str) -> bool {
     if path.ends_with([',', ';']) {
         return true;
@@ -192,7 +200,8 @@ fn is_like_list(path: &str) -> bool {
     further_items.any(|item| item.starts_with('/') || item.contains("://"))
 }
 
-/// A path without percent-encoding. `None`: it is not encoded well, or no path has such a character.
+/// Decodes a percent-encoded path. Returns `None` if the encoding is invalid, or the result has a
+/// character that paths cannot contain.
 fn decode(text: &str) -> Option<PathBuf> {
     let bytes = decode_strictly(text)?;
     if bytes.contains(&0) {

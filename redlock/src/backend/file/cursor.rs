@@ -1,7 +1,8 @@
-//! The position of the sweep among the files of locks.
+//! The position at which the next sweep continues through the lock files.
 //!
-//! All processes share it, so one that lives for a single lock continues where the last one stopped. It is only a
-//! hint: a lost or wrong position delays a removal, and does nothing else.
+//! All processes share the position, so even a process that takes only one lock continues where the
+//! previous one stopped. The position is only a hint: if it is lost or wrong, files are merely
+//! removed later.
 
 use std::os::unix::fs::FileExt as _;
 
@@ -48,7 +49,7 @@ impl Cursor {
             return Ok(());
         }
 
-        // A damaged file may be there.
+        // Remove the file first, in case a damaged one exists.
         folder.remove(FILE)?;
         let Some(file) = folder.create_new(FILE)? else { return Ok(()) };
         file.write_all_at(&encode_number(self.position), 0)
@@ -56,8 +57,8 @@ impl Cursor {
     }
 }
 
-/// Returns names and the position after them. A position is an offset of the kernel, so the cost does not depend
-/// on the size of the folder.
+/// Returns up to `count` names, and the position after them. A position is a kernel directory
+/// offset, so the cost does not depend on the size of the folder.
 #[cfg(target_os = "linux")]
 fn read_names(locks: &Folder, position: u64, count: usize) -> Result<(Vec<String>, u64)> {
     use rustix::fs::{RawDir, SeekFrom, seek};
@@ -80,8 +81,8 @@ fn read_names(locks: &Folder, position: u64, count: usize) -> Result<(Vec<String
     Ok((names, START))
 }
 
-/// Returns names and the position after them. Offsets are valid only within one process here, so a position
-/// counts the names before it.
+/// Returns up to `count` names, and the position after them. On these systems a directory offset is
+/// only valid within one process, so a position is the number of names to skip.
 #[cfg(not(target_os = "linux"))]
 fn read_names(locks: &Folder, position: u64, count: usize) -> Result<(Vec<String>, u64)> {
     let entries = rustix::fs::Dir::read_from(locks).map_err(cannot("read", &locks.path))?;

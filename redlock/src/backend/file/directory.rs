@@ -1,21 +1,21 @@
-//! The directory: how it is opened, and what is kept in it.
+//! Opens the lock directory, which has this layout:
 //!
 //! ```text
 //! lock                   held while the directory is set up, and while `mark` is changed
-//! mark                   no fencing counter was ever above this; survives a power failure
+//! mark                   an upper bound on all fencing counters; survives a power failure
 //! periods/               one file for each period record; survives a power failure
-//! clock-BOOT-NAMESPACE/  locks whose times are of this clock; others are thrown out
+//! clock-BOOT-NAMESPACE/  the locks that use this clock; folders of other clocks are removed
 //!     alive              locked by every process that uses these locks
 //!     boot               on macOS, where BOOT is always `any`: the id of the boot
-//!     floor              counters that are begun anew begin above this
+//!     floor              new fencing counters start above this value
 //!     floor.lock
 //!     locks/             one file for each lock
-//!     new/               files that will be locks
+//!     new/               lock files that are still being created
 //!     sweep              the position in `locks/` at which the next sweep begins
 //! ```
 //!
-//! No lock must survive a power failure, since no holder does. Each boot has its own folder, so records
-//! that a power failure has damaged are never read.
+//! Locks do not need to survive a power failure, because their holders do not either. Each boot has
+//! its own folder, so records damaged by a power failure are never read.
 
 use std::fs::File;
 use std::path::Path;
@@ -38,15 +38,15 @@ use crate::id::{FencingToken, Instant};
 use crate::node::NodeErrorKind;
 use crate::node::fence::MAX_LEAD_MICROS;
 
-/// The mark is set this far ahead, in the counters' microseconds. So it is written and synced no more often
-/// than that, and counters skip no more than that after a power failure.
+/// How far ahead of the counters the mark is set, in microseconds. This determines how often the
+/// mark has to be synced, and how far counters can jump after a power failure.
 pub(super) const LEAD: u64 = 60_000_000;
 
 /// One reading of both clocks.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Clocks {
     pub(super) now: Instant,
-    /// In microseconds.
+    /// The wall clock, in microseconds.
     pub(super) wall: u64,
 }
 
@@ -68,7 +68,8 @@ pub(super) enum Access {
 /// An open directory.
 #[derive(Debug)]
 pub(super) struct OpenDirectory {
-    /// Its shared lock keeps systemd-tmpfiles from removing old files.
+    /// The directory itself. We hold a shared lock on it, which keeps systemd-tmpfiles from
+    /// removing old files.
     pub(super) root: Folder,
     /// The folder of this clock.
     pub(super) folder: Folder,
@@ -76,19 +77,23 @@ pub(super) struct OpenDirectory {
     pub(super) new: Folder,
     /// Device and inode of the directory.
     pub(super) instance: String,
-    /// The mark as this process knows it. It may be higher.
+    /// The last value of the mark that this process has seen. Another process may have raised it
+    /// since.
     mark: AtomicU64,
-    /// Numbers the files that this process makes.
+    /// A counter for naming the temporary files that this process creates.
     pub(super) made: AtomicU64,
     /// Counts the files that this process has added to `locks`.
     pub(super) added: AtomicU64,
-    /// Locked as long as this is open.
+    /// The `alive` file, on which we hold a shared lock while the directory is open.
     alive: File,
 }
 
 impl OpenDirectory {
-    /// Opens the directory, or creates it if that is allowed. Makes sure that nobody uses it with another
-    /// clock. This may block for long. `None` only for [`Access::Read`]: no lock was taken here with this clock.
+    /// Opens the directory, creating it if that is allowed. Fails if a process with a different
+    /// clock is using it. May block for a long time.
+    ///
+    /// Returns `None` only for [`Access::Read`], if no client has set the directory up for this
+    /// clock.
     pub(super) fn open(
         root: &Root,
         machine: Option<&Machine>,
@@ -109,11 +114,12 @@ impl OpenDirectory {
         let stat = fstat(&root).map_err(cannot("inspect", path))?;
         let instance = format!("{:x}:{:x}", stat.st_dev, stat.st_ino);
 
-        // A failure does not matter: the lock only guards against tidying up.
+        // Ignore errors, because this lock only protects against cleanup by systemd-tmpfiles.
         let _ = flock(&root, FlockOperation::NonBlockingLockShared);
 
         if access == Access::Read && !root.has("lock")? {
-            // A client could not begin to use the directory without this permission.
+            // The directory is unused. Report missing write permission now, because a client would
+            // need it to set the directory up.
             rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(cannot("write", path))?;
             return Ok(None);
         }
@@ -156,7 +162,8 @@ impl OpenDirectory {
         Ok(Some(directory))
     }
 
-    /// Whether others find these locks. The directory may have been removed, replaced or moved away.
+    /// Whether the directory is still at its path, where other processes find it. It may have been
+    /// removed, replaced or moved.
     pub(super) fn is_in_place(&self) -> bool {
         let at_path = stat(self.folder.path.join("alive"));
         let ours = fstat(&self.alive);
@@ -178,22 +185,23 @@ impl OpenDirectory {
         self.mark.load(Ordering::SeqCst)
     }
 
-    /// The mark as all processes have it.
+    /// Reads the current mark from its file, including raises by other processes.
     pub(super) fn read_mark(&self) -> Result<u64> {
         Ok(read_number(&self.root, "mark")?.unwrap_or(0))
     }
 
-    /// Raises the mark above `counter`. It is on disk when this returns, so this blocks meanwhile.
+    /// Raises the mark above `counter`. Blocks until the new mark is on disk.
     pub(super) fn reserve(&self, counter: u64, clocks: Clocks) -> Result<()> {
         let _lock = self.root.lock()?;
         self.raise_mark(counter, clocks)
     }
 
-    /// The caller has locked the whole directory, so the changes of other processes are on disk as well.
+    /// Raises the mark if necessary. The caller must hold the directory's lock, which ensures that
+    /// a mark written by another process is already on disk.
     fn raise_mark(&self, counter: u64, clocks: Clocks) -> Result<()> {
         let mut mark = self.read_mark()?;
 
-        // A mark that still has half of its lead saves the sync.
+        // Skip the write and the sync if the mark is still at least half of `LEAD` ahead.
         let needed = counter.saturating_add(LEAD / 2).min(FencingToken::MAX);
         if mark < needed {
             mark = counter.saturating_add(LEAD).min(FencingToken::MAX);
@@ -209,7 +217,8 @@ impl OpenDirectory {
             .ok_or_else(|| cannot("open", &self.folder.path.join("floor"))(Errno::NOENT))
     }
 
-    /// Raises the floor to `counter`. `false`: another process is changing it.
+    /// Raises the floor to at least `counter`. Returns `false` if another process is changing the
+    /// floor.
     pub(super) fn raise_floor(&self, counter: u64) -> Result<bool> {
         if self.floor()? >= counter {
             return Ok(true);
@@ -217,8 +226,9 @@ impl OpenDirectory {
 
         let lock = match self.folder.lock_file("floor.lock") {
             Err(failure) if may_be_full(&failure) => {
-                // Clients up to 0.2.3 set up a directory without this file, and now no inode is left for it.
-                // While it is missing, no process can be replacing the floor.
+                // Clients up to 0.2.3 did not create `floor.lock` during setup, and now the file
+                // system has no inode left for it. As long as that file is missing, no other
+                // process can be replacing the floor, so we can write it in place.
                 if self.raise_floor_in_place(counter)? && !self.folder.has("floor.lock")? {
                     return Ok(true);
                 }
@@ -234,7 +244,8 @@ impl OpenDirectory {
             return Ok(true);
         }
 
-        // Clients up to 0.2.3 report a read that overlaps a write as damage, so a new file is preferred.
+        // Prefer replacing the file to writing in place, because clients up to 0.2.3 report damage
+        // if their read overlaps a write.
         match self.folder.replace("floor", &encode_number(counter), false) {
             Err(failure) if may_be_full(&failure) => self.raise_floor_in_place(counter),
             replaced => replaced.map(|()| true),
@@ -246,12 +257,14 @@ impl OpenDirectory {
         floor.raise(counter)
     }
 
-    /// Removes files that killed processes have left. A file that is still being made is locked.
+    /// Removes the temporary files that killed processes have left in `new/`. Files that are still
+    /// being written are locked, and are skipped.
     fn clear_new(&self) {
         for name in self.new.names().unwrap_or_default() {
             let Ok(Some(file)) = self.new.open(&name, OFlags::RDONLY) else { continue };
             if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
-                // A creator that has not locked the file yet finds it deleted, and creates another.
+                // This is safe even if the file's creator has not locked it yet. The creator will
+                // find it deleted, and create another.
                 let _ = self.new.remove(&name);
             }
         }
@@ -288,7 +301,7 @@ fn complete_folder(root: &Folder, folders: &Folders) -> Result<Option<Folder>> {
     }
     let Some(folder) = root.folder(&folders.own)? else { return Ok(None) };
 
-    // The floor is written last.
+    // Setup writes the floor last, so a folder without one is incomplete.
     if !folder.has("floor")? || !folder.has("locks")? {
         return Ok(None);
     }
@@ -298,11 +311,11 @@ fn complete_folder(root: &Folder, folders: &Folders) -> Result<Option<Folder>> {
 
 /// Makes the counters of a new folder begin above all earlier ones.
 fn write_first_floor(folder: &Folder, mark: Option<u64>, clocks: Clocks) -> Result<()> {
-    // A directory without a mark is new or was cleared. Its counters followed the clock, and led it by no more
-    // than a hint can.
+    // A directory without a mark is new or was cleared. Any earlier counters followed the wall
+    // clock, and a client's hint can have put them at most `MAX_LEAD_MICROS` ahead of it.
     let reached = mark.unwrap_or(clocks.wall.saturating_add(MAX_LEAD_MICROS).min(FencingToken::MAX));
 
-    // The first sweep needs this file, perhaps when no inode is left.
+    // Create this file now, because the first sweep needs it and may run when no inode is left.
     folder.lock_file("floor.lock")?;
     folder.replace("floor", &encode_number(reached), false)
 }

@@ -1,4 +1,4 @@
-//! Converts file errors to the kinds and messages of a node.
+//! Converts file system errors into node errors with helpful messages.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use crate::node::NodeErrorKind;
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
-/// A file whose content is not what this library writes.
+/// The error for a file whose content this library did not write.
 pub(super) fn damaged(path: &Path, what: &str) -> Failure {
     let detail = format!(
         "{} is damaged: it is not {what}, and its lock is not granted to anybody; stop the programs that use the directory, \
@@ -20,7 +20,7 @@ pub(super) fn damaged(path: &Path, what: &str) -> Failure {
     Failure::new(NodeErrorKind::WrongType, detail)
 }
 
-/// A symbolic link inside the directory.
+/// The error for a symbolic link inside the directory.
 pub(super) fn link(path: &Path) -> Failure {
     let detail = format!(
         "{} is a symbolic link, which is not followed in a directory of locks; remove it",
@@ -29,7 +29,8 @@ pub(super) fn link(path: &Path) -> Failure {
     Failure::new(NodeErrorKind::Unsupported, detail)
 }
 
-/// A user's symbolic link on the path to the directory.
+/// The error for root if the path to the directory leads through a user's symbolic link to a folder
+/// that this user does not own.
 pub(super) fn foreign_link(path: &Path, user: u32) -> Failure {
     let detail = format!(
         "{} leads through a symbolic link of user {user} to a folder that someone else owns, so root will \
@@ -39,7 +40,7 @@ pub(super) fn foreign_link(path: &Path, user: u32) -> Failure {
     Failure::new(NodeErrorKind::Denied, detail)
 }
 
-/// A failure that the operating system reports: `cannot open /run/a/b: no space left on device`.
+/// Converts an OS error into a failure such as `cannot open /run/a/b: no space left on device`.
 pub(super) fn cannot(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Failure {
     let path: PathBuf = path.to_owned();
     move |errno| {
@@ -49,7 +50,7 @@ pub(super) fn cannot(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> F
     }
 }
 
-/// The same for an error of the standard library.
+/// Like [`cannot`], for an [`io::Error`].
 pub(super) fn cannot_io(what: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Failure {
     let path: PathBuf = path.to_owned();
     move |error| match Errno::from_io_error(&error) {
@@ -60,12 +61,13 @@ pub(super) fn cannot_io(what: &'static str, path: &Path) -> impl FnOnce(io::Erro
     }
 }
 
-/// Whether free space may mend the failure. A read-only file system has the same kind.
+/// Whether the failure may be due to a full file system. A read-only file system also matches,
+/// because it has the same error kind.
 pub(super) fn may_be_full(failure: &Failure) -> bool {
     failure.kind == NodeErrorKind::ReadOnly
 }
 
-/// The kind of an error number, and the advice that ends its message.
+/// Maps an error number to an error kind, and to the advice to append to the message.
 fn classify(errno: Errno) -> (NodeErrorKind, &'static str) {
     match errno {
         Errno::ACCESS | Errno::PERM => (

@@ -1,5 +1,5 @@
-//! Classifies the file system of the directory: whether other machines share it, whose flock(2) is
-//! visible there, and who clears it.
+//! Classifies the directory's file system: whether other machines may share it, whether its
+//! flock(2) locks are local to this kernel, and when its files are cleared.
 
 use std::os::fd::AsFd;
 use std::path::Path;
@@ -8,7 +8,8 @@ use super::failure::{Result, cannot};
 use crate::backend::common::failure::Failure;
 use crate::node::{FindingKind, NodeErrorKind, Severity};
 
-/// File systems that other machines may share. flock(2) and the clock are not common to all of them.
+/// File systems that other machines may share. We cannot rely on those machines to share our
+/// flock(2) locks or our clock.
 #[cfg(any(target_os = "linux", test))]
 const NETWORK: &[(u64, &str)] = &[
     (0x6969, "NFS"),
@@ -35,11 +36,12 @@ const NETWORK: &[(u64, &str)] = &[
 /// File systems in memory.
 const IN_MEMORY: &[u64] = &[0x0102_1994, 0x8584_58f6];
 
-/// File systems on disks whose flock(2) the kernel keeps in its own memory: ext2 to ext4, XFS, Btrfs, F2FS, ZFS, bcachefs, overlayfs.
+/// Disk file systems whose flock(2) locks are local to this kernel: ext2 to ext4, XFS, Btrfs, F2FS,
+/// ZFS, bcachefs, overlayfs.
 const OF_THIS_KERNEL: &[u64] =
     &[0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0xca45_1a4e, 0x794c_7630];
 
-/// Users below this number are the system's own. logind leaves their files alone.
+/// User ids below this belong to system accounts, whose files logind does not remove.
 const MIN_LOGIN_UID: u32 = 1_000;
 
 /// A file system, by its magic number.
@@ -47,11 +49,11 @@ const MIN_LOGIN_UID: u32 = 1_000;
 pub(super) struct FileSystem(u64);
 
 impl FileSystem {
-    /// Refused if other machines may share it.
+    /// Identifies the directory's file system. Fails if other machines may share it.
     #[cfg(target_os = "linux")]
     pub(super) fn of(directory: impl AsFd, root: &Path) -> Result<Self> {
         let kind = rustix::fs::fstatfs(directory).map_err(cannot("inspect", root))?.f_type;
-        // Magic numbers have 32 bits; some machines read them with a sign.
+        // Magic numbers have 32 bits, but some platforms sign-extend them.
         #[allow(
             clippy::cast_sign_loss,
             clippy::unnecessary_cast,
@@ -65,7 +67,8 @@ impl FileSystem {
         Ok(found)
     }
 
-    /// Refused if other machines may share it. macOS has no magic numbers, so nothing else is known of it.
+    /// Fails if other machines may share the directory's file system. macOS has no magic numbers,
+    /// so any other file system is reported as unknown.
     #[cfg(target_os = "macos")]
     pub(super) fn of(directory: impl AsFd, root: &Path) -> Result<Self> {
         const { assert!(MNT_LOCAL == libc::MNT_LOCAL.cast_unsigned()) };
@@ -87,12 +90,14 @@ impl FileSystem {
         IN_MEMORY.contains(&self.0)
     }
 
-    /// Whether a file that is locked here is locked by a process of this kernel, for certain.
+    /// Whether every flock(2) lock on this file system is certain to belong to a process on this
+    /// kernel.
     pub(super) fn has_own_locks(self) -> bool {
         self.is_in_memory() || OF_THIS_KERNEL.contains(&self.0)
     }
 
-    /// Reports who clears a directory at `path`, whose files belong to `user`. `has_logind`: users log in and out by systemd-logind.
+    /// Reports when the directory at `path`, whose files belong to `user`, will be cleared.
+    /// `has_logind` says whether systemd-logind manages login sessions.
     pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> FindingKind {
         if let Some(why) = cleared_at_logout(path, user, has_logind) {
             return FindingKind::Other {
@@ -122,7 +127,7 @@ impl FileSystem {
     }
 }
 
-/// The reason why the user's logout clears this path. `None`: it does not.
+/// Returns the reason why this path is cleared when the user logs out, or `None` if it is not.
 fn cleared_at_logout(path: &Path, user: u32, has_logind: bool) -> Option<&'static str> {
     if has_logind && user >= MIN_LOGIN_UID && path.starts_with("/dev/shm") {
         return Some("RemoveIPC=yes in logind.conf, the default");
@@ -213,7 +218,7 @@ mod tests {
         };
         assert_eq!(severity(TMPFS, "/dev/shm/locks", 1_000, true), Severity::Warning);
         assert_eq!(severity(TMPFS, "/run/user/1000/locks", 1_000, true), Severity::Warning);
-        // Without logind nobody removes them, and never a service's.
+        // Only logind clears `/dev/shm` at logout, and it spares the files of system accounts.
         assert_eq!(severity(TMPFS, "/dev/shm/locks", 1_000, false), Severity::Note);
         assert_eq!(severity(TMPFS, "/dev/shm/locks", 0, true), Severity::Note);
         assert_eq!(severity(TMPFS, "/run/lock/locks", 1_000, true), Severity::Note);

@@ -1,7 +1,8 @@
-//! An open folder in the directory of locks. Every file is reached through one.
+//! A handle to an open folder in the lock directory. All files are accessed through such a handle.
 //!
-//! The owner of the directory can put anything there, and root may use it too. So names are resolved in an open folder,
-//! no symbolic link is followed, and only a file that was just created changes its owner.
+//! The directory's owner can put anything in it, and root may use the directory too. To protect
+//! root, we resolve names relative to an open folder, never follow symbolic links, and only change
+//! the owner of files that we have just created.
 
 use std::ffi::{OsStr, OsString};
 use std::fs::File;
@@ -19,12 +20,12 @@ use rustix::process::geteuid;
 
 use super::failure::{Result, cannot, cannot_io, link};
 
-/// Longer than any file that is read whole.
+/// The read limit, which is larger than any valid file.
 const MAX_FILE_BYTES: u64 = 16_384;
-/// No folder of this library is nested deeper.
+/// The depth limit for recursive removal. This library never nests folders more deeply.
 const MAX_DEPTH: usize = 8;
 
-/// The owner and the permissions of a directory, which new entries get.
+/// The owner and permissions of a directory, which new entries inherit.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Permissions {
     mode: Mode,
@@ -33,15 +34,15 @@ pub(super) struct Permissions {
 
 impl Permissions {
     pub(super) fn of(directory: &Stat) -> Self {
-        // This includes the bit that gives new files the group of the folder.
+        // The mask includes the setgid bit, which gives new files the folder's group.
         let mode = Mode::from_raw_mode(directory.st_mode) & Mode::from_raw_mode(0o2777);
         Self { mode, owner: (Uid::from_raw(directory.st_uid), Gid::from_raw(directory.st_gid)) }
     }
 
-    /// Passes a new entry of root on to the owner, who could not use it otherwise.
+    /// If we are root, gives a new entry to the directory's owner, who could not use it otherwise.
     pub(super) fn hand_over(self, entry: impl AsFd) {
         if geteuid().is_root() {
-            // This fails in a user namespace that lacks the owner.
+            // Ignore errors. This fails in a user namespace in which the owner is not mapped.
             let _ = fchown(entry, Some(self.owner.0), Some(self.owner.1));
         }
     }
@@ -54,7 +55,7 @@ impl Permissions {
 #[derive(Debug)]
 pub(super) struct Folder {
     file: File,
-    /// For messages and notifications.
+    /// The folder's path, for error messages and inotify watches.
     pub(super) path: PathBuf,
     permissions: Permissions,
 }
@@ -66,7 +67,7 @@ impl AsFd for Folder {
 }
 
 impl Folder {
-    /// The directory of locks itself.
+    /// Wraps the top-level lock directory.
     pub(super) fn top(file: OwnedFd, path: &Path) -> Result<Self> {
         let permissions = Permissions::of(&fstat(&file).map_err(cannot("inspect", path))?);
         Ok(Self { file: file.into(), path: path.to_owned(), permissions })
@@ -142,7 +143,7 @@ impl Folder {
             Err(errno) => return Err(cannot("create", &self.path.join(name))(errno)),
         };
 
-        // Some file systems have no permissions.
+        // Ignore errors, because some file systems do not support permissions.
         let _ = fchmod(&file, self.permissions.file_mode());
         self.permissions.hand_over(&file);
         Ok(Some(file.into()))
@@ -166,7 +167,7 @@ impl Folder {
     fn update_permissions(&self, file: &File) {
         let Ok(stat) = fstat(file) else { return };
 
-        // A file with content or a second name is not ours.
+        // Our lock files are empty and have one link. Leave any other file alone.
         if stat.st_size != 0 || stat.st_nlink != 1 {
             return;
         }
@@ -174,12 +175,13 @@ impl Folder {
         let current = Mode::from_raw_mode(stat.st_mode) & Mode::from_raw_mode(0o777);
         let wanted = self.permissions.file_mode();
         if current != wanted {
-            // This fails for another user's file, whose permissions that user has set.
+            // Ignore errors. This fails if another user owns the file, and then its permissions are
+            // up to that user.
             let _ = fchmod(file, wanted);
         }
     }
 
-    /// Locks the whole folder against others who change it. Waits for them.
+    /// Takes the folder's exclusive lock, blocking until it is available.
     pub(super) fn lock(&self) -> Result<File> {
         let file = self.lock_file("lock")?;
         flock(&file, FlockOperation::LockExclusive).map_err(cannot("lock", &self.path.join("lock")))?;
@@ -202,17 +204,18 @@ impl Folder {
         let new = Path::new(name).with_extension("new");
         let path = self.path.join(&new);
 
-        // A file that is there already may be a hard link to any other.
+        // Never reuse an existing temporary file, because it could be a hard link to an unrelated
+        // file.
         self.remove(&new)?;
         let mut file = self.create_new(&new)?.ok_or_else(|| cannot("create", &path)(Errno::EXIST))?;
 
         if let Err(error) = file.write_all(content) {
-            // The empty file would keep an inode of a file system that is full.
+            // Remove the empty file, so that it does not waste an inode on a full file system.
             let _ = self.remove(&new);
             return Err(cannot_io("write", &path)(error));
         }
 
-        // The content must be on disk before the name leads to it.
+        // The content must be on disk before the rename.
         if sync {
             file.sync_all().map_err(cannot_io("sync", &path))?;
         }
@@ -228,7 +231,7 @@ impl Folder {
         self.file.sync_all().map_err(cannot_io("sync", &self.path))
     }
 
-    /// Removes a file, or a folder with its content, unless it is missing.
+    /// Removes a file, or a folder with its content. A missing entry is not an error.
     pub(super) fn remove(&self, name: impl AsRef<OsStr>) -> Result<()> {
         self.remove_within(name.as_ref(), MAX_DEPTH)
     }

@@ -1,14 +1,15 @@
-//! Properties of the directory's records for the fuzzer.
+//! Fuzz targets for the directory's record formats.
 
 use super::name::{Key, hash, name_of};
 use super::record::{decode_number, encode_number};
 use crate::backend::common::rules::Record;
 use crate::node::Description;
 
-/// Panics unless an accepted record survives being written again, also with any description.
+/// Checks that any record that decodes also survives a round trip, and that any description does
+/// too. Panics otherwise.
 pub fn record(input: &[u8]) {
     round_trip(input);
-    // A fuzzer cannot guess the checksum.
+    // Try again with a valid checksum, which a fuzzer cannot guess.
     round_trip(&[input, format!("check {:032x}\n", hash(input)).as_bytes()].concat());
 
     let key = Key::new("redlock", b"job");

@@ -1,17 +1,21 @@
-//! Identifies the clock of the times in the records: this boot of this machine, and this time namespace.
+//! Identifies the clock behind the times in the records, by the machine's boot id and the time
+//! namespace.
 
 #[cfg(unix)]
 use std::io;
 use std::path::Path;
 
-/// One clock. Processes with the same clock can share locks. They cannot read records of another clock.
+/// The identity of a clock. Only processes with the same clock can share locks, because times from
+/// another clock are meaningless.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Machine {
-    /// Different after every boot, and in some containers (systemd-nspawn, LXC).
+    /// Changes with every boot. Some containers (systemd-nspawn, LXC) also have their own.
     boot_id: String,
-    /// Clocks of time namespaces differ. 0: there are none.
+    /// The id of the time namespace, or 0 if the system has none. Each namespace can have a
+    /// different clock.
     time_namespace: u64,
-    /// The id of this boot, where all boots have one folder. It is stored in that folder.
+    /// The real boot id, on systems where every boot uses the same folder (macOS). It is stored in
+    /// that folder.
     stamp: Option<String>,
 }
 
@@ -21,8 +25,9 @@ impl Machine {
         Self { boot_id, time_namespace, stamp: None }
     }
 
-    /// A machine whose folder has the same name after every boot. Clients up to 0.2.0 use that name on macOS, and
-    /// refuse a directory in which another folder is in use.
+    /// Creates an identity whose folder has the same name after every boot. We must keep that name
+    /// on macOS, because clients up to 0.2.0 use it, and they refuse a directory in which another
+    /// folder is in use.
     #[cfg(any(target_os = "macos", test))]
     pub(super) fn with_stamp(boot_id: String) -> Self {
         Self { boot_id: "any".to_owned(), time_namespace: 0, stamp: Some(boot_id) }
@@ -46,8 +51,8 @@ impl Machine {
         Ok(Self { boot_id, time_namespace, stamp: None })
     }
 
-    /// Identifies the clock of this process. `kern.boottime` is no usable id, because it changes when the wall clock is
-    /// set.
+    /// Identifies the clock of this process. We cannot use `kern.boottime` as the id, because it
+    /// changes when the wall clock is set.
     #[cfg(target_os = "macos")]
     #[allow(unsafe_code, reason = "rustix has no sysctl")]
     pub(super) fn this() -> io::Result<Self> {
@@ -76,12 +81,13 @@ impl Machine {
         self.stamp.as_deref()
     }
 
-    /// The name of the folder for locks whose times are of this clock.
+    /// The name of the folder for the locks that use this clock.
     pub(super) fn folder(&self) -> String {
         format!("{FOLDER}{}-{}", self.boot_id, self.time_namespace)
     }
 
-    /// Whether such a folder is of our time namespace, provided that it is of this boot.
+    /// Whether a clock folder belongs to our time namespace. The result is only meaningful for a
+    /// folder of the current boot.
     pub(super) fn shares_time_namespace(&self, folder: &Path) -> bool {
         let Some(name) = folder.file_name().and_then(|name| name.to_str()) else { return false };
         let Some((_, namespace)) = name.rsplit_once('-') else { return false };
@@ -89,10 +95,10 @@ impl Machine {
     }
 }
 
-/// The names of such folders begin like this.
+/// The prefix of the names of clock folders.
 pub(super) const FOLDER: &str = "clock-";
 
-/// Reads a UUID that ends with a line end or with zero bytes.
+/// Parses a UUID that is followed by a newline or by NUL bytes.
 #[cfg(unix)]
 fn parse_boot_id(bytes: &[u8], source: &str) -> io::Result<String> {
     let text = String::from_utf8_lossy(bytes);

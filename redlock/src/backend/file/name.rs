@@ -1,4 +1,4 @@
-//! From the name of a lock to the name of its file.
+//! Maps lock names to file names.
 
 use percent_encoding::{percent_decode_str, percent_encode_byte};
 
@@ -7,16 +7,17 @@ use crate::id::LockName;
 
 /// The longest file name. File systems allow 255 bytes.
 const MAX_FILE_NAME_BYTES: usize = 200;
-/// This much of a longer name stays readable.
+/// The number of bytes of an overlong name that are kept in its file name, before the hash.
 const READABLE_BYTES: usize = 150;
 
 /// The key of a lock in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Key {
-    /// `prefix:name` on one line. Bytes that not every file system allows in names become `%XX`. Different
-    /// names have different texts.
+    /// `prefix:name` on one line, with `%XX` escapes for bytes that some file systems do not allow
+    /// in names. Different names have different texts.
     pub(super) text: String,
-    /// The name of the file. If the text is too long, it is its beginning and its hash.
+    /// The file name. This is `text`, or if that is too long, the start of `text` followed by its
+    /// hash.
     pub(super) file: String,
 }
 
@@ -26,7 +27,8 @@ impl Key {
         let mut text = String::with_capacity(bytes.len());
         for (at, &byte) in bytes.iter().enumerate() {
             let is_plain = byte.is_ascii_alphanumeric() || b"-_=@+,:".contains(&byte);
-            // A file that begins with a dot is hidden, or is the directory itself.
+            // Escape a leading dot, which would hide the file or refer to a directory (`.` and
+            // `..`).
             if is_plain || (byte == b'.' && at > 0) {
                 text.push(char::from(byte));
             } else {
@@ -41,14 +43,14 @@ impl Key {
         let file = if text.len() <= MAX_FILE_NAME_BYTES {
             text.to_owned()
         } else {
-            // No short name has "%-" in it.
+            // The result cannot collide with a short name, because escaping never produces "%-".
             let readable = text.get(..READABLE_BYTES).unwrap_or_default();
             format!("{readable}%-{:032x}", hash(text.as_bytes()))
         };
         Self { text: text.to_owned(), file }
     }
 
-    /// Spreads keys evenly.
+    /// A hash that spreads keys evenly over the node's mutexes.
     pub(super) fn number(&self) -> usize {
         #[allow(clippy::cast_possible_truncation, reason = "any part of it will do")]
         let number = hash(self.text.as_bytes()) as usize;
@@ -56,13 +58,13 @@ impl Key {
     }
 }
 
-/// The name whose key has this text. `None`: it has another prefix.
+/// Recovers the lock name from a key's text. Returns `None` if the key has a different prefix.
 pub(super) fn name_of(prefix: &str, text: &str) -> Option<LockName> {
     main_key::name_in_plain(prefix, &Vec::from_iter(percent_decode_str(text)))
 }
 
-/// FNV-1a with 128 bits. Names that were chosen to collide cause an error, since the record has the whole
-/// name.
+/// The 128-bit FNV-1a hash. A deliberate collision of two names causes an error instead of a shared
+/// lock, because each record contains its full name.
 pub(super) fn hash(bytes: &[u8]) -> u128 {
     const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;

@@ -1,4 +1,4 @@
-//! Notifies waiters when the file of their lock changes, whichever process changes it, by inotify(7).
+//! Uses inotify(7) to notify waiters when any process changes the file of their lock.
 
 use std::collections::HashMap;
 use std::io;
@@ -16,7 +16,7 @@ use crate::backend::common::watchers::Watchers;
 use crate::env::{Env, lock};
 use crate::id::LockName;
 
-/// The files that somebody waits for.
+/// Watches the files of the locks that have waiters.
 #[derive(Debug)]
 pub(super) struct Notifier {
     watches: Arc<Watches>,
@@ -26,7 +26,7 @@ pub(super) struct Notifier {
 #[derive(Debug)]
 struct Watches {
     inotify: OwnedFd,
-    /// The lock and the number of waiters of each watch.
+    /// Maps each watch descriptor to its lock's name and its number of waiters.
     watched: Mutex<HashMap<i32, (LockName, usize)>>,
     watchers: Arc<Watchers<LockName, ()>>,
 }
@@ -42,7 +42,8 @@ impl Notifier {
         Ok(Self { watches, _task: task })
     }
 
-    /// Notifies the watchers of `name` about changes to the file. `None`: there is no such file.
+    /// Starts notifying the watchers of `name` about changes to the file. Returns `None` if the
+    /// file does not exist.
     pub(super) fn watch(&self, name: &LockName, path: &Path) -> io::Result<Option<Ticket>> {
         let changes =
             WatchFlags::MODIFY | WatchFlags::ATTRIB | WatchFlags::DELETE_SELF | WatchFlags::DONT_FOLLOW;
@@ -77,7 +78,7 @@ impl Watches {
         }
     }
 
-    /// Reads until there is nothing more.
+    /// Reads all pending events and notifies their watchers.
     fn dispatch_events(&self, inotify: &OwnedFd) -> io::Result<()> {
         let mut buffer = [MaybeUninit::uninit(); 4_096];
         let mut events = Reader::new(inotify, &mut buffer);
@@ -113,7 +114,7 @@ impl Drop for Ticket {
         *waiters -= 1;
         if *waiters == 0 {
             watched.remove(&self.number);
-            // The file may be gone, and the watch with it.
+            // Ignore errors. If the file was deleted, the kernel has already removed the watch.
             let _ = inotify::remove_watch(&self.watches.inotify, self.number);
         }
     }

@@ -11,9 +11,9 @@ use super::failure::{Result, cannot, cannot_io, damaged};
 use super::folder::Folder;
 use super::record::{decode_number, encode_number};
 
-/// Longer than any stored number.
+/// The size of the read buffer, which is larger than any valid file.
 const MAX_BYTES: usize = 128;
-/// A read that overlaps a write in place can fail its checksum, and is then repeated.
+/// How many times to try a read. A read that overlaps an in-place write can fail its checksum.
 const READ_ATTEMPTS: usize = 3;
 
 /// Reads a number. `None`: the file is missing.
@@ -22,9 +22,10 @@ pub(super) fn read_number(folder: &Folder, name: &str) -> Result<Option<u64>> {
     Ok(Some(NumberFile::read(file, folder.path.join(name))?.value))
 }
 
-/// A number that is changed in place, which needs no free space.
+/// A file whose number is overwritten in place, so that updates work on a full file system.
 ///
-/// The content was validated through the same descriptor, so a hard link to an unrelated file is never written.
+/// We validate the content through the same descriptor that we write to, so we never overwrite an
+/// unrelated file through a hard link.
 pub(super) struct NumberFile {
     file: File,
     path: PathBuf,
@@ -32,7 +33,7 @@ pub(super) struct NumberFile {
 }
 
 impl NumberFile {
-    /// `None`: the file is missing.
+    /// Opens the file and reads its number. Returns `None` if the file is missing.
     pub(super) fn open(folder: &Folder, name: &str) -> Result<Option<Self>> {
         let Some(file) = folder.open(name, OFlags::RDWR)? else { return Ok(None) };
         Self::read(file, folder.path.join(name)).map(Some)
@@ -54,7 +55,8 @@ impl NumberFile {
         self.value
     }
 
-    /// All numbers have the same length, so a kill leaves either the old or the new one.
+    /// Overwrites the number. All numbers are encoded with the same length, so a kill leaves either
+    /// the old or the new one.
     pub(super) fn overwrite(self, value: u64) -> Result<()> {
         if value == self.value {
             return Ok(());
@@ -63,7 +65,7 @@ impl NumberFile {
         self.file.write_all_at(&encode_number(value), 0).map_err(cannot_io("write", &self.path))
     }
 
-    /// Raises the number to at least `minimum`. `false`: another process is raising it.
+    /// Raises the number to at least `minimum`. Returns `false` if another process is raising it.
     pub(super) fn raise(self, minimum: u64) -> Result<bool> {
         match flock(&self.file, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::WOULDBLOCK) => return Ok(false),

@@ -26,7 +26,8 @@ pub(super) struct LazyDirectory {
     env: Arc<dyn Env>,
     /// `None` without the restart guard.
     pub(super) quarantine: Option<Quarantine>,
-    /// Whether any directory was open before. Only a lost one is opened again.
+    /// Whether the directory has been opened before. If so, opening it again means that the old one
+    /// was lost.
     was_open: AtomicBool,
     place: Mutex<Option<Arc<OpenDirectory>>>,
     /// Only one task at a time opens the directory or reserves counters.
@@ -51,27 +52,29 @@ impl LazyDirectory {
         }
     }
 
-    /// The open directory, unless it was removed, replaced or moved away: others would not find our locks
-    /// there.
+    /// Returns the open directory, unless it has been removed, replaced or moved. Other processes
+    /// would not find our locks in such a directory.
     fn opened(&self) -> Option<Arc<OpenDirectory>> {
         let mut current = lock(&self.place);
         current.take_if(|directory| !directory.is_in_place());
         current.clone()
     }
 
-    /// Returns the open directory. All who find it closed wait for one attempt to open it. After a failure
-    /// the next caller tries again.
+    /// Returns the directory, opening it if necessary. Concurrent callers wait for a single attempt
+    /// to open it. If that fails, the next caller tries again.
     pub(super) async fn directory(self: &Arc<Self>) -> Result<Arc<OpenDirectory>> {
         self.open_for(Access::Write).await?.ok_or_else(|| cannot("use", &self.root.path)(Errno::NOENT))
     }
 
-    /// As `directory`, for a query. A node that only reads does not set the directory up, and gets `None` if it is unused.
+    /// Like `directory`, but for a query. A read-only node does not set the directory up, and gets
+    /// `None` if it is unused.
     pub(super) async fn for_query(self: &Arc<Self>) -> Result<Option<Arc<OpenDirectory>>> {
         let access = if self.root.may_be_created { Access::Write } else { Access::Read };
         self.open_for(access).await
     }
 
-    /// Whether a node that only reads finds no directory, or an unused one. Neither has any locks.
+    /// Whether this node is read-only and its directory is missing or unused, which means that
+    /// there are no locks.
     pub(super) async fn is_unused(self: &Arc<Self>) -> Result<bool> {
         if self.root.may_be_created {
             return Ok(false);
@@ -169,7 +172,7 @@ impl LazyDirectory {
     }
 }
 
-/// The threads that would do the work have ended.
+/// The error for work that cannot run because the node's threads have ended.
 pub(super) fn ended() -> Failure {
     Failure::new(NodeErrorKind::Unreachable, "the threads of this node have ended")
 }

@@ -1,6 +1,7 @@
 //! Period records: one file for each name in `periods/`, with the key on its first line.
 //!
-//! The folder belongs to no boot, and each write is synced. So records survive a reboot and a power failure.
+//! The folder is not tied to a boot, and each write is synced, so records survive a reboot and a
+//! power failure.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -50,7 +51,8 @@ impl FileNode {
     }
 }
 
-/// Writes a record if it replaces the stored one. Returns the record that is stored afterwards.
+/// Writes the record if it should replace the stored one. Returns the record that is stored
+/// afterwards.
 fn store(
     env: &dyn Env,
     directory: &OpenDirectory,
@@ -84,7 +86,7 @@ fn sweep(env: &dyn Env, folder: &Folder, write: &PeriodWrite) -> Result<()> {
     for file in sweep_sample(env, files(folder)?) {
         let Ok(Some((_, record))) = read(folder, &file) else { continue };
         if write.may_delete(&record) {
-            // An obsolete record that stays does no harm.
+            // Ignore errors, because an obsolete record does no harm.
             let _ = folder.remove(file);
         }
     }
@@ -100,7 +102,7 @@ fn files(folder: &Folder) -> Result<Vec<PathBuf>> {
     Ok(names.filter(|name| name.extension().is_some_and(|extension| extension == EXTENSION)).collect())
 }
 
-/// The text of the key in a file, and its record.
+/// Reads a file, and returns the text of its key and its record.
 fn read(folder: &Folder, file: &Path) -> Result<Option<(String, PeriodRecord)>> {
     let Some(bytes) = folder.read(file)? else { return Ok(None) };
     let text = String::from_utf8_lossy(&bytes);

@@ -1,5 +1,5 @@
-//! The text of a lock's record. It has a few lines, and always the same length for one name, so that a write
-//! replaces all of it.
+//! The text format of a lock's record. All records for one name have the same length, so a write
+//! always replaces the whole previous record.
 
 use std::str::{FromStr, Lines};
 
@@ -35,12 +35,13 @@ impl Record {
         )
     }
 
-    /// The text of the key that a record is for.
+    /// Extracts the text of the key from an encoded record.
     pub(super) fn key_text(bytes: &[u8]) -> Option<String> {
         Some(body(bytes)?.lines().nth(1)?.strip_prefix("name ")?.to_owned())
     }
 
-    /// The record in a file with this name, whatever its key.
+    /// Decodes a record whose key is not known in advance. Returns `None` unless the key belongs in
+    /// the file named `file`.
     pub(super) fn decode_any(bytes: &[u8], file: &str) -> Option<Self> {
         let key = Key::from_text(&Self::key_text(bytes)?);
         if key.file != file {
@@ -50,7 +51,8 @@ impl Record {
         Self::decode(bytes, &key)
     }
 
-    /// `None`: the text is torn, damaged, of another lock, or something else.
+    /// Decodes the record for `key`. Returns `None` if the text is torn, damaged, for another lock,
+    /// or not a record at all.
     pub(super) fn decode(bytes: &[u8], key: &Key) -> Option<Self> {
         let body = body(bytes)?;
         let mut lines = body.lines();
@@ -76,14 +78,16 @@ impl Record {
         let mut record = Self { owner, ends, written, counter, kept, description: None };
 
         if has_description {
-            // The description may have several lines, so it is found from the end.
+            // The description may span several lines, so locate it by its fixed distance from the
+            // end.
             let length = next_number(&mut lines, "said ")?;
             let start = body.len().checked_sub(Description::MAX_BYTES + 1)?;
             let end = start.checked_add(length)?;
             record.description = Description::from_stored(body.get(start..end)?.as_bytes());
         }
 
-        // Only the exact text of the record is accepted. This also validates the checksum.
+        // Accept the text only if encoding the record reproduces it exactly. This also validates
+        // the checksum.
         let expected = if has_description {
             record.encode(key)
         } else {
@@ -106,7 +110,7 @@ fn next_number<T: FromStr>(lines: &mut Lines<'_>, label: &str) -> Option<T> {
     next_value(lines, label)?.parse().ok()
 }
 
-/// A number that is kept for the whole directory.
+/// Encodes the content of a file that holds one number, such as the mark or the floor.
 pub(super) fn encode_number(number: u64) -> Vec<u8> {
     with_checksum(format!("redlock number 1\n{number:020}\n"))
 }
@@ -127,7 +131,8 @@ fn with_checksum(mut body: String) -> Vec<u8> {
     body.into_bytes()
 }
 
-/// The text above the checksum. The checksum is compared by encoding the text again.
+/// Returns the text before the checksum line, without verifying the checksum. The decoders do that
+/// by encoding the result again.
 fn body(bytes: &[u8]) -> Option<&str> {
     let text = std::str::from_utf8(bytes).ok()?;
     text.rsplit_once("check ").map(|(body, _)| body)

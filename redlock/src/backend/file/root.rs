@@ -1,7 +1,8 @@
 //! The path of the directory, and how it is opened.
 //!
-//! A user who may write to a folder on that path can replace the rest of it by a symbolic link. So root resolves the
-//! path step by step, and refuses a user's link to anything that this user does not own.
+//! A user who can write to a folder on that path can replace the rest of the path with a symbolic
+//! link. So when we run as root, we resolve the path one component at a time, and refuse to follow
+//! a user's link to anything that this user does not own.
 
 use std::ffi::OsStr;
 use std::fs::DirBuilder;
@@ -22,17 +23,18 @@ use super::file_system::FileSystem;
 use super::folder::{Folder, Permissions};
 use crate::node::FindingKind;
 
-/// Opens a folder whose entries are read.
+/// The flags for opening a folder in order to read its entries.
 const READ: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
-/// Opens a folder on the path. Root of a user namespace may have no permission to read it.
+/// The flags for opening a folder that we only pass through. In a user namespace, even root may
+/// lack permission to read it.
 #[cfg(target_os = "linux")]
 const PASS: OFlags = READ.union(OFlags::PATH);
 #[cfg(not(target_os = "linux"))]
 const PASS: OFlags = READ;
-/// The limit of Linux for links that lead to links.
+/// The maximum length of a chain of symbolic links, as in Linux.
 const MAX_LINKS: u32 = 40;
 
-/// Where a directory of locks is, or is to be.
+/// The location of a lock directory, which may not exist yet.
 #[derive(Debug, Clone)]
 pub(super) struct Root {
     pub(super) path: PathBuf,
@@ -43,7 +45,8 @@ pub(super) struct Root {
 enum Obstacle {
     /// A system call has failed.
     Failed(Errno),
-    /// A link of this user.
+    /// The path leads through a symbolic link of this user, to something that the user does not
+    /// own.
     Link(u32),
 }
 
@@ -74,12 +77,13 @@ impl Root {
         Folder::top(directory, path).map(Some)
     }
 
-    /// How long the directory lasts, for preflight.
+    /// Returns the preflight finding about when the directory will be cleared.
     pub(super) fn lifetime(&self) -> Result<FindingKind> {
         let directory = self.open(false)?.ok_or_else(|| cannot("open", &self.path)(Errno::NOENT))?;
         let path = self.path.canonicalize().map_err(cannot_io("open", &self.path))?;
 
-        // The owner of the files counts. An unused directory has none yet.
+        // Look at the owner of the files. An unused directory has no files yet, so use the
+        // directory's owner then.
         let user = stat(path.join("lock")).or_else(|_| fstat(&directory)).map_or(0, |found| found.st_uid);
 
         // This is the test of sd_booted(3).
@@ -123,13 +127,14 @@ fn enter(parent: BorrowedFd<'_>, name: &OsStr, creates: bool, links: u32) -> Res
     let flags = if is_new { READ } else { PASS };
     let folder = match openat(parent, name, flags | OFlags::NOFOLLOW, Mode::empty()) {
         Ok(folder) => folder,
-        // The error of the creation explains why the folder is missing.
+        // If `mkdirat` failed, report its error, which explains why the folder is missing.
         Err(Errno::NOENT) => return Err(made.err().unwrap_or(Errno::NOENT).into()),
         // The entry may be a symbolic link.
         Err(_) => return follow(parent, name.as_ref(), links),
     };
 
-    // The parent's owner may have put another folder in its place. A new one lists only `.` and `..`.
+    // Only hand over an empty folder (just `.` and `..`), because the parent's owner may have
+    // swapped in another one since we created it.
     if is_new && Dir::read_from(&folder)?.nth(2).is_none() {
         let parent_stat = statat(parent, ".", AtFlags::empty())?;
         Permissions::of(&parent_stat).hand_over(&folder);
@@ -137,11 +142,13 @@ fn enter(parent: BorrowedFd<'_>, name: &OsStr, creates: bool, links: u32) -> Res
     Ok(folder)
 }
 
-/// Follows a link, unless a user leads root out of that user's own folders with it.
+/// Follows a symbolic link, unless it belongs to a user other than root and leads to a folder that
+/// this user does not own.
 fn follow(parent: BorrowedFd<'_>, name: &Path, links: u32) -> Result<OwnedFd, Obstacle> {
     let link = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
 
-    // The kernel follows it, because the text of a link in /proc may name another place.
+    // Let the kernel follow the link, because the text of a link in /proc may differ from its real
+    // target.
     let target = openat(parent, name, PASS, Mode::empty())?;
     let is_link_of_root = link.st_uid == 0;
     if !is_link_of_root && fstat(&target)?.st_uid != link.st_uid {
@@ -151,7 +158,7 @@ fn follow(parent: BorrowedFd<'_>, name: &Path, links: u32) -> Result<OwnedFd, Ob
         return Err(Errno::LOOP.into());
     }
 
-    // The text is resolved only to check the further links that it leads through.
+    // Resolve the link's text as well, but only to check any further links that it leads through.
     let text = readlinkat(parent, name, Vec::new())?;
     let linked_path = Path::new(OsStr::from_bytes(text.as_bytes()));
     match resolve(parent, linked_path, false, links - 1) {

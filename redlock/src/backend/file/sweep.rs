@@ -1,6 +1,7 @@
 //! Removes the files of unused locks: a few for each new one, and more when the file system is full.
 //!
-//! The floor is raised before any removal, so a counter that begins anew is above all removed ones.
+//! The floor is raised before a file is removed, so a counter that starts over is always higher
+//! than the removed one.
 
 use std::sync::atomic::Ordering;
 
@@ -13,25 +14,27 @@ use crate::backend::common::rules::Record;
 
 /// How many files are checked at a time.
 const BATCH_SIZE: usize = 12;
-/// A process checks one batch with its first new file, and another after this many further ones.
+/// A process checks one batch when it creates its first file, and then one more each time it has
+/// created this many files.
 const FILES_PER_BATCH: u64 = 4;
 /// Space is low with fewer free blocks or inodes than this.
 const MIN_FREE: u64 = 256;
-/// A write to a full file system first removes about this many files.
+/// The number of files to try to remove when a write finds the file system full.
 const RECLAIM_FILES: usize = 32;
-/// The search for those files ends after this many batches.
+/// The maximum number of batches to check when the file system is full.
 const MAX_RECLAIM_BATCHES: usize = 170;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Space {
     /// Each file stays for its whole retention.
     Ample,
-    /// Released locks lose their files before the end of their retention.
+    /// The files of released locks are removed before their retention ends.
     Low,
 }
 
 impl OpenDirectory {
-    /// Does the share of the sweep that is due for one new file.
+    /// Called for each new file. Checks a batch of files for removal on every `FILES_PER_BATCH`th
+    /// call.
     pub(super) fn sweep(&self, clocks: Clocks) {
         let added_before = self.added.fetch_add(1, Ordering::Relaxed);
         if !added_before.is_multiple_of(FILES_PER_BATCH) {
@@ -41,7 +44,8 @@ impl OpenDirectory {
         let mut cursor = Cursor::load(&self.folder);
         let names = cursor.advance(&self.locks, BATCH_SIZE);
 
-        // A failed sweep must not fail the lock. The next pass meets the same files.
+        // Ignore errors, because a failed sweep must not fail the lock request. The next pass will
+        // find the same files.
         let _ = cursor.store(&self.folder, true);
         let _ = self.remove_unused(&names, clocks, self.space());
     }
@@ -73,7 +77,8 @@ impl OpenDirectory {
             }
         }
 
-        // A new file for the cursor could take the only block that was freed.
+        // Do not create the cursor's file here, because it could take the only block that we have
+        // freed.
         let _ = cursor.store(&self.folder, false);
     }
 
@@ -86,13 +91,13 @@ impl OpenDirectory {
         if lacks_blocks || lacks_inodes { Space::Low } else { Space::Ample }
     }
 
-    /// Removes those of the files that are not needed, and returns their number.
+    /// Removes the files in `names` that are no longer needed, and returns how many were removed.
     fn remove_unused(&self, names: &[String], clocks: Clocks, space: Space) -> Result<usize> {
         let floor = self.floor()?;
 
         let mut unused = Vec::new();
         for name in names.iter().filter(|name| !name.starts_with('.')) {
-            // A file stays if it is busy, unreadable, or no record.
+            // Keep files that are busy, unreadable or not valid records.
             if let Ok(Some(locked)) = self.take_file(name)
                 && is_removable(&locked.record, clocks, floor, space)
             {
@@ -126,7 +131,8 @@ fn is_removable(record: &Record, clocks: Clocks, floor: u64, space: Space) -> bo
         return true;
     }
 
-    // The floor would pass the lead of this counter on to all new names.
+    // Keep a counter that is far ahead of the clock. Removing it would raise the floor, and all new
+    // names would start equally far ahead.
     let is_far_ahead = record.counter > floor.max(clocks.wall).saturating_add(LEAD);
     let is_released = record.owner.is_none();
     space == Space::Low && is_released && !is_far_ahead

@@ -1,9 +1,9 @@
-//! The files of locks, each locked while it is read or written.
+//! Reads and writes the lock files, each under flock(2).
 //!
-//! A file is locked with flock(2) for some microseconds. It is written in place by one call of less than a
-//! page, which no signal interrupts. Nobody blocks on such a lock: a process that does not get it tries again
-//! later. So a process that stands still holds up no thread. A file that has lost its name meanwhile is not a
-//! lock any more.
+//! A file is only locked for a few microseconds. It is overwritten in place by a single write of
+//! less than a page, which a signal cannot interrupt. We never block on flock(2), but try again
+//! later, so a suspended process cannot block a thread in another process. A file that was unlinked
+//! before we locked it no longer represents a lock.
 //!
 //! No system call waits for the disk while one of these files is locked.
 
@@ -26,9 +26,11 @@ use crate::backend::common::rules::Record;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 
-/// Longer than any record.
+/// The size of the read buffer, which is larger than any record.
 const MAX_RECORD_BYTES: usize = 8_192;
-/// The clock of macOS can step back by microseconds. That only makes a lock last longer, and is no sign of another clock.
+/// How far in the future a record's timestamp may be. The macOS clock can step back by
+/// microseconds, which only makes a lock last longer, and does not mean that the record comes from
+/// another clock.
 const MAX_CLOCK_STEP: Duration = Duration::from_millis(10);
 
 /// The result of opening a lock's file.
@@ -36,13 +38,14 @@ const MAX_CLOCK_STEP: Duration = Duration::from_millis(10);
 pub(super) enum Found {
     /// Another caller has locked the file.
     Busy,
-    /// There is no file: the lock was never used, or was forgotten since.
+    /// There is no file, because the lock was never used or its file has been swept.
     Nothing,
     /// This caller has locked the file, and has read its record.
     Locked(Locked),
 }
 
-/// The record of a lock. Nobody else can read it while this exists.
+/// A lock's record, together with its locked file. Nobody else can lock the file until this is
+/// dropped.
 #[derive(Debug)]
 pub(super) struct Locked {
     file: File,
@@ -58,13 +61,15 @@ impl Locked {
 }
 
 impl OpenDirectory {
-    /// Locks and reads the record of `key`. `now` reads the time after the lock was taken.
+    /// Locks and reads the record of `key`. `now` is a function so that the time is read after the
+    /// file is locked.
     pub(super) fn take(&self, key: &Key, now: impl Fn() -> Instant) -> Result<Found> {
         let Some(file) = self.locks.open(&key.file, OFlags::RDWR)? else { return Ok(Found::Nothing) };
         self.take_opened(file, key, now)
     }
 
-    /// As [`take`](Self::take), for the file that had the key's name a moment ago.
+    /// Like [`take`](Self::take), for a file that is already open. The file may have been unlinked
+    /// since.
     pub(super) fn take_opened(&self, file: File, key: &Key, now: impl Fn() -> Instant) -> Result<Found> {
         let path = self.path(key);
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
@@ -93,13 +98,14 @@ impl OpenDirectory {
         Ok(Found::Locked(Locked { file, path, record }))
     }
 
-    /// Writes the first record of `key`, which stays locked. Other processes never see an incomplete one.
-    /// `None`: another process was first.
+    /// Creates the file for `key` with its first record, and returns it still locked. Other
+    /// processes never see an incomplete record. Returns `None` if another process got there first.
     pub(super) fn create(&self, key: &Key, record: Record) -> Result<Option<Locked>> {
         let number = self.made.fetch_add(1, Ordering::Relaxed);
         let name = format!("{}-{number}", process::id());
 
-        // A process of another PID namespace, or an earlier one with this number, may have left that name.
+        // The name may be taken by a process with the same id, either an earlier one or one in
+        // another PID namespace.
         let Some(file) = self.new.create_new(&name)? else { return Ok(None) };
         let is_published = self.publish(&file, &name, key, &record);
 
@@ -112,12 +118,13 @@ impl OpenDirectory {
         Ok(Some(Locked { file, path: self.path(key), record }))
     }
 
-    /// Locks and fills the temporary file `name`, and links it into `locks/`. `false`: another process was first.
+    /// Locks and writes the temporary file `name`, and links it into `locks/`. Returns `false` if
+    /// another process got there first.
     fn publish(&self, file: &File, name: &str, key: &Key, record: &Record) -> Result<bool> {
         let path = self.new.path.join(name);
         match flock(file, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => {}
-            // Another process takes the file for a left-over, and is removing it.
+            // Another process has mistaken the file for a leftover, and is removing it.
             Err(Errno::WOULDBLOCK) => return Ok(false),
             Err(errno) => return Err(cannot("lock", &path)(errno)),
         }
@@ -134,7 +141,8 @@ impl OpenDirectory {
         }
     }
 
-    /// The texts of all keys that have a record. They never change, so no file is locked for this.
+    /// Returns the texts of all keys that have a record. The key in a file never changes, so the
+    /// files are read without locking them.
     pub(super) fn key_texts(&self) -> Result<Vec<String>> {
         let mut texts = Vec::new();
         for name in self.locks.names()?.iter().filter(|name| !name.as_encoded_bytes().starts_with(b".")) {
@@ -144,7 +152,8 @@ impl OpenDirectory {
         Ok(texts)
     }
 
-    /// Locks and reads the record in a file, whatever its key. `None`: the file is gone, or is no record.
+    /// Locks and reads the record in a file, whatever its key. Returns `None` if the file is gone
+    /// or is not a valid record.
     pub(super) fn take_file(&self, file_name: &str) -> Result<Option<Locked>> {
         let path = self.locks.path.join(file_name);
         let Some(file) = self.locks.open(file_name, OFlags::RDWR)? else { return Ok(None) };
@@ -157,8 +166,8 @@ impl OpenDirectory {
         Ok(record.map(|record| Locked { file, path, record }))
     }
 
-    /// Whether this file has this name now. Having any name is not enough: a maker that was killed may have
-    /// left it another one.
+    /// Whether `file` is still the entry `name` in `locks/`. Checking the link count would not be
+    /// enough, because a creator that was killed may have left a second link in `new/`.
     fn is_at(&self, file: &File, name: &str, path: &Path) -> Result<bool> {
         let ours = fstat(file).map_err(cannot("inspect", path))?;
         match statat(&self.locks, name, AtFlags::SYMLINK_NOFOLLOW) {

@@ -1,4 +1,4 @@
-//! Another process acts between two system calls of a request.
+//! Tests for races in which another process acts between two system calls of a request.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,6 +1,7 @@
 //! Finds out whether the certificates of a node expire soon.
 //!
-//! The dates come from ordinary handshakes. Only a date that is near causes any I/O, to see if it still applies.
+//! The expiry dates are recorded during ordinary handshakes. We only do extra I/O when a date is
+//! near, to see whether the certificate has been replaced.
 
 use std::sync::{Arc, Weak};
 
@@ -16,13 +17,14 @@ use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::{Diagnosis, Expiring, FindingKind, Forecast, Hazard, Level};
 
-/// The warnings from the known dates, and the check that confirms them.
+/// Returns warnings based on the recorded dates, along with a check that confirms them.
 pub(super) fn expiring(dialer: &Arc<Dialer>, tls: &Tls) -> Expiring {
     let earliest = tls.servers().iter().filter_map(|server| lock(&server.certificate).validity).min();
     let of_server = earliest.and_then(|validity| validity.warning("the server's certificate", dialer.date()));
     let findings = of_server.into_iter().chain(dialer.client_warning(tls)).collect();
 
-    // An examination that the caller keeps must not keep the node's threads.
+    // Use a weak reference, so that a caller who keeps the examination does not keep the node's
+    // threads alive.
     let dialer = Arc::downgrade(dialer);
     let recheck = Diagnosis::new(move |_| Box::pin(recheck_if_alive(dialer.clone())));
     Expiring { findings, recheck: Some(recheck) }
@@ -40,7 +42,8 @@ impl Dialer {
         Some(self.tls.as_ref()?.config_for(server))
     }
 
-    /// Rates the certificates that a new connection would use. Call it on the I/O thread.
+    /// Checks whether the certificates that a new connection would use expire soon. Must be called
+    /// on the I/O thread.
     pub(crate) async fn recheck_certificates(&self) -> Vec<Forecast> {
         let Some(tls) = &self.tls else { return Vec::new() };
 
@@ -64,7 +67,8 @@ impl Dialer {
         let is_due = lock(certificate).needs_recheck(date, now);
         if is_due {
             lock(certificate).begin_recheck(now);
-            // The verifier records the certificate even if the handshake fails, as it does after the expiry.
+            // Ignore errors. The verifier records the certificate even if the handshake fails, for
+            // example because the certificate has expired.
             let _ = self.fetch_certificate(endpoint).await;
             lock(certificate).end_recheck(date, now);
         }
@@ -82,7 +86,7 @@ impl Dialer {
     async fn fetch_certificate(&self, server: &Endpoint) -> Result<(), Failure> {
         let Some(config) = self.tls_config(server).await else { return Ok(()) };
 
-        // A resumed session shows no certificate.
+        // The server does not send its certificate when a session is resumed.
         let mut config = Arc::unwrap_or_clone(config);
         config.resumption = Resumption::disabled();
 
@@ -106,7 +110,7 @@ impl Dialer {
         tls.current().validity?.warning("this client's certificate", self.date())
     }
 
-    /// The seconds since 1970.
+    /// The current time in seconds since 1970.
     fn date(&self) -> u64 {
         self.env.wall_micros() / 1_000_000
     }

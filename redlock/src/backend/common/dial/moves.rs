@@ -1,7 +1,7 @@
 //! Detects that a host name has moved to another server.
 //!
-//! An open connection outlives its DNS record. A holder that stayed on the old servers would renew there for
-//! ever, while new clients get the same lock from the new servers.
+//! An open connection outlives its DNS record. A holder that stayed connected to the old servers
+//! would keep renewing there forever, while new clients acquire the same lock on the new servers.
 
 use std::future::pending;
 use std::net::SocketAddr;
@@ -12,12 +12,12 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
 use crate::node::NodeErrorKind;
 
-/// The most addresses of one server that are remembered.
+/// The maximum number of addresses to remember for one server.
 const MAX_KNOWN_ADDRESSES: usize = 32;
 
 impl Dialer {
-    /// Completes when the name of `server` no longer means the server at the `known` addresses. Failed
-    /// lookups are ignored.
+    /// Completes when the host name of `server` resolves to a different server than the one at the
+    /// `known` addresses. Failed lookups are ignored.
     ///
     /// If the name has only new addresses, `is_same` checks whether they lead to the same server. A check
     /// that fails counts as a move, because other clients may reach a server there.
@@ -31,7 +31,8 @@ impl Dialer {
             return pending().await;
         }
 
-        // A remembered address may be outdated already, so it is checked immediately.
+        // If we connected to a remembered address that DNS has not confirmed, it may already be
+        // outdated, so check it immediately.
         let mut is_due = known.iter().any(|&address| self.names.is_unconfirmed(server, address));
         loop {
             if !is_due {

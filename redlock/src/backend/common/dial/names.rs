@@ -3,10 +3,11 @@
 //! A resolver repeats a lost query only after 5 s, which is long enough to lose a lock. The fallback is not a cache,
 //! though: the resolver is always asked first, and each answer replaces the previous one, including "no such name".
 //!
-//! Remembered addresses are only used while one of them accepts connections. The server may be running elsewhere by now,
-//! so a refusal at its old address must not suggest to a safety rule that it has stopped.
+//! Remembered addresses are only used while one of them accepts connections. If they refuse, the
+//! server may simply have moved, so the safety rules must not take that refusal as evidence that it
+//! has stopped.
 //!
-//! Another server may have taken over the address, too: see [`takeover`].
+//! Another server may also have taken over a remembered address: see [`takeover`].
 
 mod takeover;
 
@@ -33,13 +34,15 @@ use crate::node::NodeErrorKind;
 const HEAD_START: Duration = Duration::from_millis(250);
 /// The time between two attempts at the remembered addresses.
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
-/// The first pause before a failed lookup is repeated beside the attempt at the remembered addresses. It then doubles.
+/// The initial pause before retrying a failed lookup, while the remembered addresses are tried in
+/// parallel. The pause doubles with each retry.
 const FIRST_LOOKUP_PAUSE: Duration = Duration::from_millis(50);
 const MAX_LOOKUP_PAUSE: Duration = Duration::from_millis(200);
-/// Lookups are only repeated for this long after a name has begun to fail. By then, a lock with the default TTL has
-/// either expired or does not depend on this server.
+/// Lookups are only retried for this long after they began to fail. By then, a lock with the
+/// default TTL has either expired or does not depend on this server.
 const REPEAT_PERIOD: Duration = Duration::from_secs(10);
-/// Reconnects share an unfinished lookup of up to this age, because each one that hangs occupies a thread.
+/// A reconnect joins a pending lookup up to this age instead of starting a new one, because each
+/// hung lookup occupies a thread.
 const MAX_SHARED_AGE: Duration = Duration::from_secs(5);
 /// Sentinels and Clusters can keep announcing new names, so only this many are remembered.
 const MAX_NAMES: usize = 256;
@@ -54,23 +57,25 @@ pub(super) struct Names(Mutex<VecDeque<(Endpoint, Arc<Mutex<Name>>)>>);
 struct Name {
     /// The latest answer. Empty before the first one, and after "no such name".
     addresses: Vec<SocketAddr>,
-    /// The start of the lookup that gave this answer.
+    /// When the lookup that returned `addresses` was started.
     asked_at: Instant,
-    /// The start of the first lookup that has failed temporarily since that answer.
+    /// When lookups began to fail with temporary errors. Reset by the next answer.
     failing_since: Option<Instant>,
-    /// The newest lookup that can be joined, and its start.
+    /// The most recent lookup that other attempts can join, and when it was started.
     latest: Option<(WeakShared<BoxFuture<'static, Resolved>>, Instant)>,
-    /// The addresses of the latest fallback that no answer has confirmed since.
+    /// The addresses that the latest fallback used, and that DNS has not confirmed since.
     unconfirmed: Vec<SocketAddr>,
-    /// Those among them at which an unknown etcd may have replied.
+    /// The unconfirmed addresses at which an unknown etcd cluster may have replied.
     distrusted: Vec<SocketAddr>,
-    /// When the latest attempt at the remembered addresses has failed.
+    /// When connecting to the remembered addresses last failed.
     fallback_failed_at: Instant,
-    /// Turns the fallback off until a server has accepted the client.
+    /// Whether another server may have taken over a remembered address. Disables the fallback until
+    /// a server accepts the client.
     suspects_takeover: bool,
-    /// When an answer has ruled out the address of an attempt. The next attempt uses that answer.
+    /// When a DNS answer showed that we had connected to an outdated address. The next attempt
+    /// reuses that answer.
     corrected_at: Option<Instant>,
-    /// The server process of the latest connection.
+    /// The server process that the latest connection reached.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     process: Option<Incarnation>,
 }
@@ -143,7 +148,8 @@ impl Name {
 }
 
 impl Dialer {
-    /// The addresses that the resolver gives for a server now; at least one.
+    /// Resolves the server's host name without falling back on remembered addresses. Returns at
+    /// least one address.
     pub(crate) fn resolve_fresh<'a>(&'a self, server: &'a Endpoint) -> BoxFuture<'a, Resolved> {
         Box::pin(async move {
             if let Ok(ip) = server.host.parse::<IpAddr>() {
@@ -154,7 +160,8 @@ impl Dialer {
         })
     }
 
-    /// The addresses at which to connect to a server; at least one. They may come from an earlier lookup.
+    /// Returns at least one address at which to connect to the server. If DNS is slow or down, the
+    /// addresses may come from an earlier lookup.
     pub(crate) fn resolve<'a>(&'a self, server: &'a Endpoint) -> BoxFuture<'a, Resolved> {
         Box::pin(async move {
             let name = self.names.entry(server);
@@ -201,7 +208,8 @@ impl Dialer {
         lookup: Lookup,
         mut failure: Failure,
     ) -> Resolved {
-        // An abandoned address stays silent for the whole timeout, during which the server may return elsewhere.
+        // Keep asking DNS in parallel. Connecting to an abandoned address hangs for the whole
+        // timeout, and meanwhile the server may come back at a new address.
         let remembered = tokio::select! {
             biased;
             remembered = self.try_remembered(name) => remembered,
@@ -237,7 +245,8 @@ impl Dialer {
             sleep(&*self.env, pause).await;
             pause = MAX_LOOKUP_PAUSE.min(pause * 2);
 
-            // One of these many queries is likely to be lost while DNS restarts. The next attempt must not wait for it.
+            // With this many queries, one is likely to be lost while DNS restarts. Do not share the
+            // lookup, so that the next connection attempt does not have to wait for it.
             lookup = self.start_unshared_lookup(server);
             self.finish_in_background(&lookup);
         }
@@ -247,7 +256,7 @@ impl Dialer {
         lock(&self.names.entry(server)).fallback_failed_at = self.env.now();
     }
 
-    /// When the fallback of any name has last failed.
+    /// When connecting to remembered addresses last failed, across all names.
     pub(crate) fn fallback_failed_at(&self) -> Instant {
         self.names.all().iter().map(|(_, name)| lock(name).fallback_failed_at).max().unwrap_or_default()
     }
@@ -311,7 +320,8 @@ impl Dialer {
         self.step_or(LOOKUP_FACTOR, &step, lookup.result.clone(), no_contact).await
     }
 
-    /// Records a late answer. Otherwise a resolver that is always slow could never correct the remembered addresses.
+    /// Lets the lookup finish in the background, so that a late answer is still recorded. Otherwise
+    /// a resolver that is always slow could never correct the remembered addresses.
     fn finish_in_background(&self, lookup: &Lookup) {
         let timeout = self.access.connect_timeout.saturating_mul(LOOKUP_FACTOR);
         self.env.spawn(within(&*self.env, timeout, lookup.result.clone()).map(drop).boxed());
@@ -363,7 +373,8 @@ fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {
     Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
 }
 
-/// Whether a lookup has failed without an answer about the name. An unknown error counts as "no such name".
+/// Whether a lookup error is temporary, meaning that DNS has not said whether the name exists. An
+/// unrecognised error without an OS code counts as "no such name".
 fn is_temporary(error: &io::Error) -> bool {
     /// `WSAHOST_NOT_FOUND` and `WSANO_DATA`. Other systems report a missing name without a code.
     const NO_SUCH_NAME: [i32; 2] = [11_001, 11_004];

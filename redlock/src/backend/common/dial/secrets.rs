@@ -1,7 +1,7 @@
 //! Fetches the current password and certificates for each connection.
 //!
-//! A file may be missing or half written while it is replaced, or its mount may hang. Its last valid content is used
-//! then, and a later attempt reads it again.
+//! A file may be missing or half written while it is being replaced, or its mount may hang. In that
+//! case we use its last valid content, and read it again at a later attempt.
 
 #[cfg(feature = "_tls")]
 use std::sync::Arc;
@@ -21,11 +21,12 @@ use crate::env::lock;
 use crate::id::Instant;
 use crate::node::{Cause, NodeErrorKind};
 
-/// Servers and files never change at the same instant. A refusal counts as transient for this long, so that
-/// waiters outlast the gap.
+/// During a rotation, the server and the client's files never change at the same instant. Rejected
+/// secrets count as a transient error for this long, so that waiters survive the gap.
 const ROTATION_GRACE: Duration = Duration::from_secs(10);
 
-/// A read that takes longer goes on in the background, and the connection uses the last valid content.
+/// How long a connection waits for a file to be reread. After that, the read continues in the
+/// background and the connection uses the last valid content.
 const MAX_REREAD_TIME: Duration = Duration::from_secs(1);
 
 /// The threads that fetch secrets, so that no renewal waits for them.
@@ -37,7 +38,7 @@ pub(super) struct SecretThreads {
     tls: HelperThreads<1>,
 }
 
-/// The state of secrets that can change.
+/// Tracks the secrets that can be rotated while the client runs.
 #[derive(Default)]
 pub(super) struct Rotation {
     acceptance: Acceptance,
@@ -49,21 +50,22 @@ pub(super) struct Rotation {
 /// Whether servers accept the secrets.
 #[derive(Default, Clone, Copy)]
 enum Acceptance {
-    /// No server has accepted them yet, so a refusal is a mistake in the settings.
+    /// No server has accepted the secrets yet, so a rejection is a configuration error.
     #[default]
     Never,
-    /// A server has accepted them, and none has refused them since.
+    /// A server has accepted the secrets, and none has rejected them since.
     Accepted,
-    /// They have worked before, and are refused since this time.
+    /// The secrets worked before, but have been rejected since this time.
     RefusedSince(Instant),
 }
 
-/// Explains a timeout in which no server was involved.
+/// Marks a timeout as having a local cause, because no server was involved.
 fn local(timeout: Failure) -> Failure {
     timeout.with_cause(Cause::Local)
 }
 
-/// The failure for a password file without a fallback. A lack of descriptors passes, so it is no wrong setting.
+/// The error for an unusable password file with no earlier content to fall back on. Running out of
+/// file descriptors is transient, so it does not count as a configuration error.
 fn unusable_password(file: &PasswordFile, unusable: &UnusableFile) -> Failure {
     let kind = if unusable.cause == Cause::Local { NodeErrorKind::NotReady } else { NodeErrorKind::Denied };
     let detail = format!("cannot use the password file {}: {}", file.path.display(), unusable.reason);
@@ -71,7 +73,8 @@ fn unusable_password(file: &PasswordFile, unusable: &UnusableFile) -> Failure {
 }
 
 impl Dialer {
-    /// The current credentials for the server at `address`. `None`: no login is configured.
+    /// Returns the current credentials for the server at `address`, or `None` if no login is
+    /// configured.
     pub(crate) async fn credentials(
         &self,
         login: &Login,
@@ -116,7 +119,8 @@ impl Dialer {
         }
     }
 
-    /// Reads a file that has had no valid content yet.
+    /// Reads a password file that has never been read successfully, so there is nothing to fall
+    /// back on.
     async fn read_first_password(&self, file: &PasswordFile) -> Result<String, Failure> {
         let reading = file.clone();
         let cancelled =
@@ -130,7 +134,8 @@ impl Dialer {
         result.or_else(|unusable| file.last().ok_or_else(|| unusable_password(file, &unusable)))
     }
 
-    /// The current certificates. `None`: TLS is not configured.
+    /// Reloads the TLS files and returns their latest valid version, or `None` if TLS is not
+    /// configured.
     #[cfg(feature = "_tls")]
     pub(crate) async fn current_tls(&self) -> Option<Arc<LoadedTls>> {
         let tls = self.tls.as_ref()?;
@@ -142,7 +147,8 @@ impl Dialer {
         Some(tls.current())
     }
 
-    /// Reads files whose earlier content can stand in. A read that hangs delays only the first attempt.
+    /// Rereads files whose earlier content can serve as a fallback. If a read hangs, only the first
+    /// connection attempt waits for it, because the timeout counts from the start of that read.
     async fn reread<T: Send + 'static>(
         &self,
         thread: &HelperThreads<1>,
@@ -166,15 +172,19 @@ impl Dialer {
         !matches!(lock(&self.rotation).acceptance, Acceptance::Never)
     }
 
-    /// Records a failed attempt. A refusal of secrets that can change names any unusable file, and is
-    /// transient for a while if they worked before.
+    /// Records a failed connection attempt, and returns the failure to report.
+    ///
+    /// If a reloadable secret worked before, its rejection is transient for `ROTATION_GRACE`. The
+    /// message also names a file that could not be reloaded.
     pub(crate) fn on_failure(&self, mut failure: Failure) -> Failure {
-        // These settings have worked, so the server is far more likely to be restarting.
+        // These settings have worked before, so a restarting server is far more likely than a TLS
+        // mismatch.
         if self.was_accepted() {
             failure = failure.without_tls_question();
         }
 
-        // The first attempt has only just resolved its names, and its result decides whether the client starts.
+        // Do not suspect a takeover on the first attempt. Its names were only just resolved, and
+        // its result decides whether the client starts.
         let has_failed_before = self.has_failed.swap(true, Ordering::Relaxed);
         if has_failed_before || self.was_accepted() {
             failure = self.allow_for_takeover(failure);

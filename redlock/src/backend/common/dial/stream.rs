@@ -33,7 +33,7 @@ impl Stream {
         }
     }
 
-    /// Only the halves of a TLS stream share a lock.
+    /// Splits the stream into a read half and a write half. The halves share a mutex only for TLS.
     pub(crate) fn split(self) -> (ReadHalf, WriteHalf) {
         match self {
             Self::Tcp(stream) => boxed_halves(stream.into_split()),

@@ -19,13 +19,14 @@ struct Outage {
 #[derive(Default)]
 struct Server {
     is_up: bool,
-    /// Attempts spend their time at a remembered address.
+    /// Whether each attempt fails at a remembered address, as after the server has moved.
     has_moved: bool,
     attempts: usize,
 }
 
 impl Outage {
-    /// Each attempt fails with `kind` after `takes`. The pauses have reached their limit.
+    /// Starts an outage in which each attempt fails with `kind` after `takes`, and runs it until
+    /// the backoff is at its maximum.
     fn new(seed: u64, kind: NodeErrorKind, takes: Duration) -> Self {
         let sim = VirtualEnv::new(seed);
         let outage =
@@ -56,7 +57,8 @@ impl Outage {
         Self::new(seed, NodeErrorKind::Unreachable, Duration::ZERO)
     }
 
-    /// The attempts in 100 s, during which a caller asks every 10 ms if `is_needed`.
+    /// Counts the connection attempts in 100 s. If `is_needed`, a caller requests a reconnect every
+    /// 10 ms.
     fn attempts(&self, is_needed: bool) -> usize {
         self.server.lock().unwrap().attempts = 0;
         for _ in 0..10_000 {

@@ -1,4 +1,5 @@
-//! Finds certificates that expire soon. The verifier reports their dates in its errors, so no parser is needed.
+//! Finds certificates that expire soon. We take the dates from the verifier's errors, so we do not
+//! need an X.509 parser.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -15,15 +16,17 @@ const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
-/// No certificate is reported earlier than this before its end.
+/// The earliest that a warning starts before a certificate expires.
 const MAX_NOTICE: u64 = 14 * DAY;
 
 /// The shortest time between two handshakes that only fetch a server's certificate.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(HOUR);
-/// A warning outlasts two failed handshakes. After that, the server has probably been removed.
+/// How long a warning stays up without being confirmed again. This is long enough to survive two
+/// failed handshakes, after which the server has probably been removed.
 const MAX_CONFIRMATION_AGE: Duration = Duration::from_secs(2 * HOUR + 30 * MINUTE);
 
-/// The dates of a certificate, in seconds since 1970. The one that ends first is the smallest.
+/// The validity period of a certificate, in seconds since 1970. Values are ordered by their end
+/// date first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Validity {
     end: u64,
@@ -31,9 +34,11 @@ pub(crate) struct Validity {
 }
 
 impl Validity {
-    /// Verifies no signature, because the dates are checked first.
+    /// Extracts the dates of a certificate. No signature is verified, because the verifier fails on
+    /// the dates first.
     pub(super) fn of(certificate: &CertificateDer<'_>, verifier: &WebPkiServerVerifier) -> Option<Self> {
-        // Every certificate has expired at the end of time, and nearly none was valid in 1970.
+        // Provoke date errors: every certificate has expired at `u64::MAX`, and almost none was
+        // valid in 1970.
         let end = violated_date(certificate, verifier, u64::MAX)?;
         let start = violated_date(certificate, verifier, 0).unwrap_or(0);
         Some(Self { end, start })
@@ -48,15 +53,17 @@ impl Validity {
             format!("{subject} expires in {remaining}")
         };
 
-        // A server need not ask for the client's certificate, so its expiry may stop nothing.
+        // The advice says "that verifies it" because an expired client certificate is harmless if
+        // the server does not ask for it.
         let advice = "renew it; once it has expired, each new connection that verifies it fails";
         Some(FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) })
     }
 
-    /// Whether it should have been renewed by now, so that a running client warns.
+    /// Whether the certificate should have been renewed by now. A running client warns from this
+    /// point on.
     pub(crate) fn is_overdue(self, now: u64) -> bool {
-        // Automation may wait until only a tenth of the lifetime is left, which must not raise an
-        // alert in every cycle.
+        // Automatic renewal may wait until only a tenth of the lifetime is left. Warn later than
+        // that, so that we do not raise an alert in every cycle.
         let notice = (self.lifetime() / 20).min(MAX_NOTICE);
         self.end.saturating_sub(now) <= notice
     }
@@ -69,12 +76,12 @@ impl Validity {
         self.end.saturating_sub(self.start)
     }
 
-    /// How long before its end a check reports it.
+    /// How long before expiry a preflight check starts to warn.
     fn notice(self) -> u64 {
         (self.lifetime() / 5).min(MAX_NOTICE)
     }
 
-    /// The remaining time, if it is within the notice or only minutes are left.
+    /// Formats the remaining time, if it is within the notice period or at most ten minutes.
     fn remaining_if_short(self, now: u64) -> Option<String> {
         let limit = self.notice().max(10 * MINUTE);
         match self.end.saturating_sub(now) {
@@ -86,7 +93,8 @@ impl Validity {
     }
 }
 
-/// The start or end date that makes a certificate invalid at this time, in seconds since 1970.
+/// Verifies the certificate as of the time `seconds`, and returns the start or end date that this
+/// time violates. All times are in seconds since 1970.
 fn violated_date(
     certificate: &CertificateDer<'_>,
     verifier: &WebPkiServerVerifier,
@@ -106,8 +114,9 @@ fn violated_date(
 
 /// The certificate of one server, as far as this client knows it.
 ///
-/// A server can load a new certificate while its connections stay open. So a running client only warns after a
-/// *recheck*, which is a handshake of its own. `date` is always in seconds since 1970.
+/// A server can load a new certificate while its connections stay open, so the dates that we know
+/// may be outdated. A running client therefore only warns after a *recheck*, which is an extra
+/// handshake to fetch the certificate. `date` is always in seconds since 1970.
 #[derive(Debug, Default)]
 pub(crate) struct ServerCertificate {
     /// The dates from the latest full handshake.
@@ -115,7 +124,7 @@ pub(crate) struct ServerCertificate {
     /// Whether the server has shown a certificate since the latest recheck began.
     is_fresh: bool,
     rechecked_at: Option<Instant>,
-    /// When a recheck last found that it expires soon.
+    /// When a recheck last confirmed that the certificate expires soon.
     confirmed_at: Option<Instant>,
 }
 
@@ -145,14 +154,15 @@ impl ServerCertificate {
             return;
         }
 
-        // A server that was removed must not be dialled forever.
+        // The server did not present a certificate and may have been removed. Forget its expired
+        // certificate, so that we do not recheck it forever.
         let has_expired = self.validity.is_some_and(|validity| date > validity.end);
         if has_expired && self.confirmed(now).is_none() {
             self.validity = None;
         }
     }
 
-    /// The dates, if a recent recheck has found that they end soon.
+    /// Returns the dates if a recent recheck has confirmed that the certificate expires soon.
     pub(crate) fn confirmed(&self, now: Instant) -> Option<Validity> {
         let age = now.saturating_since(self.confirmed_at?);
         if age > MAX_CONFIRMATION_AGE { None } else { self.validity }

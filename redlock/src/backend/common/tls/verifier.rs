@@ -11,12 +11,12 @@ use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, Signatu
 use super::expiry::{ServerCertificate, Validity};
 use crate::env::lock;
 
-/// Host names that a server's certificate may have if only its IP address is known.
+/// Host names to accept in a server's certificate when we connect to that server by IP address.
 #[derive(Debug)]
 pub(crate) struct Aliases {
     /// Each of these names is accepted for all servers.
     configured: Vec<String>,
-    /// The names of single servers, as another server reported them.
+    /// The host names of individual servers, as reported by another server.
     reported: Mutex<Vec<(IpAddr, String)>>,
 }
 
@@ -36,8 +36,8 @@ impl Aliases {
     }
 }
 
-/// The server's own certificate is valid now, but one that has issued it is not. Failed handshakes
-/// are explained by this name.
+/// The server's own certificate is within its validity period, but an issuer's certificate is not.
+/// The explanation of a failed handshake matches on this error's name.
 #[derive(Debug, thiserror::Error)]
 #[error("IntermediateOutOfDate")]
 struct IntermediateOutOfDate;
@@ -46,7 +46,8 @@ struct IntermediateOutOfDate;
 #[derive(Debug, Clone)]
 pub(super) struct Verifier {
     pub(super) inner: Arc<WebPkiServerVerifier>,
-    /// The certificates of the CA file. A server that has the key of one needs no issuer and no name.
+    /// The certificates in the CA file. If a server presents one of these as its own, its issuer
+    /// and host name are not checked.
     pub(super) pinned: Arc<[CertificateDer<'static>]>,
     pub(super) aliases: Arc<Aliases>,
     /// Receives the dates of each certificate, for warnings.
@@ -71,7 +72,8 @@ impl ServerCertVerifier for Verifier {
         let verified = verify(server_name);
         let Err(Error::InvalidCertificate(error)) = &verified else { return verified };
 
-        // webpki checks the dates first, so they also hold for a pinned certificate.
+        // webpki checks the dates first, so returning a date error here also enforces the dates of
+        // pinned certificates.
         if is_date_error(error) {
             // The error does not say which certificate of the chain it is about.
             if validity.is_some_and(|own| own.includes(now.as_secs())) {
@@ -85,7 +87,8 @@ impl ServerCertVerifier for Verifier {
             return Ok(ServerCertVerified::assertion());
         }
 
-        // A server that is reached by its IP address may pass the whole verification under an alias.
+        // If we connected by IP address and the name does not match, repeat the whole verification
+        // with each alias.
         if is_name_error(error)
             && let ServerName::IpAddress(ip) = server_name
         {

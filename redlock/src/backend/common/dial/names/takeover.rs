@@ -1,8 +1,10 @@
-//! Handles the signs that another server has taken over a remembered address, as happens with the addresses of pods.
+//! Handles signs that another server has taken over a remembered address, which happens when a
+//! pod's IP address is reused.
 //!
-//! After such a sign, the client waits for DNS. Otherwise an empty server could grant the locks that are held at the
-//! name's new address, and one with another password would end all waiters with a permanent error.
-//! A quarantine would not be enough, because DNS can be down for longer.
+//! After such a sign, the client waits for DNS. Otherwise an empty server at the old address could
+//! grant locks that are still held at the new address, and a server with a different password would
+//! fail all waiters with a permanent error. A quarantine would not be enough, because a DNS outage
+//! can outlast it.
 
 use std::net::SocketAddr;
 
@@ -17,7 +19,8 @@ use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
 impl Name {
-    /// Returns the answer that has just ruled out an address, once. A second slow lookup could cost holders their locks.
+    /// Takes the DNS answer that just invalidated an address. Reusing it avoids a second lookup,
+    /// during which locks could expire.
     pub(super) fn take_correction(&mut self, now: Instant) -> Option<Vec<SocketAddr>> {
         let corrected_at = self.corrected_at.take()?;
         if self.addresses.is_empty() || now.saturating_since(corrected_at) > MAX_SHARED_AGE {
@@ -33,8 +36,9 @@ impl Name {
 }
 
 impl Dialer {
-    /// Waits for DNS if any of these addresses is only remembered, and fails unless the name still has it. Call this
-    /// before believing a reply that shows an unknown store.
+    /// Checks that the host name still resolves to `addresses`. Waits for DNS only if one of them
+    /// came from a fallback and is still unconfirmed. Call this before trusting a reply from an
+    /// unknown store.
     pub(crate) async fn confirm(&self, server: &Endpoint, addresses: &[SocketAddr]) -> Result<(), Failure> {
         let mut remembered = addresses.to_vec();
         remembered.retain(|&address| self.names.is_unconfirmed(server, address));
@@ -52,7 +56,8 @@ impl Dialer {
         Err(no_contact(Failure::new(NodeErrorKind::Unreachable, detail)))
     }
 
-    /// Accepts an unknown server process only at an address that DNS confirms. Call it for each connection.
+    /// Checks the server process that a new connection has reached. An unknown process is only
+    /// accepted at an address that DNS has confirmed. Call this for every connection.
     #[cfg(any(feature = "redis", feature = "memcached"))]
     pub(crate) async fn verify_process(
         &self,
@@ -72,18 +77,22 @@ impl Dialer {
         Ok(())
     }
 
-    /// Ends a fallback, if there is one, because a reply has shown an unknown ensemble.
+    /// Stops trusting the remembered addresses if a fallback is in use, because a reply came from
+    /// an unknown ensemble.
     ///
-    /// etcd reconnects by itself, and any request can reveal the change. So its connections are open by then.
+    /// The etcd client reconnects by itself, so we may only notice the change in the reply to some
+    /// request, when its connections are already open.
     #[cfg(feature = "etcd")]
     pub(crate) fn distrust_fallback(&self) {
-        // An answer that lacks the address, such as "no such name", does not make its connection trustworthy.
+        // An address stays unconfirmed, and its connection suspect, if DNS has since answered
+        // without it, for example with "no such name".
         let names = self.names.all();
         if names.iter().all(|(_, name)| lock(name).unconfirmed.is_empty()) {
             return;
         }
 
-        // The addresses of the other members may lead to that ensemble too.
+        // Distrust all names, because the other members' addresses may lead to the unknown ensemble
+        // too.
         for (_, name) in names {
             let mut name = lock(&name);
             name.addresses.clear();
@@ -97,7 +106,8 @@ impl Dialer {
         lock(&self.names.entry(server)).distrusted.contains(&peer)
     }
 
-    /// Makes a permanent failure transient if it may come from another server. The next attempt will tell.
+    /// Makes a permanent failure transient if it may come from another server that has taken over a
+    /// remembered address. The next attempt waits for DNS, which settles the question.
     pub(in super::super) fn allow_for_takeover(&self, failure: Failure) -> Failure {
         if failure.kind.is_transient() {
             return failure;
@@ -112,7 +122,8 @@ impl Dialer {
             lock(&name).suspects_takeover = true;
             is_suspected = true;
 
-            // Nothing else would resolve the name of a former master again, so the suspicion would never end.
+            // Start a lookup now. The name may belong to a former master that nothing else resolves
+            // again, and then the suspicion would never be cleared.
             self.finish_in_background(&self.join_lookup(&server));
         }
         if !is_suspected {

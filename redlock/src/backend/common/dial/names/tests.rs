@@ -66,7 +66,8 @@ async fn refusal_at_a_remembered_address_does_not_show_a_stopped_server() {
     assert_eq!(dialer.fallback_failed_at(), START);
 }
 
-/// An address that drops connection requests while its sockets live, because its backlog is full.
+/// Returns an address that ignores connection requests, because its backlog is full. Keep the
+/// returned sockets alive.
 #[cfg(target_os = "linux")]
 async fn silent() -> (SocketAddr, tokio::net::TcpListener, tokio::net::TcpStream) {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
@@ -137,7 +138,7 @@ async fn lookups_are_repeated_only_at_the_start_of_each_failure() {
         let repeated = dialer.repeat_until_answered(&server, &name, dialer.start_lookup(&server));
         assert_eq!(in_time(repeated).await.is_some(), is_repeated);
 
-        // An answer ends this failure.
+        // A successful lookup resets `failing_since` for the next case.
         dialer.resolve(&server).await.unwrap();
     }
 }

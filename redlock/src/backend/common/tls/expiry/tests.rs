@@ -1,11 +1,12 @@
 use super::*;
 
-/// Its warning is due from day 95 on.
+/// A certificate whose warning is due from day 95.
 const OLD: Validity = Validity { start: 0, end: 100 * DAY };
 const NEW: Validity = Validity { start: 0, end: 900 * DAY };
 
-/// Follows a server for 110 days over one connection. `shown` is its certificate at a date, unless it is down.
-/// Returns the dates of all rechecks, and those at which the warning has begun or ended.
+/// Simulates one connection to a server for 110 days. `shown` returns the server's certificate at a
+/// date, or `None` if the server is down. Returns the dates of all rechecks, and the dates at which
+/// the warning began or ended.
 fn follow(shown: impl Fn(u64) -> Option<Validity>) -> (Vec<u64>, Vec<u64>) {
     let mut certificate = ServerCertificate::default();
     certificate.record(shown(0), 0);
