@@ -38,10 +38,10 @@ metadata:
   labels: {app.kubernetes.io/name: redlock-redis, app.kubernetes.io/part-of: redlock}
 type: Opaque
 stringData:
-  # default: Nobody can log in as it. Redis 7.0 to 8.4 and Valkey replay their append only file with these permissions,
+  # - default: Nobody can log in as it. Redis 7.0 to 8.4 and Valkey replay their append only file with these permissions,
   #   and drop locks without them.
-  # locker: Clients and the command. `trustAof` needs +config|get. `redlock list`, `init` and `nodes` need +scan.
-  # admin: People who follow the runbook with redis-cli.
+  # - locker: Clients and the command. `trustAof` needs +config|get. `redlock list`, `init` and `nodes` need +scan.
+  # - admin: People who follow the runbook with redis-cli.
   users.acl: |
     user default off ~* +@all
     user locker reset on >CHANGE-ME ~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top +info +script|load +evalsha +time +get +set +del +pttl +pexpire +client|tracking +client|id +hello +config|get +scan

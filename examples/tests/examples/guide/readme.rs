@@ -4,7 +4,7 @@
 async fn rebuild_under_lock(nodes: &str) -> Result<(), Box<dyn std::error::Error>> {
     let locks = redlock::Locks::builder().nodes(nodes.split(',')).build().await?; // Once for each program.
 
-    // Waits for a majority, renews the lock while the work runs, and cancels the work if it is lost.
+    // Waits for a majority, and renews the lock. The work is cancelled if the lock is lost.
     let lock = locks.lock("cache").wait_at_most(std::time::Duration::from_secs(60));
     lock.run(|_held| async { println!("rebuilding the cache") }).await?;
     Ok(())
