@@ -1,4 +1,4 @@
-//! Explains why a candidate is waiting, unless it is simply on standby.
+//! Explains why a candidate is waiting, unless another candidate simply leads.
 
 use std::convert::Infallible;
 use std::time::Duration;

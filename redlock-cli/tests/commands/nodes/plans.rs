@@ -92,7 +92,10 @@ fn abandoned_plan_admits_another_change() {
     let add = |words: &[&str]| run(&fleet, &[0], 0, &[&["add", &second], words].concat());
     interrupt(command(&fleet, &[0], 0, &["add", &first, "--yes"]), fleet.server(0), 1);
     let status = || run(&fleet, &[0], 0, &["status"]).exits(0);
-    status().prints("a pending change to node set 1").prints(&fleet.server(1).address()).prints("--abandon");
+    status()
+        .prints("a pending change, which would create node set 1")
+        .prints(&fleet.server(1).address())
+        .prints("--abandon");
     add(&["--abandon"]).exits(64).reports("no other `redlock nodes` command");
     add(&["--abandon", "--step", "1", "--yes"]).exits(64);
     add(&["--yes"]).exits(78).reports(&fleet.server(1).address()).reports("--abandon");

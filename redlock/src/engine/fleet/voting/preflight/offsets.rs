@@ -16,8 +16,8 @@ use crate::node::{CLOCK_ADVICE, ClockReading, FindingKind, Forecast, Hazard, Lev
 const TIE_ADVICE: &str = "the clocks that could be read are evenly split, so either side may be wrong. Keep the \
     servers running, and synchronise the clocks: let NTP slew them on all nodes";
 
-/// Checks whether a node's clock is approaching the offset limit, beyond which new clients ignore
-/// its votes. This includes the case that another node goes down. Returns `None` if the node's votes do not depend on its clock, or if fewer
+/// Checks whether a node's clock is near or beyond the offset at which new clients ignore
+/// its votes, either now or if another node went down. Returns `None` if the node's votes do not depend on its clock, or if fewer
 /// than a quorum of clocks are known.
 pub(super) fn forecast(
     node: &ExaminedNode,

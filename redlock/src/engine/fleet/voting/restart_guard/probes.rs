@@ -79,8 +79,9 @@ impl RestartGuardState {
 
         if let Some((number, members)) = membership::pending_plan(fleet, &list) {
             let addresses = members.addresses().join(", ");
-            let what =
-                format!("a pending change to node set {number} ({addresses}) blocks all other changes");
+            let what = format!(
+                "a pending change, which would create node set {number} ({addresses}), blocks all other changes"
+            );
             let advice = "if it was interrupted, repeat it, or delete its plan with --abandon".to_owned();
             findings.push(FindingKind::Other { severity: Severity::Note, what, advice: Some(advice) });
         }
