@@ -5,7 +5,7 @@
 //! hold:
 //!
 //! * If a holder is killed (`kill -9`), its lock stays held until the TTL has passed. A kill during a write leaves either the
-//!   old or the new record, so any other content must come from another program. Such a file is never mistaken for a free
+//!   old or the new record, so any other content was not written by this library. Such a file is never mistaken for a free
 //!   lock, and causes an error that names it.
 //! * After a reboot all locks are free, since their holders are gone. Fencing tokens continue from where they
 //!   were, even after a power failure and with a wrong wall clock. To achieve that, one number is synced to
@@ -33,8 +33,9 @@
 //! group: `install -d -m 2770 -g GROUP /run/lock/orders`. Files created by root are given to the
 //! directory's owner. Symbolic links in the directory are refused.
 //!
-//! Each held lock and each period record takes one disk block and one inode. Note that systemd
-//! removes unused files from `/tmp` after 10 days, and from `/var/tmp` after 30 days.
+//! Each held lock and each period record needs a block and an inode. While no process uses the
+//! directory, systemd may remove its old files: by default after 10 days in `/tmp`, and after 30
+//! days in `/var/tmp`. Distributions may change these defaults.
 //!
 //! # On macOS
 //! * **A reboot frees all locks.** The directory stores the id of the boot (`kern.bootsessionuuid`).

@@ -37,8 +37,8 @@ impl Credentials {
         Self { username: Some(username.into()), ..self }
     }
 
-    /// Sets how long the token remains valid. Connections to Redis log in again after half of that
-    /// time.
+    /// Sets how long the token remains valid, counted from now. Connections to Redis log in again
+    /// after half of that time.
     #[must_use]
     pub fn valid_for(self, remaining: Duration) -> Self {
         Self { valid_for: Some(remaining), ..self }

@@ -71,8 +71,8 @@ impl Dispatch {
     }
 
     /// Like [`run`](Self::run), but queues the work immediately and passes the result to
-    /// `callback`. The callback gets a timeout error at `give_up_at`, but the work continues, and
-    /// holds up later requests for `name`, until `deadline`.
+    /// `callback`. The callback gets a timeout error at `give_up_at`, but the work continues until
+    /// it finishes or `deadline` passes. Later requests for `name` keep waiting for it.
     pub(crate) fn submit<T: Send, F: Future<Output = Result<T, NodeError>> + Send>(
         self: &Arc<Self>,
         name: Option<LockName>,

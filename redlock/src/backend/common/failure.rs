@@ -99,7 +99,8 @@ impl Failure {
         Self { cause, detail: format!("{}; {question}", self.detail), tls_question: question, ..self }
     }
 
-    /// Undoes `with_tls_question`. Used when the settings have worked before.
+    /// Undoes `with_tls_question` if the failure is `Unreachable`. Used when the settings have
+    /// worked before.
     pub(crate) fn without_tls_question(self) -> Self {
         if self.kind != NodeErrorKind::Unreachable || self.tls_question.is_empty() {
             return self;

@@ -2,7 +2,7 @@
 
 use crate::id::LockName;
 
-/// The prefix of all of this library's keys, except main keys.
+/// All of this library's keys begin with these bytes, except main keys.
 pub(crate) const LEAD: &[u8] = b"#redlock:";
 /// Prepended to a main key that would otherwise begin with [`LEAD`].
 pub(crate) const ESCAPED: &[u8] = b"#redlock:esc:";

@@ -28,8 +28,8 @@ pub(crate) struct NewMarker<'a> {
 
 /// Applies `request` to the stored marker `text`. Returns `None` if nothing changes.
 ///
-/// `past` is subtracted from the length of a new quarantine. It is zero unless the
-/// `quarantine_from_marker` safeguard is off.
+/// `past` is subtracted from the length of a new quarantine. It is zero, or the server's uptime if
+/// the `quarantine_from_marker` safeguard is off.
 pub(crate) fn changed<'a>(
     request: &'a MarkRequest,
     text: Option<&Text>,

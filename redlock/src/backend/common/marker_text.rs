@@ -29,10 +29,11 @@ pub(crate) struct Text {
     /// When the marker was created, in microseconds on the server's clock.
     pub(crate) born: u64,
     pub(crate) durable: bool,
-    /// The id of the server process in which the marker was created.
+    /// The id of the server process that was running when the marker was last written.
     pub(crate) process: String,
     /// Identifies the history of the server's data. In Redis this is `master_replid`, which changes
-    /// when the server takes over another server's data. In memcached it is the number of flushes.
+    /// when the server takes over another server's data. In memcached it is the server's count of
+    /// flushes.
     pub(crate) history: String,
 }
 

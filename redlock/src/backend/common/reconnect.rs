@@ -53,7 +53,7 @@ impl<S> ConnectionState<S> {
 #[derive(Debug)]
 pub(crate) struct Connectivity<S> {
     state: watch::Sender<ConnectionState<S>>,
-    /// Signalled when a caller requests an early attempt. Concurrent requests are coalesced.
+    /// Signalled when a caller requests an early attempt. Pending requests are coalesced.
     demand: Arc<Notify>,
 }
 

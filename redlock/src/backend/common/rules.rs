@@ -59,7 +59,8 @@ impl Record {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Rules {
     pub(crate) now: Instant,
-    /// The node's wall clock in microseconds. Fencing counters follow this clock.
+    /// The time in microseconds on the clock that fencing counters follow. For a directory, this is
+    /// the wall clock.
     pub(crate) wall: u64,
     /// New fencing counters start above this value.
     pub(crate) floor: u64,

@@ -4,13 +4,14 @@
 //! a second. A silent connection is normally closed.
 //!
 //! However, a server that is merely slow is also silent for a while, and its late replies can still
-//! renew a lock. So a long TTL *excuses* the silence for up to 10 s, depending on the TTL. During
+//! renew a lock. So a long TTL *excuses* a silence of an eighth of the TTL, up to 10 s. During
 //! that time the client keeps testing the server with one new connection at a time. If a new
 //! connection gets a reply or is refused, the server is not just slow, and the old connection is
 //! closed.
 //!
-//! While a silence is excused, an acquire whose own TTL is too short to excuse it fails as if the
-//! connection were closed. Its caller then waits for the node, as it would after a disconnect.
+//! While a silence is excused, Redis and memcached nodes fail an acquire whose own TTL is too short
+//! to excuse it, as if the connection were closed. The caller then waits for the node, as it would
+//! after a disconnect.
 
 use std::pin::Pin;
 use std::sync::Mutex;
@@ -31,8 +32,8 @@ use crate::node::{Cause, NodeErrorKind};
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 /// The longest silence that a long TTL can excuse.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// A TTL excuses a silence of the TTL divided by this. That is long enough to wait for a retried
-/// renewal, and still leaves time to reconnect.
+/// Dividing a TTL by this gives the silence that it excuses. That is long enough to wait for a
+/// retried renewal, and still leaves time to reconnect.
 const TTL_DIVISOR: u32 = 8;
 /// The time between two checks of a connection, and the unit in which a silence is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
@@ -96,8 +97,8 @@ impl Ttls {
         self.excused.notified().await;
     }
 
-    /// Processes the TTLs noted since the last call, and returns how long a silence the longest TTL
-    /// in use excuses.
+    /// Processes the TTLs noted since the last call, and returns the longest silence that the
+    /// TTLs in use can excuse.
     fn tolerated_silence(&self, now: Instant) -> Duration {
         let (ttl, ends) = &mut *lock(&self.known);
         let new = Duration::from_millis(self.new.swap(0, Ordering::Relaxed));

@@ -52,7 +52,7 @@ impl<T> Future for Timed<'_, T> {
     }
 }
 
-/// Runs `work` until `deadline`. Returns `None` on a timeout.
+/// Runs `work` until `deadline`. On a timeout, drops the work and returns `None`.
 pub(crate) fn until<'a, T>(
     env: &dyn Env,
     deadline: Instant,
@@ -61,7 +61,7 @@ pub(crate) fn until<'a, T>(
     Timed { work: Box::pin(work), timer: env.sleep_until(deadline) }
 }
 
-/// Runs `work` for at most `limit`. Returns `None` on a timeout.
+/// Runs `work` for at most `limit`. On a timeout, drops the work and returns `None`.
 pub(crate) fn within<'a, T>(
     env: &dyn Env,
     limit: Duration,

@@ -45,7 +45,7 @@ const REJECTED_RESUMPTION: &str = "alert: InternalError";
 /// Sentinels and Clusters can keep announcing new servers, so only this many are remembered.
 const MAX_SERVERS: usize = 256;
 
-/// The TLS settings of a node, which are reloaded when its files change.
+/// The TLS settings of a node. The files are reread for new connections, to pick up changes.
 pub(crate) struct Tls {
     files: TlsFiles,
     profile: TlsProfile,

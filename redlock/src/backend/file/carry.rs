@@ -9,8 +9,8 @@ use tokio::sync::oneshot;
 use crate::env::Env;
 
 /// Polls `work` once in the caller's task, which is usually enough to finish it. Otherwise the work
-/// is spawned, and runs to completion even if this future is dropped. Returns `None` if the
-/// environment shuts down first.
+/// is spawned, and runs to completion even if this future is dropped or never polled again. Returns
+/// `None` if the environment shuts down first.
 pub(super) async fn carried<T: Send + 'static>(
     env: &dyn Env,
     work: impl Future<Output = T> + Send + 'static,

@@ -167,7 +167,7 @@ impl Folder {
     fn update_permissions(&self, file: &File) {
         let Ok(stat) = fstat(file) else { return };
 
-        // Our lock files are empty and have one link. Leave any other file alone.
+        // A file that we created for flock(2) is empty and has one link. Leave any other file alone.
         if stat.st_size != 0 || stat.st_nlink != 1 {
             return;
         }

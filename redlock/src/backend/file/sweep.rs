@@ -1,7 +1,7 @@
 //! Removes the files of unused locks: a few for each new one, and more when the file system is full.
 //!
-//! The floor is raised before a file is removed, so a counter that starts over is always higher
-//! than the removed one.
+//! The floor is raised before a file is removed, so a counter that starts over issues higher tokens
+//! than the removed one did.
 
 use std::sync::atomic::Ordering;
 
@@ -33,8 +33,8 @@ enum Space {
 }
 
 impl OpenDirectory {
-    /// Called for each new file. Checks a batch of files for removal on every `FILES_PER_BATCH`th
-    /// call.
+    /// Call this for each new file. The first call checks a batch of files for removal, and so does
+    /// one in every `FILES_PER_BATCH` calls after that.
     pub(super) fn sweep(&self, clocks: Clocks) {
         let added_before = self.added.fetch_add(1, Ordering::Relaxed);
         if !added_before.is_multiple_of(FILES_PER_BATCH) {

@@ -1,9 +1,10 @@
 //! Reads and writes the lock files, each under flock(2).
 //!
 //! A file is only locked for a few microseconds. It is overwritten in place by a single write of
-//! less than a page, which a signal cannot interrupt. We never block on flock(2), but try again
-//! later, so a suspended process cannot block a thread in another process. A file that was unlinked
-//! before we locked it no longer represents a lock.
+//! less than a page, which a signal cannot interrupt. If one of these files is busy, we try again
+//! later instead of blocking, so a process that is suspended while it has the file locked does not
+//! block another process's thread. A file that was unlinked before we locked it no longer
+//! represents a lock.
 //!
 //! No system call waits for the disk while one of these files is locked.
 

@@ -374,7 +374,7 @@ fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {
 }
 
 /// Whether a lookup error is temporary, meaning that DNS has not said whether the name exists. An
-/// unrecognised error without an OS code counts as "no such name".
+/// unrecognised error counts as temporary if it has an OS code, and as "no such name" otherwise.
 fn is_temporary(error: &io::Error) -> bool {
     /// `WSAHOST_NOT_FOUND` and `WSANO_DATA`. Other systems report a missing name without a code.
     const NO_SUCH_NAME: [i32; 2] = [11_001, 11_004];

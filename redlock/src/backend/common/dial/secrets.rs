@@ -147,8 +147,8 @@ impl Dialer {
         Some(tls.current())
     }
 
-    /// Rereads files whose earlier content can serve as a fallback. If a read hangs, only the first
-    /// connection attempt waits for it, because the timeout counts from the start of that read.
+    /// Rereads files whose earlier content can serve as a fallback. If a read hangs, the timeout
+    /// counts from the start of that read, so it does not start over for each connection attempt.
     async fn reread<T: Send + 'static>(
         &self,
         thread: &HelperThreads<1>,

@@ -47,7 +47,7 @@ struct IntermediateOutOfDate;
 pub(super) struct Verifier {
     pub(super) inner: Arc<WebPkiServerVerifier>,
     /// The certificates in the CA file. If a server presents one of these as its own, its issuer
-    /// and host name are not checked.
+    /// and host name are not checked. The server must still prove that it has the private key.
     pub(super) pinned: Arc<[CertificateDer<'static>]>,
     pub(super) aliases: Arc<Aliases>,
     /// Receives the dates of each certificate, for warnings.

@@ -36,9 +36,9 @@ impl Name {
 }
 
 impl Dialer {
-    /// Checks that the host name still resolves to `addresses`. Waits for DNS only if one of them
-    /// came from a fallback and is still unconfirmed. Call this before trusting a reply from an
-    /// unknown store.
+    /// Confirms those of `addresses` that came from a fallback and are still unconfirmed: waits for
+    /// DNS, and fails unless the host name still resolves to them. Other addresses are not checked.
+    /// Call this before trusting a reply from an unknown store.
     pub(crate) async fn confirm(&self, server: &Endpoint, addresses: &[SocketAddr]) -> Result<(), Failure> {
         let mut remembered = addresses.to_vec();
         remembered.retain(|&address| self.names.is_unconfirmed(server, address));
