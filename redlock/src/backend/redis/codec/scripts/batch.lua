@@ -1,25 +1,28 @@
--- Runs several operations in order. Each gets the reply and leaves the keys that its own script would.
--- An error becomes a string and fails no other operation. connection/batch.rs describes the arguments.
+-- Runs several operations in order. Each has the same reply and the same effect as its own script.
+-- An error is returned as a string, and does not affect the other operations. connection/batch.rs
+-- describes the arguments.
 local keys, values = ...
 
 local pcall, decode = pcall, cmsgpack.unpack
 local batch_id, runs, ttl, keep, span, has_tickets, details_length, deadline, first, last = decode(values[#values])
 
--- The reply has the call id once, so the operations reply without one.
+-- The batch's reply carries the call id, so the individual operations leave it out.
 local id, success = 0, now
 
--- The guards of acquire.lua, for the earliest deadline and the whole range of tokens. If these pass, every row would.
+-- Run the guards of acquire.lua once, with the earliest deadline and the whole range of tokens. If
+-- they pass, they would pass for every row.
 local may_grant = ttl and now <= deadline and marker == MARKER and FLOOR and first > FLOOR
 may_grant = may_grant and first >= now - MAX_HINT_SKEW and last <= now + MAX_HINT_SKEW
 
--- The fast path of acquire.lua. Returns nothing if that script has to decide.
+-- The fast path of acquire.lua. Returns nothing if the full script has to run instead.
 local function grant(key, counter_key, queue_key, owner, token_text)
     if not may_grant or has_tickets and redis.pcall('GET', queue_key) then return end
     if not call('SET', key, owner, 'NX', 'PX', ttl) then return end
     -- include: lib/token.lua
 end
 
--- Frees `count` names with one command, if each has its owner. Returns true if it did.
+-- Releases `count` locks with one DEL, if each is held by its expected owner. Returns true if it
+-- did.
 local function free_all(key_at, value_at, count)
     for offset = 0, count - 1 do
         if call('GET', keys[key_at + offset]) ~= values[value_at + offset] then return end
@@ -27,7 +30,8 @@ local function free_all(key_at, value_at, count)
     return call('DEL', (table.unpack or unpack)(keys, key_at, key_at + count - 1)) == count
 end
 
--- Returns the scripts of the operations as functions. Most batches need none, so they are created at the first use.
+-- Returns the operations' scripts as functions. Most batches do not need them, so they are created
+-- on first use.
 local scripts
 local function load_scripts()
     if scripts then return scripts end
@@ -48,7 +52,7 @@ local function load_scripts()
     return scripts
 end
 
--- `replies` gets only those that are not a plain success.
+-- `replies` only collects the replies that are not a plain success.
 local replies, done, rows, key_at, value_at = {}, 0, 0, 1, 1
 for run = 1, #runs, 2 do
     local kind, count = runs[run], runs[run + 1]

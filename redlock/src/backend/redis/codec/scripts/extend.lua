@@ -1,5 +1,5 @@
--- Gives the owner of a name more time. With `keep`, it also stores the fencing token again.
--- With `restore`, the owner gets a free name back.
+-- Extends the owner's lock. With `keep`, also stores the fencing token again.
+-- With `restore`, gives the lock back to the owner if it is free.
 local key, counter_key, owner, ttl, deadline, keep, token_text, token, _, restore = ...
 
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
@@ -9,7 +9,8 @@ local holder = call('GET', key)
 if holder and holder ~= owner then return held(key, holder) end -- safeguard: extend_owner_check
 if not holder and not restore then return {MISSING, now} end
 
--- Fast path: there is no counter, or it is stored already and only needs more time.
+-- Fast path: there is no counter, or it already has the right value and only its TTL needs
+-- extending.
 if not keep or (token <= now + MAX_HINT_SKEW and call('GET', counter_key) == token_text) then
     set_owner(key, holder, owner, ttl)
     if keep then call('PEXPIRE', counter_key, keep) end

@@ -1,4 +1,5 @@
--- Reports the holder of a name, its remaining time and description, the fencing counter and the waiters.
+-- Returns a lock's holder, remaining TTL and description, its fencing counter, and the number of
+-- waiters.
 local key, counter_key, queue_key = ...
 
 -- include: lib/counter.lua
@@ -13,7 +14,8 @@ local counter, text = read_counter(counter_key)
 if not counter then return invalid_counter(counter_key) end
 local holder = call('GET', key)
 if not holder then
-    -- A missing key proves nothing after a flush, so the client must learn that the marker has changed.
+    -- After a flush, a missing key does not prove that the lock is free, so report a changed marker
+    -- instead.
     if type(STORED) == 'string' and (call('GET', MARKER_KEY) or '') ~= STORED then return {UNMARKED, now} end
     return {MISSING, now, NO_EXPIRY, counter, waiters}
 end

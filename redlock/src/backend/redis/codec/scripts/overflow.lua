@@ -1,5 +1,6 @@
--- Lists `ticket` behind a full wait queue, and names the ticket that is LEAD places ahead of it.
--- Names none if there is room. No other script refuses anything because of this list.
+-- Adds `ticket` to the overflow list of a full wait queue, and returns the ticket that is LEAD
+-- places ahead of it. Returns a plain success instead if the queue has room. The overflow list
+-- never causes any other script to refuse a request.
 local queue_key, overflow_key, ticket = ...
 
 -- include: lib/queue.lua
@@ -8,12 +9,12 @@ if earlier == '' then return success end
 local listed = redis.pcall('GET', overflow_key)
 if type(listed) ~= 'string' or #listed % TICKET_LENGTH ~= 0 then listed = '' end
 
--- Returns the ticket of the record that ends at position `last`, or false at the beginning.
+-- Returns the ticket of the record that ends at position `last`, or false if `last` is 0.
 local function ticket_of(records, last, length)
     return last > 0 and string.sub(records, last - length + 1, last - length + TICKET_LENGTH)
 end
 
--- Returns the length of the listed tickets that rank before `wanted`.
+-- Returns the total length, in bytes, of the listed tickets that sort before `wanted`.
 local function length_before(wanted)
     local low, high = 0, #listed / TICKET_LENGTH
     while low < high do
@@ -24,9 +25,10 @@ local function length_before(wanted)
     return low * TICKET_LENGTH
 end
 
--- Tickets ahead of the whole queue are dead, or will find room when they ask.
+-- Skip listed tickets that sort before the whole queue. Their waiters are gone, or will find room
+-- on their next attempt.
 local passed, cut = length_before(string.sub(earlier, 1, TICKET_LENGTH)), length_before(ticket)
--- Walks back through the queue and the list together. A ticket may be in both.
+-- Walk backwards through the queue and the overflow list together. A ticket may be in both.
 local in_queue, in_list, ahead = #earlier, cut
 for _ = 1, LEAD do
     local one = ticket_of(earlier, in_queue, ENTRY_LENGTH)

@@ -1,5 +1,6 @@
--- Returns the stored period record. Stores `record` first, unless the stored one has the same or a greater version.
--- A read has no `record`. `header_length` is missing only if the safeguard period_order is off.
+-- Stores `record`, unless the stored period record has the same or a greater version, and returns
+-- the record that is now stored.
+-- A read passes no `record`. `header_length` is missing only if the safeguard period_order is off.
 local key, record, retention, header_length = ...
 
 local stored = call('GET', key)

@@ -1,4 +1,4 @@
--- Raises the fencing counter of a name to at least `token`, if `owner` holds the name.
+-- Raises a lock's fencing counter to at least `token`, if `owner` holds the lock.
 local key, counter_key, owner, _, deadline, keep, token_text, token = ...
 
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline

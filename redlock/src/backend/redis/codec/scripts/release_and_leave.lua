@@ -1,4 +1,5 @@
--- Releases a name, and removes the holder's `ticket` from its wait queue. The reply is that of the release.
+-- Releases a lock, and removes the holder's `ticket` from its wait queue. Returns the reply of the
+-- release.
 local key, queue_key, overflow_key, left_key, owner, ticket = ...
 
 -- include: operations

@@ -3,7 +3,7 @@ local key, _, owner = ...
 
 local value = call('GET', key) or ''
 local find, first = string.find, SHARED_HEADER_LENGTH + 1
--- Fast path for the only reader. It creates no string.
+-- Fast path if this is the only reader. It avoids creating any strings.
 if find(value, owner, first, true) == first and find(value, '\n', first, true) == #value then
     call('DEL', key)
     return success

@@ -1,5 +1,5 @@
--- Replaces an owner with its tombstone, or writes the tombstone to a free name. The tombstone stays for
--- `ttl` milliseconds, and at least as long as the owner would have held the name.
+-- Replaces a lock's owner with its tombstone, or writes the tombstone if the lock is free. The
+-- tombstone stays for `ttl` milliseconds, or for the owner's remaining TTL if that is longer.
 local key, counter_key, tombstone, ttl, deadline, keep, token_text, token = ...
 
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline

@@ -1,15 +1,18 @@
--- Writes the entry of one reader into the key of a name. `action` is one of these:
---   ACQUIRE  adds it, unless a writer is ahead of `ticket` in the wait queue. With `keep`, it takes one token.
---   EXTEND   gives it more time. RESTORE also adds a missing one.
---   RAISE    only requires it.
---   REVOKE   replaces it with the tombstone `owner`, or adds that.
--- With `keep`, the fencing counter is at least `token` afterwards, or near it for ACQUIRE.
+-- Updates one reader's entry in the key of a shared lock. `action` is one of these:
+--   ACQUIRE  adds the entry, unless a writer is ahead of `ticket` in the wait queue.
+--            With `keep`, it also takes one fencing token.
+--   EXTEND   extends the entry. RESTORE does the same, but also adds a missing entry.
+--   RAISE    leaves the entry unchanged, but requires that it exists.
+--   REVOKE   replaces the entry with the tombstone `owner`, or adds that tombstone.
+-- With `keep`, the fencing counter ends up at `token` or higher. For ACQUIRE, `token` is only a
+-- hint.
 local key, counter_key, queue_key, action, owner, ttl, deadline, keep, token_text, token, about, ticket = ...
 
 if now > deadline then return {STALE, now} end -- safeguard: stale_deadline
 if marker ~= MARKER then return marker_error or {UNMARKED, now} end -- safeguard: marker_check
 if action == ACQUIRE and not FLOOR then
-    -- Other readers prove nothing: they may have been restored after the server forgot a writer.
+    -- Refuse even if there are other readers, because they may have been restored after the server
+    -- lost a writer's lock.
     local left = QUARANTINE_END - now
     if left <= 0 then left = LATEST_ADMISSION - now end
     return {QUARANTINED, now, left > 0 and math.ceil(left / MICROS_PER_MILLI) or NO_EXPIRY}
@@ -26,11 +29,13 @@ end
 
 -- Fast path for the first reader, as in acquire.lua.
 if action == ACQUIRE and not queue and (not keep or (counter == token and token <= now + MAX_HINT_SKEW)) then
-    -- Formatting a float is slow, and one integer would overflow on a 32-bit server.
+    -- Format the expiry as two integers. Formatting a float is slow, and a single integer would
+    -- overflow on a 32-bit server.
     local ends_text = string.format('%d%06d', math.floor(ends / 1000000), ends % 1000000)
     local value = SHARED_HEADER .. owner .. ' ' .. ends_text .. ' ' .. (about or '') .. '\n'
     if call('SET', key, value, 'NX', 'PXAT', ends_text) then
-        -- As lib/token.lua, but readers leave bare counters. Trying the other pattern first costs a cycle 3 % more.
+        -- Like lib/token.lua, but tries BARE_COUNTER first, because readers store bare counters.
+        -- The other order makes a lock cycle 3 % slower.
         local replaced = keep and redis.pcall('SET', counter_key, token_text, 'PX', keep, 'GET')
         if not replaced then return success end
         if not replaced.err then
@@ -74,7 +79,8 @@ local writers_text
 if keep then
     local old, old_text = read_counter(counter_key)
     if not old then return invalid_counter(counter_key) end
-    -- Only writers describe themselves beside the counter. That text stays, so that each earlier reader finds it.
+    -- Only writers store a description with the counter. Keep that text, so that every earlier
+    -- reader can see that a writer came after it.
     local is_renewal = action == EXTEND or action == RESTORE
     writers_text = is_renewal and old > token and string.match(old_text, DESCRIBED_COUNTER) and old_text
     counter = math.max(counter, is_new and old + 1 or old)

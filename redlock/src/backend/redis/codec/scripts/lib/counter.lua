@@ -18,20 +18,23 @@ local function invalid_counter(counter_key)
     return redis.error_reply(message .. counter_key)
 end
 
--- Stores `counter` for at least `keep` milliseconds. `token_text` is the client's text for `token`.
--- If that has no description of the owner, the one in `old_text` stays.
+-- Stores `counter` for at least `keep` milliseconds. `token_text` is the value that the client
+-- prepared for `token`. If it does not include an owner's description, the description in
+-- `old_text` is kept.
 local function write_counter(counter_key, counter, keep, token, token_text, old_text)
     local text = token_text
     if counter ~= token or not string.find(token_text, ' ', 1, true) then
         local description = string.match(token_text, ' .*') or string.match(old_text, ' .*') or ''
-        -- An implicit conversion would round large numbers.
+        -- Format explicitly, because Lua's implicit conversion would round large numbers.
         text = string.format('%.0f', counter) .. description
     end
     local is_ahead = counter > now + MAX_HINT_SKEW
-    -- A counter that is ahead of the clock is kept until every accepted hint gives a greater one.
+    -- If the counter is ahead of the clock, keep it longer, until every accepted hint would give a
+    -- greater token.
     if is_ahead then keep = keep + math.ceil((counter - now) / MICROS_PER_MILLI) end
     call('SET', counter_key, text, 'PX', keep)
-    -- A node that loses its data has to start above the highest such counter of the other nodes.
+    -- Track the highest of these counters, because a node that loses its data must restart above
+    -- those of all other nodes.
     if is_ahead and MARKER and counter > tonumber(call('GET', TOP_KEY) or 0) then
         call('SET', TOP_KEY, counter)
     end

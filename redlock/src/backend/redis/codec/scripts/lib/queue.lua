@@ -1,18 +1,20 @@
--- Returns the wait queue in a reply of GET. Any other value counts as an empty queue.
+-- Validates the reply to a GET of the wait queue. Anything that is not a well-formed queue counts
+-- as an empty one.
 local function valid_queue(value)
     local is_valid = type(value) == 'string' and #value % ENTRY_LENGTH == 0
     return is_valid and #value <= MAX_ENTRIES * ENTRY_LENGTH and value or ''
 end
 
--- Returns the milliseconds that the entry at position `at` has left, or nothing if it has expired.
--- An end that is too far ahead was written before the clock was set back.
+-- Returns the remaining milliseconds of the entry at position `at`, or nothing if it has expired.
+-- An expiry too far in the future means that the clock was set back, so it also counts as expired.
 local function entry_millis(queue, at)
     local ends = tonumber(string.sub(queue, at + TICKET_LENGTH, at + ENTRY_LENGTH - 2)) or 0
     local millis = ends - math.floor(now / MICROS_PER_MILLI)
     if millis > 0 and millis <= MAX_ENTRY_MILLIS then return millis end
 end
 
--- Says whether the entry at position `at` ranks behind `ticket`. The operator > would follow the server's locale.
+-- Returns whether the entry at position `at` sorts after `ticket`. This compares bytes, because
+-- Lua's string comparison would depend on the server's locale.
 local function is_behind(queue, at, ticket)
     for index = 1, TICKET_LENGTH do
         local stored, own = string.byte(queue, at + index - 1), string.byte(ticket, index)
@@ -42,24 +44,28 @@ local function last_live_entry(queue)
     return ''
 end
 
--- Builds the reply for a waiter behind the ticket `ahead`. It names none if the `earlier` entries fill the queue.
+-- Builds the reply for a waiter that is queued behind the ticket `ahead`. That ticket is left out
+-- if the `earlier` entries already fill the queue.
 local function queued(earlier, ahead, millis)
     return {QUEUED, now, millis, #earlier < MAX_ENTRIES * ENTRY_LENGTH and ahead or nil}
 end
 
--- Runs SET through `run`, and keeps it from the AOF and the replicas if the server can switch both off and on.
--- Use it only for keys that expire and grant nothing. Delete them as usual: a replica may have a copy from a snapshot,
--- and never expires a key by itself.
+-- Runs SET through `run` without propagating it to the AOF or the replicas, if the server supports
+-- that. Only use this for keys that expire and do not grant anything. Delete such keys with a
+-- normal DEL, because a replica may have a copy from a snapshot, and replicas never expire keys on
+-- their own.
 local function set_in_memory(run, ...)
     local is_off = pcall(redis.set_repl, redis.REPL_ALL) and pcall(redis.set_repl, redis.REPL_NONE)
     local is_done, failure = pcall(run, 'SET', ...)
-    -- A batch goes on after an error, and its locks must reach the AOF and the replicas.
+    -- Turn propagation back on even after an error, because a batch continues, and its locks must
+    -- reach the AOF and the replicas.
     if is_off then redis.set_repl(redis.REPL_ALL) end
     if not is_done then error(failure, 0) end
 end
 
--- Stores the entry of `ticket` between `earlier` and `later`. A server that is full still sends its refusal.
--- Build a refusal first: after this write, even a read makes Redis 6 append an empty transaction to its AOF.
+-- Stores the entry for `ticket` between `earlier` and `later`. Errors are ignored, so that a server
+-- that is out of memory still returns its refusal. Build the refusal before calling this: after
+-- this write, even a read makes Redis 6 append an empty transaction to its AOF.
 local function write_entry(queue_key, earlier, ticket, later, ttl, state)
     if #earlier >= MAX_ENTRIES * ENTRY_LENGTH then return end
     local ends = math.floor(now / MICROS_PER_MILLI) + math.min(MAX_ENTRY_MILLIS, ttl + 0)

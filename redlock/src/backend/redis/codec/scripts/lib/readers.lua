@@ -1,13 +1,15 @@
--- Splits the live entries of a shared key. The own one is `tombstone`, or has an owner that begins with `start`.
--- Returns the latest end of all entries, the value with only the others, their number and their latest end, and
--- owner, end and description of the own one.
--- Patterns and new strings are slow. So it reads only the ends of the others, and copies adjacent ones together.
+-- Separates the caller's entry from the other live entries of a shared key. The caller's entry is
+-- the one whose owner is `tombstone` or begins with `start`.
+-- Returns the latest expiry of all entries; the key's value with only the other entries, their
+-- number and their latest expiry; and the owner, expiry and description of the caller's entry.
+-- Pattern matching and creating strings are slow, so this only parses the expiry of the other
+-- entries, and copies adjacent entries in one piece.
 local function split_readers(value, start, tombstone)
     local find, match, sub = string.find, string.match, string.sub
     local millis = math.floor(now / MICROS_PER_MILLI)
     if sub(value, -1) ~= '\n' then value = value .. '\n' end
 
-    -- The position of an entry is that of the line break before it.
+    -- An entry's position is the index of the line break before it.
     local own_at = find(value, '\n' .. start, 1, true)
     local tombstone_at = tombstone and find(value, '\n' .. tombstone, 1, true)
     local at = SHARED_HEADER_LENGTH
@@ -17,7 +19,8 @@ local function split_readers(value, start, tombstone)
     local kept, keep_from = {}, 1
     while at < #value do
         local next_at = find(value, '\n', at + 1, true)
-        -- The first pattern skips an owner of the usual length. A line without an end counts as expired.
+        -- The first pattern is a shortcut for an owner of the usual length. A line without an
+        -- expiry counts as expired.
         local digits = match(value, '^ (%d+) ', at + OWNER_LENGTH + 1) or match(value, '^\n[^ \n]* (%d+) ', at)
         local ends = (digits or 0) + 0
         if ends > last then last = ends end
@@ -37,8 +40,9 @@ local function split_readers(value, start, tombstone)
     return last, value, count, latest, own, own_ends and own_ends + 0, own_about
 end
 
--- Returns the milliseconds by which this server's clock is ahead of the one that wrote a shared key.
--- The key was written to expire at `last`. MIGRATE and RESTORE keep its remaining time, not that instant.
+-- Returns how many milliseconds this server's clock is ahead of the clock that wrote a shared key.
+-- The key was set to expire at `last`, but MIGRATE and RESTORE preserve its remaining TTL rather
+-- than that absolute time.
 local function clock_shift(key, last)
     local left = call('PTTL', key)
     local earliest = math.floor(now / MICROS_PER_MILLI) + left
@@ -49,7 +53,7 @@ local function clock_shift(key, last)
     return earliest <= last and last <= latest and 0 or latest - last
 end
 
--- Splits the entries of `key` as `split_readers` does, with their ends on this server's clock.
+-- Like `split_readers`, but first converts the entries' expiry times to this server's clock.
 local function read_readers(key, value, start, tombstone)
     local last, others, count, latest, own, own_ends, own_about = split_readers(value, start, tombstone)
     local shift = 0
@@ -66,7 +70,8 @@ local function write_readers(key, value, latest, had_entry)
     local ends = string.format('%.0f', latest)
     if had_entry then
         if not redis.pcall('SET', key, value, 'PXAT', ends).err then return end
-        -- A full server accepts this write, and then lets the script go on. So readers can renew and release.
+        -- A server that is out of memory still accepts PEXPIRE, and then allows the script's later
+        -- writes. This lets readers renew and release on such a server.
         call('PEXPIRE', key, math.max(call('PTTL', key), latest - math.floor(now / MICROS_PER_MILLI)) + 1)
     end
     call('SET', key, value, 'PXAT', ends)

@@ -1,5 +1,6 @@
--- Follows the SET of a free `key`. Stores the proposed token and returns the grant, if the counter was below `first`.
--- Otherwise it undoes both writes, and the script goes on.
+-- Included right after a successful SET NX of `key`. Stores the proposed token, and returns the
+-- grant if the old counter was below `first`. Otherwise undoes both writes and falls through to the
+-- slow path.
 local replaced = redis.pcall('SET', counter_key, token_text, 'PX', keep, 'GET')
 if not replaced then return success end
 if not replaced.err then
