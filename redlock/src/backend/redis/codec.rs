@@ -1,7 +1,8 @@
-//! The formats: keys, stored values, scripts, their arguments and their replies. Nothing here does I/O.
+//! The data formats: keys, stored values, scripts, and their arguments and replies. Nothing here
+//! does I/O.
 //!
-//! An [`operation`] becomes the [`keys`] and the [`packed`] arguments of one of the [`scripts`]. [`reply`] parses the
-//! result, and [`failure`] classifies an error reply.
+//! An [`operation`] is encoded as the [`keys`] and the [`packed`] arguments for one of the
+//! [`scripts`]. [`reply`] parses the result, and [`failure`] classifies error replies.
 
 #[cfg(feature = "testing")]
 pub(super) mod bench;

@@ -1,4 +1,4 @@
-//! How to reach one Redis: plain data.
+//! The settings for reaching one Redis node.
 
 pub(super) mod acl;
 mod error;
@@ -38,7 +38,7 @@ pub struct RedisConfig {
     pub(super) port: u16,
     /// A Unix socket, which replaces host and port.
     pub(crate) socket: Option<PathBuf>,
-    /// `None`: nobody has named one, which means 0.
+    /// `None` if no database was specified, in which case database 0 is used.
     pub(crate) db: Option<u32>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
@@ -46,9 +46,10 @@ pub struct RedisConfig {
     pub(crate) sentinel_login: Login,
     pub(super) restart_guard: bool,
     pub(super) trust_aof: bool,
-    /// Whether the user should have the permissions of `trust_aof`, even if this client only reads.
+    /// Whether to assume that the ACL user may run `CONFIG GET`, as `trust_aof` requires, even if
+    /// this client only reads.
     pub(crate) expects_config_get: bool,
-    /// Only for a Cluster, which has no marker.
+    /// The quarantine settings for a Cluster, which has no marker. Unused otherwise.
     pub(crate) quarantine: QuarantineTimer,
 }
 
@@ -85,8 +86,9 @@ impl RedisConfig {
         Self { socket: Some(path.into()), ..Self::new("localhost") }
     }
 
-    /// The master that Redis Sentinel calls `master_name`. `sentinels` are `host[:port]`, with 26379 as the
-    /// default port; list all of them. [`tls`](RedisConfig::tls) applies to the sentinels and the master.
+    /// A master that Redis Sentinel monitors under the name `master_name`. `sentinels` are
+    /// `host[:port]`, with 26379 as the default port; list all of them. [`tls`](RedisConfig::tls)
+    /// applies to the sentinels and the master.
     /// [`username`](RedisConfig::username) and [`password`](RedisConfig::password) apply to the master.
     /// [`port`](RedisConfig::port) has no effect.
     ///
@@ -94,20 +96,22 @@ impl RedisConfig {
     /// connects to the master that most of them name, and uses it only if the server confirms that it is a
     /// master.
     ///
-    /// A grant counts only if no replica of the master has been promoted, which costs one more round trip. A renewal
-    /// also waits for the replicas, which takes a second connection. So in a planned failover the holder follows the
-    /// new master, or loses the lock before its key ends there. A replica that needs more than a sixth of the TTL, or
-    /// more than 1 s, is skipped with a warning.
+    /// A grant only counts if none of the master's replicas has been promoted. Checking that costs
+    /// one more round trip. A renewal also waits for the replicas to acknowledge it, which needs a
+    /// second connection. So in a planned failover, the holder either follows the new master or
+    /// loses the lock before its key expires there. A replica that takes longer than a sixth of the
+    /// TTL, or longer than 1 s, is skipped with a warning.
     ///
     /// # What it does not guarantee
-    /// Replication is asynchronous, so **a failover can lose a lock that was granted**. With the [restart
-    /// guard](crate::LocksBuilder::restart_guard) the promoted replica refuses new locks until such locks
-    /// have ended; a failover then costs `maxExpiration`. Without it the lock can have two holders for up to
-    /// the TTL.
+    /// Replication is asynchronous, so **a failover can lose a lock that was granted**. With the
+    /// [restart guard](crate::LocksBuilder::restart_guard), the promoted replica refuses new locks
+    /// until any lost ones have expired, so a failover blocks locking for `maxExpiration`. Without
+    /// the guard, a lock can have two holders for up to its TTL.
     ///
-    /// In either case, a replaced master that still runs, cut off from its replicas, keeps granting locks to
-    /// clients that reach only it (split brain). Where that must not happen, use a quorum of independent
-    /// masters ([`nodes`](crate::LocksBuilder::nodes)), or let the resource compare fencing tokens.
+    /// In either case, a replaced master that is still running, but cut off from its replicas,
+    /// keeps granting locks to clients that can only reach it (split brain). If that must not
+    /// happen, use a quorum of independent masters ([`nodes`](crate::LocksBuilder::nodes)), or have
+    /// the protected resource check fencing tokens.
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;
@@ -130,19 +134,21 @@ impl RedisConfig {
         Ok(Self { topology, ..Self::new("") })
     }
 
-    /// A Redis Cluster as **one** node: the master of a name's slot keeps its lock. `seeds` are `host[:port]`
-    /// of some members, with 6379 as the default port; the node finds the others through them. User, password
-    /// and TLS apply to every member. A Cluster only has database 0. [`port`](RedisConfig::port) has no
-    /// effect.
+    /// A Redis Cluster as **one** node: each lock is stored on the master that serves its slot.
+    /// `seeds` are the `host[:port]` of some members, with 6379 as the default port; the node finds
+    /// the others through them. User, password and TLS apply to every member. A Cluster only has
+    /// database 0. [`port`](RedisConfig::port) has no effect.
     ///
-    /// While a slot is being migrated, requests fail without effect if their name has left the old master or
-    /// not reached the new one. Migrate the slots of locks one at a time, and quickly.
+    /// While a slot is being migrated, a request fails without effect if its key has left the old
+    /// master or has not yet reached the new one. Migrate slots that contain locks one at a time,
+    /// and quickly.
     ///
     /// # What it does not guarantee
-    /// Replication is asynchronous, so **a failover can lose a lock that was granted**. The lock can then
-    /// have two holders for up to the TTL. A Cluster is not a quorum: only one of its masters knows a name.
-    /// Where that must not happen, use a quorum of independent masters
-    /// ([`nodes`](crate::LocksBuilder::nodes)), or let the resource compare fencing tokens.
+    /// Replication is asynchronous, so **a failover can lose a lock that was granted**. The lock
+    /// can then have two holders for up to the TTL. A Cluster is not a quorum, because each lock is
+    /// stored on only one of its masters. If two holders are unacceptable, use a quorum of
+    /// independent masters ([`nodes`](crate::LocksBuilder::nodes)), or have the protected resource
+    /// check fencing tokens.
     ///
     /// # Errors
     /// [`RedisConfigError`] if the list is empty, or contains a duplicate or invalid address.
@@ -150,13 +156,15 @@ impl RedisConfig {
         Ok(Self { topology: Topology::cluster(seeds.into_iter().collect())?, ..Self::new("") })
     }
 
-    /// Parses `redis://[user[:password]@]host[:port][/db]`, or `rediss://...` for TLS.
-    /// `redis://:password@host` is the default user. Characters that have a meaning in URLs are
-    /// percent-encoded in user and password. The host is converted to lower case. `valkey://` and
-    /// `valkeys://` mean the same. A Unix socket is `unix://[user[:password]@]/path[?db=N]`.
+    /// Parses `redis://[user[:password]@]host[:port][/db]`, or `rediss://...` for TLS. Use
+    /// `redis://:password@host` to log in as the default user. Special characters in the user and
+    /// password must be percent-encoded. The host is converted to lower case. `valkey://` and
+    /// `valkeys://` are accepted as aliases. A Unix socket is written as
+    /// `unix://[user[:password]@]/path[?db=N]`.
     ///
     /// # Errors
-    /// [`RedisConfigError`] says what is wrong with it; no error repeats any part of the URL that may be a secret.
+    /// [`RedisConfigError`] if the URL is invalid. The error never includes a part of the URL that
+    /// may be a secret.
     pub fn from_url(url: &str) -> Result<Self, RedisConfigError> {
         Self::refuse_foreign_format(url)?;
         url::parse(url).map_err(|error| match typos::mistake_in_url(url) {
@@ -249,16 +257,17 @@ impl RedisConfig {
         self
     }
 
-    /// Whether the server keeps a restart marker, and refuses locks without it (disabled by default). This is
-    /// for nodes that are started manually;
-    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard) sets it for the builder's nodes.
+    /// Sets whether the server keeps a restart marker, and refuses locks without it (disabled by
+    /// default). Use this for nodes that you start yourself. For a builder's nodes, use
+    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard).
     #[must_use]
     pub fn restart_guard(self, restart_guard: bool) -> Self {
         Self { restart_guard, ..self }
     }
 
-    /// Whether a server that writes through to disk is trusted to keep its locks across a restart (disabled
-    /// by default); see [`LocksBuilder::trust_aof`](crate::LocksBuilder::trust_aof).
+    /// Sets whether a server that syncs every write to disk is trusted to keep its locks across a
+    /// restart (disabled by default); see
+    /// [`LocksBuilder::trust_aof`](crate::LocksBuilder::trust_aof).
     #[must_use]
     pub fn trust_aof(self, trust_aof: bool) -> Self {
         Self { trust_aof, ..self }
@@ -277,9 +286,10 @@ impl RedisConfig {
         acl::rule(self)
     }
 
-    /// The node's address: `host:port` or `host:port/db`, without credentials. An IPv6 host is in brackets.
-    /// With sentinels it is `sentinel:NAME@host:port,...`, and for a Cluster `cluster:host:port,...`, with
-    /// the given addresses, so it does not depend on which server is the master. A Unix socket has its URL.
+    /// The node's address, without credentials: `host:port` or `host:port/db`, with an IPv6 host in
+    /// brackets. With sentinels it is `sentinel:NAME@host:port,...`, and for a Cluster
+    /// `cluster:host:port,...`. Both list the configured addresses, so they do not depend on which
+    /// server is the master. For a Unix socket, it is the socket's URL.
     pub fn address(&self) -> String {
         let server = match &self.topology {
             Topology::Fixed => self.server_address(),
@@ -295,7 +305,7 @@ impl RedisConfig {
         }
     }
 
-    /// The same for the one server at `endpoint`, however that was found.
+    /// Returns a copy of this configuration that connects directly to the server at `endpoint`.
     pub(super) fn at(&self, endpoint: &Endpoint) -> Self {
         let Endpoint { host, port } = endpoint.clone();
         Self { host, port, topology: Topology::Fixed, sentinel_login: Login::default(), ..self.clone() }
@@ -307,7 +317,7 @@ impl RedisConfig {
         Self { access, db: None, ..self.at(endpoint) }
     }
 
-    /// Whether it is a Cluster, which is more than one master.
+    /// Whether this describes a Cluster rather than a single master.
     pub(crate) fn is_cluster(&self) -> bool {
         matches!(self.topology, Topology::Cluster { .. })
     }
@@ -321,7 +331,7 @@ impl RedisConfig {
         Endpoint { host: self.host.clone(), port: self.port }
     }
 
-    /// The server, unless sentinels or a Cluster name it, or it has a Unix socket.
+    /// The server's host and port. `None` for Sentinel, a Cluster or a Unix socket.
     pub(crate) fn single_server(&self) -> Option<Endpoint> {
         (self.topology == Topology::Fixed && self.socket.is_none()).then(|| self.endpoint())
     }
@@ -331,15 +341,18 @@ impl RedisConfig {
         self.socket.as_deref().map_or_else(|| self.endpoint().to_string(), url::of_socket)
     }
 
-    /// Blocks the thread while it reads the TLS files.
+    /// Creates the dialer. This blocks the thread while it reads the TLS files.
     pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, RedisConfigError> {
-        // Sentinels and members of a Cluster report IP addresses, while certificates have names.
+        // Sentinels and Cluster members report IP addresses, but certificates are issued for names,
+        // so pass the configured names as aliases.
         let aliases = self.topology.named_hosts().map(|server| server.host.clone()).collect();
         Ok(Dialer::new(&self.access, TlsProfile { aliases, ..TlsProfile::default() }, env)?)
     }
 
-    /// Completes a URL with settings for all nodes: always the prefix and the TLS files, and the database and
-    /// the login if the URL has none. User and password come from the same place.
+    /// Completes a configuration that was parsed from a URL with the settings in `common`, which
+    /// apply to all nodes. The prefix and the TLS files in `common` take precedence, but its
+    /// database and login are only used if the URL has none. User and password always come from the
+    /// same source.
     pub(crate) fn completed_by(self, common: &Self) -> Self {
         let mut access = common.access.clone();
         if self.access.login.is_set() {
@@ -352,7 +365,7 @@ impl RedisConfig {
         Self { db: self.db.or(common.db), prefix: common.prefix.clone(), access, ..self }
     }
 
-    /// Whether it speaks TLS.
+    /// Whether TLS is enabled.
     pub(crate) fn has_tls(&self) -> bool {
         self.access.tls.is_some()
     }
@@ -373,7 +386,7 @@ impl RedisConfig {
         Ok(())
     }
 
-    /// Refuses settings that do not fit the way in which the master is found.
+    /// Rejects settings that do not fit the topology (a single server, Sentinel or a Cluster).
     fn validate_topology(&self) -> Result<(), RedisConfigError> {
         if self.topology == Topology::Fixed && self.host.is_empty() {
             return Err(RedisConfigError::MissingHost);

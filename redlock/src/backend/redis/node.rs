@@ -1,4 +1,4 @@
-//! The operations of one master as a node.
+//! The operations of a node that is a single Redis master.
 //!
 //! [`reconnect`] keeps a session open. A [`request`] is sent on that session, and its [`callback`] turns the
 //! [`outcome`] into the node's reply.

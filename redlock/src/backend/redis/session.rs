@@ -1,6 +1,7 @@
 //! Turns a connection into a session: its server is identified, its marker is read, and its scripts are loaded.
 //!
-//! The [`handshake`] has the order of the steps, and [`state`] their result. [`preflight`] examines the server's settings.
+//! [`handshake`] runs the steps in order, and [`state`] holds the result. [`preflight`] examines
+//! the server's settings.
 
 pub(super) mod aof;
 mod carry_over;

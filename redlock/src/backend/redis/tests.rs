@@ -1,4 +1,5 @@
-//! The evidence that a node collects from its server. A scripted server changes one fact at a time.
+//! Tests how a node reacts to what its server reports. Each test uses a fake server, and changes
+//! one fact at a time.
 
 mod failover;
 mod requests;

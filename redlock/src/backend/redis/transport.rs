@@ -1,4 +1,4 @@
-//! Connections to one server, and the [`login`] on them.
+//! Connections to a single server, and the [`login`] for them.
 //!
 //! Votes use the library's own [`connection`], which a [`connection_guard`] keeps open. Wake-ups and each
 //! [`topology_query`] use a [`fred_client`].

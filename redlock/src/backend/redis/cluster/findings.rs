@@ -3,7 +3,7 @@
 use crate::backend::common::findings;
 use crate::node::{FindingKind, Severity};
 
-/// Merges the findings of the masters. Their membership of a Cluster is intended here.
+/// Merges the masters' findings. Cluster mode is expected here, so that finding is dropped.
 pub(super) fn merge(masters: &[(&str, Vec<FindingKind>)]) -> Vec<FindingKind> {
     let mut merged = findings::merge(masters);
     merged.retain(|finding| !matches!(finding, FindingKind::ClusterMember));

@@ -1,4 +1,4 @@
-//! Which master keeps which slots.
+//! The slot map of a Cluster, and the parser for `CLUSTER SLOTS`.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -19,15 +19,16 @@ const SLOT_COUNT: i64 = 16_384;
 /// The known state of a Cluster.
 #[derive(Debug, Clone)]
 pub(super) enum View {
-    /// The first read of the slots is under way.
+    /// The first query for the slot map is still running.
     Starting,
     /// The result of the latest successful read.
     Known(Arc<SlotMap>),
-    /// No read has succeeded yet, or the seeds are in conflict. Further reads follow.
+    /// No query has succeeded yet, or the seeds contradict each other. The background task keeps
+    /// trying.
     Unknown(Failure),
 }
 
-/// Consecutive slots, and their master.
+/// A range of consecutive slots, and the master that serves it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Range<M> {
     first: u16,
@@ -71,14 +72,14 @@ fn items(frame: &Resp3Frame) -> &[Resp3Frame] {
 /// The masters of a Cluster and their slots, as one member has reported them.
 #[derive(Debug)]
 pub(super) struct SlotMap {
-    /// In the order of their slots.
+    /// Sorted by slot.
     ranges: Vec<Range<Arc<RedisNode>>>,
     masters: Vec<Arc<RedisNode>>,
     pub(super) members: Members,
 }
 
 impl SlotMap {
-    /// `node` returns the node of a master. It is called once for each address.
+    /// Builds the map, calling `node` once for each master's address to get its [`RedisNode`].
     pub(super) fn new(slots: Slots, mut node: impl FnMut(&Endpoint) -> Arc<RedisNode>) -> Self {
         let mut addresses = Vec::new();
         let mut map = Self { ranges: Vec::new(), masters: Vec::new(), members: slots.members };
@@ -112,7 +113,8 @@ fn master_of<M>(ranges: &[Range<M>], slot: u16) -> Option<&M> {
     (range.first <= slot).then_some(&range.master)
 }
 
-/// Reads the reply of the member at `queried` to CLUSTER SLOTS: the slots that have a master, in order.
+/// Parses the reply to `CLUSTER SLOTS` from the member at `queried`. Returns the slot ranges that
+/// have a master, sorted by slot.
 fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
     let Resp3Frame::Array { data, .. } = frame else { return Err(malformed()) };
     let mut ranges: Vec<_> = data.iter().map(|entry| range(entry, queried)).collect::<Result<_, _>>()?;
@@ -132,7 +134,7 @@ fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, 
 /// Parses one entry of the reply: the first slot, the last slot, and their master.
 fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Failure> {
     let Resp3Frame::Array { data, .. } = entry else { return Err(malformed()) };
-    // Replicas follow, which do not matter.
+    // The remaining elements are replicas, which are not needed here.
     let [first, last, master, ..] = data.as_slice() else { return Err(malformed()) };
     let first = slot(first)?;
     let last = slot(last)?;
@@ -151,7 +153,8 @@ fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Fail
     Ok(Range { first, last, master })
 }
 
-/// The host names of masters that are listed by IP address. Their certificates may be for these names.
+/// Returns the host names of the masters that are listed by IP address. Their TLS certificates may
+/// have been issued for these names.
 fn names(frame: &Resp3Frame, queried: &Endpoint) -> Vec<(IpAddr, String)> {
     items(frame).iter().filter_map(|entry| master_name(entry, queried)).collect()
 }
@@ -165,13 +168,13 @@ fn master_name(entry: &Resp3Frame, queried: &Endpoint) -> Option<(IpAddr, String
     Some((address, name.to_owned()))
 }
 
-/// The description of one member.
+/// One member, as listed in a reply to `CLUSTER SLOTS`.
 struct Member<'a> {
     endpoint: &'a str,
     port: i64,
-    /// Empty if the reply has none.
+    /// The member's node id, or empty if the reply does not include one.
     id: &'a str,
-    /// Names and values in turn, since Redis 7.0.
+    /// Extra metadata, as alternating names and values. Only Redis 7.0 and later send it.
     details: Vec<&'a str>,
 }
 
@@ -208,11 +211,11 @@ impl<'a> Member<'a> {
     /// The host at which clients reach this member.
     fn host(&self, queried: &'a Endpoint) -> Option<&'a str> {
         let host = match self.endpoint {
-            // Clients should use names, but this member has none.
+            // `?` means that the Cluster prefers host names, but this member has none.
             "?" => self.detail("ip")?,
             endpoint => endpoint,
         };
-        // Only the member that was asked is listed without an address.
+        // An empty host stands for the member that we queried.
         Some(if host.is_empty() { &queried.host } else { host })
     }
 }

@@ -1,4 +1,5 @@
-//! The members that a reply to CLUSTER SLOTS names. They identify a Cluster, which has no id of its own.
+//! The members listed in a reply to `CLUSTER SLOTS`. A Cluster has no id of its own, so its members
+//! identify it.
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
@@ -6,7 +7,7 @@ use std::ops::RangeInclusive;
 use crate::backend::common::endpoint::Endpoint;
 use crate::protocol::safety::addresses::StoreIdentity;
 
-/// The masters with slots, and their healthy replicas.
+/// The masters that serve slots, and their healthy replicas.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Members {
     ids: Vec<String>,
@@ -36,7 +37,8 @@ impl Members {
         self.slots.push(slots);
     }
 
-    /// Whether both have a master for one slot. The parts of a Cluster that is being created do not.
+    /// Whether some slot has a master in both sets. This is not the case for the separate parts of
+    /// a Cluster that is still being created.
     pub(super) fn shares_slot_with(&self, other: &Self) -> bool {
         self.slots.iter().any(|ours| {
             let next = other.slots.partition_point(|theirs| theirs.end() < ours.start());
@@ -44,7 +46,8 @@ impl Members {
         })
     }
 
-    /// Whether other servers have taken over our slots, and none of ours is left. A member keeps its id over a restart.
+    /// Whether `other` is a different Cluster that now serves some of our slots. A restart does not
+    /// count as a replacement, because members keep their ids across restarts.
     pub(super) fn is_replaced_by(&self, other: &Self) -> bool {
         let have_ids = !self.ids.is_empty() && !other.ids.is_empty();
         let is_same = if have_ids { self.shares_id_with(other) } else { self.is_same_store(other) };
@@ -55,7 +58,8 @@ impl Members {
         self.ids.iter().any(|id| other.ids.contains(id))
     }
 
-    /// Whether a member has the address of this seed, or one to which its name resolves.
+    /// Whether the seed is one of these members, either by its own address or by one that it
+    /// resolves to.
     pub(super) fn includes(&self, seed: &Endpoint, resolved: &[SocketAddr]) -> bool {
         self.addresses.iter().any(|member| member == seed || is_among(member, resolved))
     }
@@ -63,18 +67,21 @@ impl Members {
 
 impl StoreIdentity for Members {
     fn is_same_store(&self, other: &Self) -> bool {
-        // One common id is enough, because two members can differ in their view of a failover or a migration.
+        // One shared id is enough. The lists need not be equal, because members can briefly
+        // disagree about a failover or a migration.
         if self.shares_id_with(other) {
             return true;
         }
 
-        // A proxy may invent or omit ids. With the same masters, all requests reach the same servers anyway.
+        // A proxy may invent or omit ids, so compare the masters' addresses instead. If those are
+        // equal, all requests reach the same servers anyway.
         self.masters.len() == other.masters.len()
             && self.masters.iter().all(|master| other.masters.contains(master))
     }
 }
 
-/// A reply repeats a member for each of its ranges.
+/// Adds `item` unless it is already present. `CLUSTER SLOTS` lists a member once for each of its
+/// slot ranges.
 fn add_once<T: PartialEq>(list: &mut Vec<T>, item: T) {
     if !list.contains(&item) {
         list.push(item);

@@ -1,4 +1,4 @@
-//! Reads the slots of a Cluster at the beginning, and whenever they may have changed.
+//! Reads a Cluster's slot map at startup, and again whenever it may have changed.
 
 use std::sync::Arc;
 
@@ -25,8 +25,8 @@ pub(super) async fn run(state: Arc<ClusterState>) {
     join(follow_slots(&state), join_all(seeds)).await;
 }
 
-/// Reads the slots from a seed whose name has moved to another Cluster. Masters are mostly known by their IP
-/// addresses, so their own connections would not notice.
+/// Requests a refresh whenever the seed's host name starts pointing to a different Cluster. The
+/// connections to the masters would not notice that, because masters are usually addressed by IP.
 async fn follow_seed(state: &ClusterState, seed: &Endpoint) {
     loop {
         state.dialer.until_moved(seed, Vec::new(), |_| is_same_cluster(state, seed)).await;
@@ -60,7 +60,7 @@ async fn follow_slots(state: &ClusterState) {
     }
 }
 
-/// Completes if the late replies of seeds rule out the Cluster that is in use.
+/// Completes if a seed's late reply shows that the current Cluster must not be used.
 async fn until_contradicted(state: &ClusterState, seeds: &mut Seeds<'_>) -> Verdict {
     while let Some(verdict) = seeds.next_verdict().await {
         let is_confirmed =
@@ -73,12 +73,12 @@ async fn until_contradicted(state: &ClusterState, seeds: &mut Seeds<'_>) -> Verd
 }
 
 async fn until_next_query(state: &ClusterState, failures: u32) {
-    // The pause is at least half of its limit, so that members are not queried all the time.
+    // Wait for at least half of `max_pause`, so that the members are not queried constantly.
     let max_pause = max_pause(failures.saturating_add(1));
     let random = u32::try_from(state.env.jitter() % 1_000).unwrap_or(0);
     sleep(&*state.env, max_pause / 2 + max_pause / 2 * random / 1_000).await;
 
-    // Until there is a map, the next attempt needs no reason.
+    // Without a slot map, retry right away. With one, wait until a refresh is needed.
     if !state.masters().is_empty() {
         until_refresh_is_due(state).await;
     }
@@ -105,7 +105,8 @@ async fn until_failing(master: &RedisNode) {
     }
 }
 
-/// Returns whether there are new slots, and no master is down.
+/// Publishes the result of a query. Returns `true` if it produced a slot map in which no master is
+/// down.
 fn publish(state: &ClusterState, verdict: Verdict) -> bool {
     let slots = match verdict {
         Verdict::Slots(slots) => slots,
@@ -126,7 +127,8 @@ fn publish(state: &ClusterState, verdict: Verdict) -> bool {
 
     state.record_members(&slots.members);
 
-    // A master that stays keeps its node, with its connection and its clock.
+    // Reuse the node of each master that is still in the map, to keep its connection and its clock
+    // estimate.
     let previous = state.masters();
     let map =
         SlotMap::new(slots, |address| match previous.iter().find(|master| master.server() == *address) {
@@ -151,7 +153,8 @@ fn publish_failure(state: &ClusterState, failure: Failure) {
     crate::telemetry::events::slots_unknown(&state.config.address(), &failure.detail);
 
     state.view.send_if_modified(|view| {
-        // The known slots stay. The masters themselves report what is wrong with them.
+        // Keep using the previous slot map, if there is one. Requests then get their errors from
+        // the masters themselves.
         if matches!(view, View::Known(_)) {
             return false;
         }
@@ -161,7 +164,8 @@ fn publish_failure(state: &ClusterState, failure: Failure) {
     });
 }
 
-/// Gives up the known slots, because other clients may use another Cluster.
+/// Discards the slot map after a conflict between the seeds, because other clients may be using a
+/// different Cluster.
 fn publish_conflict(state: &ClusterState, failure: Failure) {
     crate::telemetry::events::slots_unknown(&state.config.address(), &failure.detail);
 
@@ -176,15 +180,16 @@ fn start_master(state: &ClusterState, master: &Endpoint) -> Arc<RedisNode> {
     RedisNode::launch(config, Arc::clone(&state.dialer), Arc::clone(&state.env), state.protections)
 }
 
-/// Notes how far the clock of a former master may be behind ours. It gets no new requests, but may still run
-/// old ones.
+/// Records how far a former master's clock may lag behind ours. That master gets no new requests,
+/// but it may still run ones that were already sent.
 fn retire(state: &ClusterState, master: &RedisNode) {
     let clock_lag = clock_lag(&master.node_clock(), state.env.now());
     let mut retired_lag_micros = lock(&state.retired_lag_micros);
     *retired_lag_micros = clock_lag.max(*retired_lag_micros);
 }
 
-/// Fails the requests that wait for a silent former master, so that their callers turn to its successor.
+/// Closes the connection to a former master that has stopped replying. This fails its pending
+/// requests, so that their callers can move on to the new master.
 fn close_if_silent(master: &RedisNode) {
     if !master.state.ttls.is_silence_excused() {
         return;
@@ -195,7 +200,7 @@ fn close_if_silent(master: &RedisNode) {
     session.connection.close(Failure::new(NodeErrorKind::Unreachable, detail));
 }
 
-/// How much later, in microseconds, deadlines may pass by the node's clock than by ours.
+/// How much later a deadline may pass on the node's clock than on ours, in microseconds.
 fn clock_lag(clock: &NodeClock, now: Instant) -> u64 {
     let Some(settled_after) = clock.settled_after(now) else { return 0 };
 
@@ -203,10 +208,12 @@ fn clock_lag(clock: &NodeClock, now: Instant) -> u64 {
     settled_after.saturating_sub(clock.at(now).unwrap_or(0))
 }
 
-/// Asks the member that knows of the latest change first, and then the connected masters. Only the seeds together can
-/// lead to another Cluster.
+/// Queries the slot map, first from the member that reported the latest change, and then from the
+/// connected masters. Falls back to the seeds if all of them fail or one reports a different
+/// Cluster, because only the seeds together may move this client to another Cluster.
 async fn query_members(state: &ClusterState, seeds: &mut Seeds<'_>) -> Verdict {
-    // Their replies could be older than the next one.
+    // Drop earlier queries to the seeds, because their replies could be older than the one we are
+    // about to get.
     seeds.cancel();
 
     for member in known_members(state) {
@@ -225,7 +232,8 @@ fn known_members(state: &ClusterState) -> Vec<Endpoint> {
     members.extend(lock(&state.informant).take());
 
     for master in state.masters() {
-        // A silent master may still count as connected, and would delay the query by a whole timeout.
+        // Skip silent masters. They may still count as connected, and would delay the query by a
+        // whole timeout.
         let is_connected = master.state.connectivity.now().session().is_some();
         let is_replying = is_connected && !master.state.ttls.is_silence_excused();
         if is_replying && !members.contains(&master.server()) {
@@ -261,7 +269,8 @@ mod tests {
         let state = Arc::clone(&start(&[&first, &second], ManualEnv::new()).state);
         let mut seeds = Seeds::new(&state);
 
-        // The first reply lists the other seed, so that one's query is still running.
+        // The first seed's reply lists the second seed, so `compare` returns while the second query
+        // is still running.
         publish(&state, seeds.compare().await);
         state.request_refresh(first.address.clone());
         query_members(&state, &mut seeds).await;

@@ -1,4 +1,4 @@
-//! Notices that a Cluster was created anew, and so has lost the locks of the old one.
+//! Detects that a Cluster was recreated from scratch, and so has lost its locks.
 
 use std::sync::Mutex;
 
@@ -9,7 +9,8 @@ use crate::backend::common::failure::Failure;
 use crate::env::lock;
 use crate::node::Incarnation;
 
-/// The Cluster as this client has last seen it. It outlasts a conflict of the seeds.
+/// The Cluster as this client last saw it. Unlike the slot map, this is kept when the seeds
+/// conflict.
 #[derive(Default)]
 pub(super) struct Known {
     members: Mutex<Members>,
@@ -18,9 +19,11 @@ pub(super) struct Known {
 }
 
 impl ClusterState {
-    /// Begins the quarantine if these members have replaced the known ones.
+    /// Records the Cluster's current members, and starts the quarantine if they have replaced the
+    /// known ones.
     pub(super) fn record_members(&self, members: &Members) {
-        // The quarantine comes first, because the new members hide the loss from other callers.
+        // Start the quarantine before storing the new members. Once those are stored, concurrent
+        // callers can no longer detect the replacement.
         let is_replaced = lock(&self.known.members).is_replaced_by(members);
         if is_replaced {
             self.quarantine.begin();
@@ -29,8 +32,9 @@ impl ClusterState {
         lock(&self.known.members).clone_from(members);
     }
 
-    /// Asks a master with a new process for its Cluster. It can be connected before the slots are read again, but its
-    /// grants count only after its examination.
+    /// If a master runs an unknown process, asks it which Cluster it belongs to. We may reconnect
+    /// to such a master before the slot map is refreshed, but its grants only count after the
+    /// examination that calls this.
     pub(super) async fn identify_if_new(
         &self,
         master: &Endpoint,
@@ -45,10 +49,12 @@ impl ClusterState {
         Ok(())
     }
 
-    /// Reads the members again after an examination. Otherwise an idle client would miss new replicas, and take them
-    /// for a new Cluster once they have replaced the old masters.
+    /// Requests a refresh of the member list after an examination. Otherwise an idle client would
+    /// not learn about new replicas, and would mistake them for a new Cluster once they had
+    /// replaced the old masters.
     pub(super) fn refresh_members(&self) {
-        // At the start, and for a new process, the members have just been read.
+        // Skip the refresh on the first examination, or if a process is new, because the members
+        // have just been read.
         let known = lock(&self.known.processes).clone();
         let masters = self.masters();
         let mut processes = masters.iter().filter_map(|master| master.session().ok()?.server.process());

@@ -24,22 +24,23 @@ const WORDING: Wording = Wording { stores: "Redis Clusters", remedy: "list only 
 /// The result of a query for the slots.
 pub(super) enum Verdict {
     Slots(Slots),
-    /// No member has reported them.
+    /// No member reported a slot map.
     Unknown(Failure),
-    /// The seeds belong to several Clusters, or to parts that have not met. So no slots may be used.
+    /// The seeds belong to different Clusters, or to parts of a new Cluster that have not joined
+    /// yet. No slot map may be used.
     Conflict(Failure),
 }
 
 /// The progress of the query to one seed.
 enum Query {
     Resolving,
-    /// Sent to one of these addresses.
+    /// The seed resolved to these addresses, and the query was sent to one of them.
     Sent(Vec<SocketAddr>),
     Failed(Failure),
     Replied(Slots),
 }
 
-/// The latest comparison of the seeds, and the memory of earlier ones.
+/// The state of the latest comparison of the seeds, and what is remembered from earlier ones.
 pub(super) struct Seeds<'a> {
     state: &'a ClusterState,
     queries: Vec<Query>,
@@ -67,7 +68,7 @@ impl<'a> Seeds<'a> {
         self.running.clear();
     }
 
-    /// Asks all seeds side by side, and returns as soon as their replies decide.
+    /// Queries all seeds concurrently, and returns as soon as the replies are enough for a verdict.
     pub(super) async fn compare(&mut self) -> Verdict {
         let state = self.state;
         self.queries = state.seeds.iter().map(|_| Query::Resolving).collect();
@@ -79,7 +80,8 @@ impl<'a> Seeds<'a> {
         }
     }
 
-    /// Waits for further replies until they decide. `None` if all queries have ended. Cancel safe.
+    /// Waits for more replies until there is a verdict. Returns `None` once all queries have ended.
+    /// Cancel safe.
     pub(super) async fn next_verdict(&mut self) -> Option<Verdict> {
         loop {
             let (seed, query) = self.running.next().await?;
@@ -101,7 +103,8 @@ impl<'a> Seeds<'a> {
 
         let agreement = Agreement::of(&evidence, self.state.protections);
         let has_rivals = has_rivals(&evidence);
-        // A master that has yet to meet the others is no stray.
+        // Do not log a master as a stray just because it has not yet joined a Cluster that is being
+        // created.
         if has_rivals || group_by_store(&evidence).len() == 1 {
             self.log.record(&self.state.config.address(), &WORDING, seeds, &agreement);
         }
@@ -160,7 +163,8 @@ impl Query {
     }
 }
 
-/// Whether two Clusters have a master for the same slot. No meeting of their members ends such a conflict.
+/// Whether two different Clusters serve the same slot. Such a conflict is permanent: it does not
+/// end when their members meet.
 fn has_rivals(evidence: &[Evidence<Members>]) -> bool {
     let are_rivals = |one: &Evidence<Members>, other: &Evidence<Members>| match (one, other) {
         (Evidence::Store(one), Evidence::Store(other)) => {
@@ -185,7 +189,7 @@ fn send(state: &ClusterState, seed: usize, addresses: Vec<SocketAddr>) -> BoxFut
     })
 }
 
-/// The operator's check of the seeds.
+/// The diagnostic check that all seeds lead to the same Cluster.
 pub(super) fn address_check(state: &Arc<ClusterState>) -> Diagnosis {
     diagnosis::on_io_thread(&state.env, state, |state, _| Box::pin(async move { compare_all(&state).await }))
 }
@@ -197,7 +201,7 @@ async fn compare_all(state: &ClusterState) -> Vec<FindingKind> {
     .await
 }
 
-/// The failure after every seed has failed to report the slots.
+/// Builds the error for when no seed could report a slot map.
 fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
     let alone = failed.iter().find(|(_, failure)| failure.cause == Cause::NoCluster);
     if let Some((member, _)) = alone {

@@ -1,4 +1,5 @@
-//! The state that a Cluster's node and its task share.
+//! The state shared between a [`RedisClusterNode`](super::RedisClusterNode) and its background
+//! task.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -32,10 +33,10 @@ pub(super) struct ClusterState {
     pub(super) view: watch::Sender<View>,
     /// Notifies the task that the slots may have changed.
     pub(super) refresh_due: Notify,
-    /// The member that knows of the latest change.
+    /// The member that reported the latest change. The next refresh queries it first.
     pub(super) informant: Mutex<Option<Endpoint>>,
-    /// The clocks of former masters may be behind ours. Their deadlines may pass this much later, in
-    /// microseconds.
+    /// How far the clocks of former masters may lag behind ours, in microseconds. A deadline can
+    /// pass that much later on those servers.
     pub(super) retired_lag_micros: Mutex<u64>,
 }
 
@@ -63,7 +64,8 @@ impl ClusterState {
         self.read_slots_at(member, addresses).await
     }
 
-    /// As [`read_slots_at`](Self::read_slots_at), but not during a reconnect to the same server.
+    /// Like [`read_slots_at`](Self::read_slots_at), but first waits for any running attempt to
+    /// reconnect to the same server.
     pub(super) async fn read_slots_in_turn(
         &self,
         seed: &Endpoint,
@@ -103,14 +105,15 @@ impl ClusterState {
     }
 }
 
-/// Whether this master is down, and the seed leads to no other server.
+/// Whether this master is down and is the only server that the seed leads to.
 fn is_down_at(master: &RedisNode, seed: &Endpoint, addresses: &[SocketAddr]) -> bool {
     let server = master.server();
     let is_seed = server == *seed || (addresses.len() == 1 && is_among(&server, addresses));
     is_seed && master.state.connectivity.now().is_down()
 }
 
-/// Waits for a running reconnect. Fails if that has timed out, because a second timeout would delay a failover.
+/// Waits for a running reconnect attempt to finish. If that attempt got no response, fails with its
+/// error, because waiting for a second timeout would delay a failover.
 async fn take_turn(master: &RedisNode) -> Result<MutexGuard<'_, ()>, Failure> {
     if let Ok(turn) = master.state.turn.try_lock() {
         return Ok(turn);

@@ -118,7 +118,7 @@ async fn release_is_settled_only_after_the_deadline_on_each_present_and_former_m
     let masters = node.state.masters();
     assert!(!node.is_settled_elsewhere(START, &masters[0]));
 
-    // The second master gets a request, and then its clock is set back by 10 s.
+    // Simulate a request to the second master, and then set its clock back by 10 s.
     masters[1].node_clock().deadline(START);
     second.state().time -= 10_000_000;
     Arc::clone(&masters[1]).probe().await.unwrap();

@@ -7,21 +7,23 @@ use crate::protections::Protections;
 
 /// The scripts for acquire, extend and release, for benchmarks that run them without this library.
 ///
-/// The key is the lock's. With a fencing token a second key follows. The argument is the owner's 40
-/// characters for a release, and otherwise [`script_argument`]. A numeric reply means success.
+/// Pass the lock's key, followed by the counter's key if a fencing token is used. A release takes
+/// the 40-character owner token as its argument, and the other scripts take [`script_argument`]. A
+/// numeric reply means success.
 pub fn script_texts() -> [String; 3] {
     const UNPACK: &str = "cmsgpack.unpack(ARGV[1])";
     [(Script::Acquire, UNPACK), (Script::Extend, UNPACK), (Script::Release, "ARGV[1]")].map(
         |(script, values)| {
             let text = script.render("benchmark", Guard::Off, &Protections::default());
-            // These calls send no id and no base.
+            // Benchmarks do not send a call id or a base time, so substitute fixed values for both.
             text.replacen(UNPACK, &format!("0, now - 1, {values}"), 1)
         },
     )
 }
 
-/// The argument that the scripts of [`script_texts`] need to acquire or extend for 30 s. `hint` is the server's time in
-/// microseconds, to acquire with a fencing token. Such a request is never late.
+/// Builds the argument with which the scripts of [`script_texts`] acquire or extend a lock for
+/// 30 s. To acquire with a fencing token, pass the server's time in microseconds as `hint`. The
+/// request's deadline never expires.
 pub fn script_argument(owner: OwnerToken, hint: Option<u64>) -> Box<[u8]> {
     let fence = hint.map(|last| TokenSpan { keep: 632_000, last, span: 1, description: None });
     let terms = Terms { owner, ttl: 30_000, deadline: FencingToken::MAX };

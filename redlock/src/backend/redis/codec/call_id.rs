@@ -1,23 +1,26 @@
-//! Call ids: the numbers by which replies name their requests.
+//! Call ids, which tie each reply to its request.
 //!
-//! Redis marks no reply, and a server or proxy can omit, repeat or swap one. So each script returns the id that its
-//! call has sent. The id is added to the reply's number, or to the first number of its array.
+//! Redis replies carry no request id, and a server or proxy can drop, repeat or reorder them. So
+//! each call sends an id, which its script returns. The script adds the id to an integer reply, or
+//! to the first element of an array reply.
 
 use fred::interfaces::Resp3Frame;
 
-/// Ids lie above every other number in a reply, and below 2^53, up to which Lua counts exactly.
+/// The lowest id. Ids are greater than any other number in a reply, but below 2^53, so that Lua
+/// represents them exactly.
 const FIRST: i64 = 1 << 52;
-/// The distance between two ids. It leaves space for a reply code, or for 268 s in microseconds.
+/// The gap between consecutive ids. It leaves room to add a reply code, or a time offset of up to
+/// 268 s in microseconds.
 pub(crate) const STEP: i64 = 1 << 28;
-/// Begins the name of a command that no server knows.
+/// The prefix of a command name that no server knows.
 const UNKNOWN_COMMAND: &str = "redlock-echo-";
 
-/// Identifies a call among 16 million consecutive ones of its connection.
+/// Identifies a call on its connection. Ids repeat after about 16 million calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct CallId(i64);
 
 impl CallId {
-    /// The id of a connection's call with this number.
+    /// The id for the `call`-th call on a connection.
     pub(crate) fn nth(call: u64) -> Self {
         Self(FIRST + (call % (FIRST / STEP) as u64) as i64 * STEP)
     }
@@ -26,12 +29,13 @@ impl CallId {
         self.0
     }
 
-    /// A command that the server refuses with an error that quotes this id. It needs no permission and no script.
+    /// Returns a made-up command name that contains this id. The server quotes it in its error
+    /// reply, so this echoes the id without needing a permission or a script.
     pub(crate) fn unknown_command(self) -> String {
         format!("{UNKNOWN_COMMAND}{}", self.0)
     }
 
-    /// The id that a reply names.
+    /// Extracts the call id from a reply, if it has one.
     #[inline]
     pub(crate) fn of(frame: &Resp3Frame) -> Option<Self> {
         let number = match frame {
@@ -51,8 +55,9 @@ impl CallId {
         Some(Self(number - number % STEP))
     }
 
-    /// Takes this id out of its reply. A bare number then is the server's clock, or -1 if the script has not read it.
-    /// `base` is the time that the call has sent, and from which that number counts.
+    /// Subtracts this id from its reply. An integer reply becomes the server's clock, or -1 if the
+    /// script did not read the clock. The script encodes the clock as an offset from `base`, the
+    /// time that was sent with the call.
     #[inline]
     pub(crate) fn remove(self, frame: &mut Resp3Frame, base: u64) {
         match frame {
@@ -68,7 +73,7 @@ impl CallId {
     }
 }
 
-/// The number in a quoted unknown command. Some servers quote it in capitals.
+/// Extracts the id from an "unknown command" error. Some servers quote the command in upper case.
 #[cold]
 fn quoted(error: &str) -> Option<i64> {
     let error = error.to_ascii_lowercase();

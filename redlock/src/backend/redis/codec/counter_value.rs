@@ -1,9 +1,10 @@
-//! The value of a name's auxiliary key: `counter`, or `counter mark description`, one string.
+//! The value of a lock's counter key: a string of the form `counter` or `counter mark description`.
 //!
-//! The mark is the beginning of the described owner's token. An earlier owner's description stays until the
-//! next grant. The mark keeps it from being taken for that of a client that only writes the main key: a
-//! foreign one, or one without fencing tokens. It reveals 32 of the token's 160 random bits, and only to
-//! users who may read the whole token in the main key.
+//! The description stays in the key until the next grant, so it may belong to an earlier owner. The
+//! *mark*, which is the start of that owner's token, shows whose description it is. This stops it
+//! from being attributed to a later holder that only writes the main key, such as another Redlock
+//! client or one without fencing tokens. The mark reveals 32 of the token's 160 random bits, but
+//! only to users who can read the whole token from the main key anyway.
 
 use super::readers;
 use crate::id::OwnerToken;
@@ -12,7 +13,7 @@ use crate::node::{Description, OwnerId};
 /// The length of the mark.
 const MARK_BYTES: usize = 8;
 
-/// Passes the value to `read`, in parts.
+/// Formats the counter key's value, and passes it to `read` as slices to be concatenated.
 pub(crate) fn with_counter_text<T>(
     counter: u64,
     owner: &OwnerToken,
@@ -27,7 +28,7 @@ pub(crate) fn with_counter_text<T>(
     read(&[counter, &mark, description.as_bytes()])
 }
 
-/// The holder of a name, as its two keys describe it.
+/// A lock's holder, as stored in its main key and its counter key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct StoredHolder {
     pub(crate) owner: OwnerId,
@@ -44,7 +45,7 @@ impl StoredHolder {
     }
 }
 
-/// The stored description, unless its mark shows that an earlier owner has left it.
+/// Returns the stored description, unless its mark shows that it belongs to an earlier owner.
 fn description_of(owner: &[u8], behind_counter: &[u8]) -> Option<Description> {
     let (mark, rest) = behind_counter.split_at_checked(MARK_BYTES)?;
     if !owner.starts_with(mark) {

@@ -9,7 +9,8 @@ use crate::backend::common::failure::{Failure, io_message};
 use crate::backend::common::handshake;
 use crate::node::{Cause, Effect, NodeError, NodeErrorKind};
 
-/// A failed connection attempt of fred. `tls`: whether it used TLS.
+/// Converts fred's error from a connection attempt into a `Failure`. `tls` is whether the attempt
+/// used TLS.
 pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
     let text = error.details();
     match error.kind() {
@@ -21,17 +22,19 @@ pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
             Failure::new(NodeErrorKind::Unreachable, "no reply in time").with_cause(Cause::Silent)
         }
         ErrorKind::IO => match restore_io_error(text) {
-            // fred does not say whether the TLS handshake was over.
+            // fred does not say whether the TLS handshake had completed.
             error if tls && is_closed(&error) => handshake::of_io(&error),
             error => of_io(&error, tls),
         },
         #[cfg(feature = "_tls")]
         ErrorKind::Tls => Failure::new(NodeErrorKind::Tls, text),
-        // The disk is full. Unlike a replica, the server works again once it can write.
+        // The server's disk is full. This is transient, unlike being a replica: the server recovers
+        // once it can write again.
         _ if text.starts_with("MISCONF") => {
             Failure::new(NodeErrorKind::NotReady, format!("the server refused the connection: {text}"))
         }
-        // All other error replies. fred knows at most their first word.
+        // Any other error reply. fred classifies those by their first word at best, so parse the
+        // text here.
         _ => {
             let kind = server_error(text).unwrap_or(NodeErrorKind::Unreachable);
             of_reply(kind, text, format!("the server refused the connection: {text}{}", remedy(text)))
@@ -49,8 +52,9 @@ pub(crate) fn of_attempt_with_password(error: &Error, tls: bool) -> Failure {
     }
 }
 
-/// The part of an error reply to AUTH that is safe to show. Servers and proxies repeat the arguments of a command
-/// that they refuse, whole or in part. So the result consists of our own constants.
+/// Summarises an error reply to `AUTH` so that it is safe to show. Servers and proxies may echo all
+/// or part of a rejected command's arguments, including the password, so this only ever returns our
+/// own constants.
 fn without_echo(text: &str) -> &'static str {
     match reason(text) {
         Some(("WRONGPASS", _)) => "WRONGPASS invalid username-password pair or user is disabled",
@@ -66,20 +70,20 @@ fn without_echo(text: &str) -> &'static str {
     }
 }
 
-/// Part of the reply of a server whose AUTH takes no user name.
+/// Part of the error that a server returns if its `AUTH` does not accept a user name.
 const WRONG_ARGUMENTS: &str = "wrong number of arguments";
 /// Advice for a server that does not behave like Redis.
 const PROTOCOL_HINT: &str =
     "is it Redis or Valkey (redis://, or rediss:// for TLS), and do both sides agree on TLS?";
 
-/// A server that is up and does not behave like Redis.
+/// The error for a server that responds, but does not behave like Redis.
 pub(crate) fn not_redis(why: &str) -> Failure {
     let detail = format!("the server does not speak Redis's protocol here: {why}");
     Failure::new(NodeErrorKind::Protocol, detail).with_tls_question(PROTOCOL_HINT)
 }
 
-/// The connection ended while it was being set up. Another kind of server does that, and so does one that is
-/// shutting down.
+/// The error for a connection that was closed during setup. The server may not be Redis, or it may
+/// be shutting down.
 pub(crate) fn closed_early(why: &str) -> Failure {
     let detail = format!("the server closed the connection while it was being set up ({why})");
     Failure::new(NodeErrorKind::Unreachable, detail).with_tls_question(
@@ -109,7 +113,8 @@ pub(crate) fn is_closed(error: &io::Error) -> bool {
     CLOSED.contains(&error.kind())
 }
 
-/// fred passes on only the Debug text of an I/O error, or a text of its own at the end of the stream.
+/// Rebuilds an `io::Error` from fred's message. fred only passes on the error's `Debug` text, or
+/// its own text at the end of the stream.
 fn restore_io_error(text: &str) -> io::Error {
     let mut kinds = CLOSED.into_iter().chain([io::ErrorKind::InvalidData, io::ErrorKind::ConnectionRefused]);
     let kind = match kinds.find(|kind| text.contains(&format!("{kind:?}"))) {
@@ -120,7 +125,8 @@ fn restore_io_error(text: &str) -> io::Error {
     io::Error::new(kind, message(text))
 }
 
-/// The last field of `Os { .., message: "..." }` or `Custom { .., error: ... }`; the text itself if it is neither.
+/// Extracts the last field from `Os { .., message: "..." }` or `Custom { .., error: ... }`. Any
+/// other text is returned unchanged.
 fn message(text: &str) -> &str {
     let field = ["message: ", "error: "].iter().find_map(|name| text.split_once(name));
     match field {
@@ -129,8 +135,9 @@ fn message(text: &str) -> &str {
     }
 }
 
-/// Error replies that prove that the command changed nothing, by how their reason begins, and what they mean.
-/// Any other reply, such as one of a proxy, leaves the effect open.
+/// The error replies that prove that the command changed nothing. Each entry maps the start of the
+/// error message to its kind. After any other error, such as one from a proxy, the effect is
+/// unknown.
 const REASONS: &[(&str, NodeErrorKind)] = &[
     ("NOSCRIPT", NodeErrorKind::NotReady),
     ("WRONGTYPE", NodeErrorKind::WrongType),
@@ -149,7 +156,8 @@ const REASONS: &[(&str, NodeErrorKind)] = &[
     ("invalid password", NodeErrorKind::Denied),
     (NO_PASSWORD, NodeErrorKind::Denied),
     ("Client sent AUTH", NodeErrorKind::Denied),
-    // A missing permission in a script. Redis before 7.2 says the first, later versions and Valkey the second.
+    // A script lacks a permission. Redis before 7.2 uses the first message, and later versions and
+    // Valkey use the second.
     ("The user executing the script", NodeErrorKind::Denied),
     ("ACL failure in script", NodeErrorKind::Denied),
     ("DB index", NodeErrorKind::Unsupported),
@@ -162,10 +170,10 @@ const REASONS: &[(&str, NodeErrorKind)] = &[
     ("This Valkey command is not allowed from", NodeErrorKind::Unsupported),
     ("NOPROTO", NodeErrorKind::Unsupported),
     ("MOVED", NodeErrorKind::Moved),
-    // The marker lies in a slot of another member.
+    // The script accessed the marker key, whose slot belongs to another Cluster member.
     ("Script attempted to access a non local key", NodeErrorKind::Moved),
     ("Lua script attempted to access a non local key", NodeErrorKind::Moved),
-    // A slot is being migrated, and the name is not here now.
+    // The slot is being migrated, and the key is not on this server right now.
     ("ASK", NodeErrorKind::NotReady),
     ("TRYAGAIN", NodeErrorKind::NotReady),
     ("CLUSTERDOWN", NodeErrorKind::NotReady),
@@ -174,15 +182,16 @@ const REASONS: &[(&str, NodeErrorKind)] = &[
 /// A password was given to a server that has none.
 const NO_PASSWORD: &str = "AUTH <password> called without any password configured";
 
-/// Finds the reason of an error reply among [`REASONS`]. Versions put different text before it: "ERR ",
-/// "@user_script: 2: -", "ERR Error running script (call to f_0a): @user_script:2: ". The first match counts,
-/// since keys, users and arguments come later or in quotes.
+/// Looks up an error reply in [`REASONS`]. Depending on the server's version, the reason may follow
+/// a prefix such as "ERR ", "@user_script: 2: -" or "ERR Error running script (call to f_0a):
+/// @user_script:2: ". Only the first match counts, because key names, user names and arguments
+/// appear later or in quotes.
 fn reason(text: &str) -> Option<(&'static str, NodeErrorKind)> {
     let unquoted = text.split(['\'', '"', '`']).next().unwrap_or_default();
     unquoted.split(": ").find_map(leading_reason)
 }
 
-/// The reason with which one part of an error reply begins.
+/// Returns the entry of [`REASONS`] that this part of an error reply starts with.
 fn leading_reason(part: &str) -> Option<(&'static str, NodeErrorKind)> {
     let part = part.trim_start_matches(['-', ' ']);
     // An error that a script raises again gets a second "ERR ".
@@ -191,23 +200,24 @@ fn leading_reason(part: &str) -> Option<(&'static str, NodeErrorKind)> {
     REASONS.iter().copied().find(|(lead, _)| starts_with_word(part, lead))
 }
 
-/// Only a whole word counts: BUSYGROUP is not BUSY.
+/// Whether `text` starts with the whole word `word`, so that `BUSYGROUP` does not match `BUSY`.
 fn starts_with_word(text: &str, word: &str) -> bool {
     let Some(rest) = text.strip_prefix(word) else { return false };
     !rest.starts_with(|next: char| next.is_ascii_alphanumeric())
 }
 
-/// The meaning of an error reply. `None`: it does not prove that nothing changed.
+/// Classifies an error reply. Returns `None` if the reply does not prove that the command changed
+/// nothing.
 pub(crate) fn server_error(text: &str) -> Option<NodeErrorKind> {
     reason(text).map(|(_, kind)| kind)
 }
 
-/// Whether an error reply gives this reason, one of [`REASONS`].
+/// Whether the reason of an error reply is `wanted`, which must be listed in [`REASONS`].
 pub(crate) fn has_reason(text: &str, wanted: &str) -> bool {
     reason(text).is_some_and(|(found, _)| found == wanted)
 }
 
-/// The cause of an error reply. Any reply shows that the server runs.
+/// Maps an error reply to a [`Cause`]. Even an unrecognised error shows that the server is running.
 pub(crate) fn cause_of(text: &str) -> Cause {
     match reason(text).map(|(lead, _)| lead) {
         Some("NOSCRIPT") => Cause::NoScript,
@@ -223,12 +233,12 @@ pub(crate) fn cause_of(text: &str) -> Cause {
     }
 }
 
-/// The failure for the error reply `text`.
+/// Converts a Redis error reply into a `Failure`.
 fn of_reply(kind: NodeErrorKind, text: &str, detail: String) -> Failure {
     Failure::new(kind, detail).with_cause(cause_of(text))
 }
 
-/// The failure for an error reply, in the server's words alone.
+/// Converts a Redis error reply into a `Failure` whose message is the server's text, unchanged.
 pub(crate) fn verbatim(text: &str) -> Failure {
     of_reply(server_error(text).unwrap_or(NodeErrorKind::Protocol), text, text.to_owned())
 }
@@ -238,9 +248,10 @@ pub(crate) fn is_final(cause: Cause) -> bool {
     matches!(cause, Cause::ConnectionLimit | Cause::ProtectedMode)
 }
 
-/// An error reply without the hash and the line of our script. Redis 6.2 ends some replies with a line break.
+/// Strips the script's hash and line number from an error reply, along with the trailing line break
+/// that Redis 6.2 sometimes adds.
 fn without_script(text: &str) -> &str {
-    // This advice is meant for the authors of clients.
+    // Drop this advice, which is meant for the authors of client libraries.
     let text = text.trim_end_matches(" Please use EVAL.");
     let from = reason(text).and_then(|(lead, _)| text.find(lead)).unwrap_or(0);
     let message = text.get(from..).unwrap_or(text);
@@ -250,10 +261,11 @@ fn without_script(text: &str) -> &str {
         .trim_end_matches(['\r', '\n', '.'])
 }
 
-/// How many replicas a server must have to take writes. Before Redis 7.0 scripts write all the same.
+/// The setting for how many replicas a master needs in order to accept writes. Before Redis 7.0,
+/// scripts can write regardless of it.
 pub(crate) const NEEDED_REPLICAS: &str = "min-replicas-to-write";
 
-/// Advice for a redirection that reaches a node without Cluster support.
+/// Advice for when a Cluster redirects a client that is not configured for a Cluster.
 const CLUSTER_HINT: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
     (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true (--cluster)";
 
@@ -283,9 +295,11 @@ fn remedy(text: &str) -> &'static str {
     }
 }
 
-/// An error reply to a command whose effect does not matter.
+/// Converts the error reply to the command `name` into a `Failure`. Use this for commands where it
+/// does not matter whether they took effect.
 pub(crate) fn refused_command(name: &str, text: &str) -> Failure {
-    // A proxy without its server refuses the first commands in its own words.
+    // A proxy whose backend is down rejects the first commands with an error of its own, so treat
+    // that as transient.
     let may_be_outage = matches!(name, "AUTH" | "INFO") && !text.contains(WRONG_ARGUMENTS);
     let text = if name == "AUTH" { without_echo(text) } else { text };
 
@@ -297,8 +311,8 @@ pub(crate) fn refused_command(name: &str, text: &str) -> Failure {
     of_reply(kind, text, format!("the server refused {name}: {text}{}", remedy(text)))
 }
 
-/// An error reply to one of our scripts. `acl_rule` returns all permissions that the user needs, since not every
-/// server says which one is missing.
+/// Converts the error reply to one of our scripts into a `NodeError`. `acl_rule` returns the full
+/// list of required permissions, because not every server says which one is missing.
 pub(crate) fn refused_by_server(
     node: &Arc<str>,
     operation: &str,

@@ -1,7 +1,7 @@
 //! The names of the library's keys on Redis.
 //!
-//! The main key of a lock is `prefix:name`, as with other Redlock clients. All other keys begin with a lead
-//! of their own. A main key that would begin so is escaped.
+//! The main key of a lock is `prefix:name`, as with other Redlock clients. All other keys start
+//! with the reserved prefix `#redlock:`. A main key that would start with that prefix is escaped.
 
 use std::borrow::Cow;
 
@@ -18,15 +18,17 @@ pub(crate) const PERIOD: &str = "#redlock:aux:period:{";
 pub(crate) const AUXILIARY_LEAD: &str = "#redlock:aux:";
 /// The key of a node's marker.
 pub(crate) const MARKER: &str = "#redlock:marker";
-/// The key of the highest counter that ran unusually far ahead of the server's time.
+/// The key that stores the highest fencing counter among those that ran unusually far ahead of the
+/// server's clock.
 pub(crate) const TOP: &str = "#redlock:top";
 
 /// The key of the roster.
 pub(crate) const ROSTER: &str = "#redlock:aux:roster";
-/// The signature of a process, with a time. The key is only ever in a server's AOF, never in its memory. The
-/// auxiliary keys of names have a brace, so none has this name.
+/// The key of the AOF signature, which holds a process id and a time. It is kept only in the
+/// server's AOF, not in its memory. It cannot collide with a lock's auxiliary keys, because those
+/// contain a brace.
 pub(crate) const SIGNATURE: &str = "#redlock:aux:signature";
-/// As [`SIGNATURE`], without a time, for clients up to version 0.2.0.
+/// Like [`SIGNATURE`], but without the time. Clients up to version 0.2.0 read this key.
 pub(crate) const LEGACY_SIGNATURE: &str = "#redlock:aux:log";
 
 /// The main key that an auxiliary key belongs to.
@@ -39,7 +41,8 @@ pub(crate) fn main_of_period(key: &[u8]) -> Option<&[u8]> {
     main_behind_brace(key.strip_prefix(PERIOD.as_bytes())?)
 }
 
-/// Parses `tag}rest`, as [`Siblings`] writes it. The tag is the main key if nothing follows it.
+/// Recovers the main key from the `tag}rest` suffix that [`Siblings`] writes. If `rest` is empty,
+/// the tag itself is the main key.
 fn main_behind_brace(behind: &[u8]) -> Option<&[u8]> {
     let close = behind.iter().position(|&byte| byte == b'}')?;
     let tag = &behind[..close];
@@ -48,16 +51,16 @@ fn main_behind_brace(behind: &[u8]) -> Option<&[u8]> {
     Some(if rest.is_empty() { tag } else { rest })
 }
 
-/// The key of a name's fencing counter.
+/// The key of a lock's fencing counter.
 pub(crate) fn auxiliary(main: &[u8]) -> Vec<u8> {
     Siblings::of(main).counter().concat()
 }
 
-/// The other keys of a name, all in the Cluster slot of its main key. Each is returned in parts, so that a
-/// request can be encoded without a copy.
+/// Builds a lock's auxiliary keys, which all hash to the same Cluster slot as its main key. Most
+/// are returned in parts, so that a request can be encoded without concatenating them first.
 pub(crate) struct Siblings<'a> {
     tag: Cow<'a, [u8]>,
-    /// The main key, unless it is the tag.
+    /// The main key, or empty if the main key itself serves as the hash tag.
     rest: &'a [u8],
 }
 
@@ -66,8 +69,8 @@ impl<'a> Siblings<'a> {
         if !main.contains(&b'}') {
             return Self { tag: main.into(), rest: b"" };
         }
-        // The main key cannot be a tag, since the tag would end at its brace. Without a tag of its own, another
-        // one in the same slot takes its place.
+        // A key that contains `}` cannot serve as a hash tag, because the tag would end there. Use
+        // the key's own tag if it has one, and otherwise find a tag that hashes to the same slot.
         let tag = match hash_tag(main) {
             Some(tag) => Cow::Borrowed(tag),
             None => Cow::Owned(tag_in_slot(redis_keyslot(main)).into_bytes()),
@@ -87,7 +90,8 @@ impl<'a> Siblings<'a> {
         [b"#redlock:aux:queue:{", &self.tag, b"}", self.rest]
     }
 
-    /// The key of the tickets behind a full wait queue.
+    /// The key of the overflow list, which holds the tickets that do not fit into a full wait
+    /// queue.
     pub(crate) fn overflow(&self) -> [&[u8]; 4] {
         [b"#redlock:aux:overflow:{", &self.tag, b"}", self.rest]
     }
@@ -98,7 +102,8 @@ impl<'a> Siblings<'a> {
     }
 }
 
-/// The part of a key that alone decides its slot: between the first `{` and the first `}` behind it, unless empty.
+/// Returns the key's hash tag, which alone determines its slot: the text between the first `{` and
+/// the next `}`, unless that is empty.
 fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     let open = key.iter().position(|&byte| byte == b'{')?;
     let behind = &key[open + 1..];
@@ -106,7 +111,8 @@ fn hash_tag(key: &[u8]) -> Option<&[u8]> {
     Some(&behind[..close]).filter(|tag| !tag.is_empty())
 }
 
-/// The smallest number in this slot. Slots are spread evenly, so about 16,384 numbers are tried.
+/// Finds the smallest number whose decimal form hashes to `slot`. This takes about 16,384 tries on
+/// average.
 fn tag_in_slot(slot: u16) -> String {
     (0_u64..).map(|n| n.to_string()).find(|tag| redis_keyslot(tag.as_bytes()) == slot).unwrap_or_default()
 }

@@ -1,4 +1,4 @@
-//! Operations on a name, encoded as the arguments of a script or as an entry of a batch.
+//! Operations on a lock, and their encoding as script arguments or as part of a batch.
 
 use fred::bytes_utils::Str;
 
@@ -11,18 +11,20 @@ use super::scripts::Script;
 use crate::id::OwnerToken;
 use crate::node::{Description, Ticket};
 
-/// An operation on a name, in the numbers that the scripts take.
+/// An operation on a lock, with its values converted to the units that the scripts use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Operation {
-    /// Takes a free name, with fencing tokens and a place in the wait queue if they are given.
+    /// Takes the lock if it is free. Optionally also reserves fencing tokens, and uses the wait
+    /// queue.
     Acquire { terms: Terms, fence: Option<TokenSpan>, queue: Option<Queued> },
-    /// Prolongs the owner's lock. With `restore`, a missing key is created again.
+    /// Extends the owner's lock. With `restore`, recreates the key if it is missing.
     Extend { terms: Terms, fence: Option<MinCounter>, restore: bool },
     /// Raises the fencing counter of the owner's lock.
     Raise { terms: Terms, fence: MinCounter },
     /// Deletes the owner's lock. With `returns_clock`, the reply must contain the server's clock.
     Release { owner: OwnerToken, returns_clock: bool },
-    /// A request of a reader. The description goes into its entry, not beside the counter.
+    /// A shared-lock request. The description is stored in the reader's entry rather than in the
+    /// counter key.
     Shared {
         action: Action,
         terms: Terms,
@@ -43,7 +45,8 @@ pub(crate) enum Operation {
 /// A ticket in a wait queue.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Queued {
-    /// The main key of the queue's name, if the request is for another slot of a semaphore.
+    /// The main key of the lock that the queue belongs to, if that is not the requested lock. This
+    /// is the case when a semaphore request is for another slot.
     pub(crate) other_key: Option<Vec<u8>>,
     pub(crate) ticket: Ticket,
 }
@@ -54,7 +57,7 @@ pub(crate) struct Terms {
     pub(crate) owner: OwnerToken,
     /// In milliseconds.
     pub(crate) ttl: u64,
-    /// In the server's microseconds.
+    /// In microseconds, on the server's clock.
     pub(crate) deadline: u64,
 }
 
@@ -62,14 +65,16 @@ pub(crate) struct Terms {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TokenSpan {
     pub(crate) keep: u64,
-    /// The last token of the span that the hint gives. Usually this is the value that is stored.
+    /// The last token of the proposed range, which starts at the hint. The server usually stores
+    /// this value as the counter.
     pub(crate) last: u64,
     pub(crate) span: u64,
     /// The owner's description, stored with the last token.
     pub(crate) description: Option<Description>,
 }
 
-/// The least value of a counter, and how long it is kept, in milliseconds.
+/// A minimum value for a fencing counter (`to`), and how many milliseconds to keep the counter
+/// (`keep`).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MinCounter {
     pub(crate) keep: u64,
@@ -94,7 +99,8 @@ impl Operation {
         }
     }
 
-    /// The index into `numbered` of `scripts/batch.lua`. A release is sent without one.
+    /// The operation's index in the `numbered` table of `scripts/batch.lua`. Releases are batched
+    /// without an index.
     fn number(&self) -> Option<u64> {
         match self {
             Self::Acquire { .. } => Some(1),
@@ -109,7 +115,8 @@ impl Operation {
         }
     }
 
-    /// The fencing counter that it asks for. A grant that does not name another one gives this one.
+    /// The fencing counter that this operation proposes. A grant that does not include a counter
+    /// has stored this value.
     pub(crate) fn counter(&self) -> Option<u64> {
         match self {
             Self::Acquire { fence, .. } => fence.as_ref().map(|tokens| tokens.last),
@@ -125,7 +132,8 @@ impl Operation {
         }
     }
 
-    /// The deadline of a vote. Nothing else differs between the nodes of a round.
+    /// The deadline, if this operation is a vote. It is the only part of an operation that differs
+    /// between the nodes of a round.
     pub(crate) fn deadline(&self) -> Option<u64> {
         match self {
             Self::Acquire { terms, .. }
@@ -147,7 +155,8 @@ impl Operation {
         }
     }
 
-    /// Passes each key of the operation on the name with this main key to `push`, in parts. Returns their number.
+    /// Calls `push` with each key that the operation uses, in parts, and returns the number of
+    /// keys. `main` is the lock's main key.
     pub(crate) fn keys(&self, main: &[u8], mut push: impl FnMut(&[&[u8]])) -> usize {
         if let Self::Release { .. }
         | Self::ReleaseShared { .. }
@@ -159,7 +168,8 @@ impl Operation {
             return 1;
         }
 
-        // The scripts find their keys by position, so an unused counter still precedes the queue.
+        // The scripts find their keys by position, so the counter key must precede the queue key
+        // even if it is unused.
         let own = Siblings::of(main);
         let other;
         let all: &[&[&[u8]]] = match self {
@@ -183,7 +193,8 @@ impl Operation {
         all.len()
     }
 
-    /// The call that runs it alone on this main key.
+    /// Builds the script call that runs this operation outside a batch. `key` is the lock's main
+    /// key.
     pub(crate) fn alone(&self, hash: &Str, key: &[u8], guard_keys: &[&'static str]) -> ScriptCall {
         let mut keys = Vec::new();
         self.keys(key, |key| keys.push(key.concat()));
@@ -191,7 +202,8 @@ impl Operation {
         ScriptCall { packed: self.argument(), ..ScriptCall::new(hash, keys) }
     }
 
-    /// Appends its entry in a batch. A release needs no more than its owner.
+    /// Encodes this operation as an entry of a batch. The entry of a release is just its owner
+    /// token.
     pub(crate) fn pack_entry(&self, key_count: usize, packed: &mut Packed) {
         if let Self::Release { owner, .. } = self {
             return packed.raw(&owner.hex());
@@ -203,7 +215,8 @@ impl Operation {
         self.pack(packed);
     }
 
-    /// Encodes an acquire with a counter as a row of a batch. Passes each of its two values to `push`, in parts.
+    /// Encodes a fenced acquire as a row of a batch. Passes the owner and the counter text to
+    /// `push`, in parts, and appends the remaining values to `details`.
     pub(crate) fn pack_row(&self, details: &mut Packed, mut push: impl FnMut(&[&[u8]])) {
         let Self::Acquire { terms, fence: Some(tokens), queue } = self else { return };
         push(&[&terms.owner.hex()]);
@@ -216,15 +229,15 @@ impl Operation {
         }
     }
 
-    /// Its argument when it is sent alone, without the call id.
+    /// The packed argument for sending this operation outside a batch, without the call id.
     pub(crate) fn argument(&self) -> Vec<u8> {
         let mut packed = Packed::default();
         self.pack(&mut packed);
         packed.bytes().to_vec()
     }
 
-    /// Appends `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
-    /// as far as it needs them.
+    /// Appends the script's arguments: `owner, ttl, deadline, keep, token_text, token, span`, and
+    /// then `ticket` or `restore`. Each operation only appends the ones that it needs.
     pub(crate) fn pack(&self, packed: &mut Packed) {
         match self {
             Self::Acquire { terms, fence, queue } => {
@@ -233,7 +246,8 @@ impl Operation {
                     packed.counter(tokens.keep, tokens.last, terms, tokens.description.as_ref());
                     packed.number(tokens.span);
                 } else if queue.is_some() {
-                    // The ticket keeps its position behind the four values of a counter.
+                    // Pad the four unused counter values, so that the ticket stays at the same
+                    // position.
                     packed.nothing(4);
                 }
                 if let Some(queue) = queue {

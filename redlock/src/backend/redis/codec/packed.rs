@@ -5,13 +5,13 @@ use super::operation::Terms;
 use crate::id::OwnerToken;
 use crate::node::Description;
 
-/// Values in MessagePack, one behind the other. It takes a script less time to unpack them than the server to read
-/// as many arguments. Numbers that a command needs are texts, which saves a conversion. Numbers that Lua calculates
-/// with are numbers.
+/// A sequence of MessagePack values. A script can unpack these faster than the server can parse the
+/// same number of separate arguments. Numbers that the script passes on to a command are packed as
+/// strings, which saves a conversion. Numbers that it calculates with are packed as integers.
 #[derive(Default)]
 pub(crate) struct Packed {
     bytes: Vec<u8>,
-    /// The position of the deadline's eight bytes.
+    /// The offset of the eight-byte deadline in `bytes`, so that it can be replaced.
     deadline_at: Option<usize>,
 }
 
@@ -19,17 +19,18 @@ pub(crate) struct Packed {
 const FALSE: u8 = 0xc2;
 /// The boolean true.
 const TRUE: u8 = 0xc3;
-/// The lead of a number of eight bytes.
+/// The type byte of a 64-bit unsigned integer.
 const NUMBER: u8 = 0xcf;
-/// The lead of a text of up to 255 bytes.
+/// The type byte of a string of up to 255 bytes.
 const TEXT: u8 = 0xd9;
-/// The lead of a text of fewer than 32 bytes. Its low bits are the length.
+/// The type byte of a string of fewer than 32 bytes. Its low bits hold the length.
 const SHORT_TEXT: u8 = 0xa0;
-/// The lead of a text with its length in two bytes.
+/// The type byte of a string with a 16-bit length.
 const LONG_TEXT: u8 = 0xda;
-/// The lead of an array with its length in two bytes.
+/// The type byte of an array with a 16-bit length.
 const ARRAY: u8 = 0xdc;
-/// The limit of all numbers, so that adding a counter to one cannot overflow an integer of Lua 5.4.
+/// All numbers are capped at this value, so that adding a counter to one cannot overflow a Lua 5.4
+/// integer.
 const MAX_NUMBER: u64 = 1 << 62;
 
 impl Packed {
@@ -72,13 +73,13 @@ impl Packed {
         }
     }
 
-    /// A number of a fixed length.
+    /// Appends a number in the fixed-width, 64-bit encoding.
     pub(crate) fn wide_number(&mut self, value: u64) {
         self.bytes.push(NUMBER);
         self.raw(&value.min(MAX_NUMBER).to_be_bytes());
     }
 
-    /// Two numbers of a fixed length, to precede other packed values.
+    /// Encodes two fixed-width numbers, to be placed in front of other packed values.
     pub(crate) fn pair(first: u64, second: u64) -> [u8; 18] {
         let mut bytes = [NUMBER; 18];
         bytes[1..9].copy_from_slice(&first.min(MAX_NUMBER).to_be_bytes());
@@ -86,18 +87,19 @@ impl Packed {
         bytes
     }
 
-    /// In decimal digits.
+    /// Appends a number as a decimal string.
     pub(crate) fn text(&mut self, value: u64) {
         self.short_text(itoa::Buffer::new().format(value).as_bytes());
     }
 
-    /// A text of fewer than 32 bytes.
+    /// Appends a string of fewer than 32 bytes.
     pub(crate) fn short_text(&mut self, text: &[u8]) {
         self.bytes.push(SHORT_TEXT | text.len() as u8);
         self.bytes.extend_from_slice(text);
     }
 
-    /// Writes the parts one after the other. Such a text may have 65,535 bytes, and this one is far shorter.
+    /// Appends the concatenation of `parts` as one string. The format allows 65,535 bytes, which is
+    /// far more than any caller passes.
     fn long_text(&mut self, parts: &[&[u8]]) {
         self.bytes.push(LONG_TEXT);
         let length = parts.iter().map(|part| part.len()).sum::<usize>();
@@ -105,7 +107,7 @@ impl Packed {
         parts.iter().for_each(|part| self.bytes.extend_from_slice(part));
     }
 
-    /// A text of up to 255 bytes.
+    /// Appends a string of up to 255 bytes.
     pub(crate) fn medium_text(&mut self, text: impl ExactSizeIterator<Item = u8>) {
         self.raw(&[TEXT, text.len() as u8]);
         self.bytes.extend(text);
@@ -119,7 +121,7 @@ impl Packed {
         self.bytes.push(if value { TRUE } else { FALSE });
     }
 
-    /// Fills the positions of absent values.
+    /// Appends `false` as a placeholder for each of `values` absent arguments.
     pub(crate) fn nothing(&mut self, values: usize) {
         self.bytes.extend(std::iter::repeat_n(FALSE, values));
     }
@@ -130,7 +132,8 @@ impl Packed {
         self.deadline(terms.deadline);
     }
 
-    /// For how long the counter is kept, the text to be stored, and the number in it.
+    /// Appends three values: how long to keep the counter, the text to store in its key, and the
+    /// counter as a number.
     pub(crate) fn counter(
         &mut self,
         keep: u64,

@@ -1,15 +1,19 @@
-//! Shared locks. The main key has a header, and a line `owner end description` for each reader.
+//! The stored format of shared locks. The main key holds a header, followed by a line
+//! `owner end description` for each reader.
 //!
-//! The key stays a string that expires with its last reader, so the `SET NX` of any writer fails.
+//! The key is still a plain string and expires with its last reader, so any writer's `SET NX` fails
+//! while there are readers.
 
 use std::time::Duration;
 
 use crate::id::shortened;
 use crate::node::{Description, OwnerId, ReaderEntry};
 
-/// Clients without shared locks compare 64 bytes of a value, so they see one holder on all nodes.
+/// The first line of a shared key. Clients without support for shared locks compare only the first
+/// 64 bytes of a value, so they see the same holder on all nodes.
 pub(crate) const HEADER: &[u8; 64] = b"#redlock:shared:1                                              \n";
-/// Every write copies all entries, so their descriptions are shorter than that of a writer.
+/// The limit for a reader's description. It is lower than for a writer, because every write copies
+/// all entries.
 const MAX_DESCRIPTION_BYTES: usize = 200;
 
 /// The actions of `scripts/shared.lua`.
@@ -17,9 +21,9 @@ const MAX_DESCRIPTION_BYTES: usize = 200;
 pub(crate) enum Action {
     /// Adds a reader's entry.
     Acquire,
-    /// Prolongs an entry.
+    /// Extends an entry.
     Extend,
-    /// Prolongs an entry, or adds it again if it is missing.
+    /// Extends an entry, or adds it again if it is missing.
     Restore,
     /// Raises the fencing counter.
     Raise,
@@ -27,16 +31,18 @@ pub(crate) enum Action {
     Revoke,
 }
 
-/// The bytes of a description in an entry. A line break would begin another entry.
+/// Returns the description as it is stored in a reader's entry: truncated, and with line breaks
+/// replaced, because those separate the entries.
 pub(crate) fn stored_description(description: &Description) -> impl ExactSizeIterator<Item = u8> {
     let text = shortened(description.as_str(), MAX_DESCRIPTION_BYTES);
     text.bytes().map(|byte| if byte == b'\n' { b' ' } else { byte })
 }
 
-/// The live entries of a main key. Skips malformed lines.
+/// Parses the unexpired reader entries of a main key, skipping malformed lines.
 ///
-/// The key expires with its latest entry, in `ttl` milliseconds. That dates the entries even if a server with
-/// another clock has written them. `clock`, in the server's microseconds, counts only for a key without expiry.
+/// The key expires together with its latest entry, in `ttl` milliseconds. Remaining times are
+/// derived from that, so they are correct even if a server with a different clock wrote the
+/// entries. `clock`, the server's time in microseconds, is only used if the key has no expiry.
 pub(crate) fn parse(main: &[u8], ttl: i64, clock: u64) -> Vec<ReaderEntry> {
     let lines = main.strip_prefix(HEADER).unwrap_or_default().split(|&byte| byte == b'\n');
     let entries: Vec<_> = lines.filter_map(parse_line).collect();
@@ -63,7 +69,7 @@ pub(crate) fn parse(main: &[u8], ttl: i64, clock: u64) -> Vec<ReaderEntry> {
     live
 }
 
-/// The owner, the end in milliseconds, and the description.
+/// Parses one entry into its owner, its expiry time in milliseconds, and its description.
 fn parse_line(line: &[u8]) -> Option<(&[u8], u64, &[u8])> {
     let mut fields = line.splitn(3, |&byte| byte == b' ');
     let owner = fields.next()?;

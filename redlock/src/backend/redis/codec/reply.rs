@@ -1,4 +1,5 @@
-//! Reads the replies of the scripts, after their call id was removed. A server may send anything, and only an exact reply is a grant.
+//! Parses the scripts' replies, after their call id has been removed. A server may send anything,
+//! so only a reply of exactly the expected form counts as a grant.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +12,11 @@ use super::scripts::code;
 use crate::id::FencingToken;
 use crate::node::{Grant, Inspection, ReaderEntry, Refusal, RefusalReason, Reply, Ticket};
 
-/// Lua counts exactly up to here; no clock is beyond (year 2255).
+/// The upper limit for a server's clock, in microseconds (the year 2255). Lua represents integers
+/// exactly up to this value.
 const CLOCK_LIMIT: u64 = 1 << 53;
-/// The clock in 2001. A server that says less in a bare number is not believed.
+/// The earliest plausible clock, in microseconds (the year 2001). A smaller integer reply is
+/// rejected.
 const MIN_CLOCK: i64 = 1_000_000_000_000_000;
 
 /// The values that a script has returned, in the form that all scripts share.
@@ -26,16 +29,16 @@ pub(crate) struct Returned {
     number: Option<i64>,
     /// The fencing counter of an inspection.
     counter: Option<i64>,
-    /// Boxed, because a success has none and is moved often.
+    /// Boxed to keep this struct small. It is moved often, and a success has no details.
     details: Option<Box<Details>>,
 }
 
-/// The further content of a refusal or an inspection.
+/// The extra fields of a refusal or an inspection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Details {
-    /// The owner of the name, in an inspection or a refusal.
+    /// The lock's holder, in an inspection or a refusal.
     holder: Option<StoredHolder>,
-    /// The nearest earlier ticket, in a refusal by the wait queue.
+    /// The closest earlier ticket, if the request was refused because of the wait queue.
     ahead: Option<Ticket>,
     /// The length of the wait queue, in an inspection.
     waiters: u8,
@@ -43,7 +46,7 @@ struct Details {
     readers: Option<Box<[ReaderEntry]>>,
 }
 
-/// A reply that no script of ours gives.
+/// A reply that none of our scripts could have returned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProtocolError(pub(crate) &'static str);
 
@@ -85,8 +88,9 @@ pub(crate) struct Batch {
     pub(crate) each: Vec<ScriptReply>,
 }
 
-/// Reads the reply to a batch of `count` operations. If one value does not fit, or their number is wrong,
-/// the whole reply is a protocol error: nobody can tell which value belongs to which operation.
+/// Parses the reply to a batch of `count` operations. If any value is malformed, or there are too
+/// many or too few, every operation gets a protocol error, because the values can no longer be
+/// matched to their operations.
 pub(crate) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
     if let Some(text) = error(frame) {
         return Batch { clock: None, each: vec![ScriptReply::Refused(text.into()); count] };
@@ -135,7 +139,8 @@ fn expand_summary(
     Ok(successes.map(ScriptReply::Returned).collect())
 }
 
-/// An operation that has failed says why in a text.
+/// Parses one operation's reply within a batch. An operation that failed returns its error as a
+/// string.
 fn in_batch(frame: &Resp3Frame) -> Result<ScriptReply, ProtocolError> {
     match frame {
         Resp3Frame::BlobString { data, .. } => Ok(ScriptReply::Refused(String::from_utf8_lossy(data).into())),
@@ -157,10 +162,12 @@ fn clock(number: i64) -> Result<Option<u64>, ProtocolError> {
 }
 
 impl Returned {
-    /// A number alone is a success.
+    /// Parses a script's reply: either a bare integer, which means success, or an array that starts
+    /// with a code and the clock.
     pub(crate) fn read(frame: &Resp3Frame) -> Result<Self, ProtocolError> {
         match frame {
-            // Other commands have small numbers for replies. None of them must ever be taken for a grant.
+            // Many other commands reply with a small integer, which must never be mistaken for a
+            // grant.
             Resp3Frame::Number { data: 0..MIN_CLOCK, .. } => Err(ProtocolError("an invalid timestamp")),
             Resp3Frame::Number { data, .. } => {
                 Ok(Self { code: code::DONE, clock: clock(*data)?, ..Self::default() })
@@ -173,7 +180,8 @@ impl Returned {
         }
     }
 
-    /// Parses the values that follow the code and the clock. Their number and types show the kind of reply.
+    /// Parses the values that follow the code and the clock. The kind of reply is recognised by how
+    /// many values there are, and by their types.
     fn from_values(code: i64, clock: Option<u64>, rest: &[Resp3Frame]) -> Result<Self, ProtocolError> {
         let mut returned = Self { code, clock, ..Self::default() };
         match (code, rest) {
@@ -191,17 +199,17 @@ impl Returned {
             }
             (_, []) => {}
             (_, [value]) => returned.number = Some(number(value)?),
-            // A refusal that names the holder.
+            // A refusal that includes the holder.
             (_, [ttl, Resp3Frame::BlobString { data: main, .. }]) => {
                 returned.number = Some(number(ttl)?);
                 returned.details.get_or_insert_default().holder = Some(StoredHolder::of(main, b""));
             }
-            // An inspection of a free name.
+            // An inspection of a free lock.
             (_, [ttl, counter]) => {
                 returned.number = Some(number(ttl)?);
                 returned.counter = Some(number(counter)?);
             }
-            // An inspection of a held name.
+            // An inspection of a held lock.
             (_, [ttl, counter, main, auxiliary]) => {
                 let main = bytes(main)?;
                 let holder = Some(StoredHolder::of(main, bytes(auxiliary)?));
@@ -217,7 +225,8 @@ impl Returned {
         Ok(returned)
     }
 
-    /// The code and its number. Fails if a second number follows, which only an inspection has.
+    /// Returns the reply code and the number that follows it. Fails if there is a second number,
+    /// which only an inspection may have.
     fn code_and_number(&self) -> Result<(i64, Option<i64>), ProtocolError> {
         if self.counter.is_some() {
             return Err(UNEXPECTED);
@@ -225,12 +234,13 @@ impl Returned {
         Ok((self.code, self.number))
     }
 
-    /// Whether the server's marker is not the one that the script was made for.
+    /// Whether the server's marker differs from the one that the script expects.
     pub(crate) fn is_unmarked(&self) -> bool {
         self.code == code::UNMARKED
     }
 
-    /// Decodes the reply to a probe: the bound of all fencing counters, if the server keeps a marker.
+    /// Decodes the reply to a probe: an upper bound on all fencing counters, if the server keeps a
+    /// marker.
     pub(crate) fn counter_bound(self) -> Result<Option<u64>, ProtocolError> {
         match self.code_and_number()? {
             (code::DONE, None) => Ok(None),
@@ -239,7 +249,8 @@ impl Returned {
         }
     }
 
-    /// Returns whether the marker was changed. The server refuses a change that comes too early.
+    /// Decodes the reply to `mark.lua`: whether the marker was changed. The server refuses a change
+    /// that arrives before its `not_before` time.
     pub(crate) fn marked(self) -> Result<bool, ProtocolError> {
         match self.code_and_number()? {
             (code::DONE, None) => Ok(true),
@@ -256,9 +267,11 @@ impl Returned {
         }
     }
 
-    /// For acquire, extend and raise with a fence. A grant without a counter gives the one that was asked for.
+    /// Decodes the reply to an acquire, extension or raise with a fence. A grant without a counter
+    /// means that the requested counter was stored.
     pub(crate) fn fenced_vote(self) -> Result<Reply, ProtocolError> {
-        // The script of every vote reads the clock, to check its deadline.
+        // Every vote's script reads the clock to check the deadline, so a reply without one is
+        // invalid.
         if self.clock.is_none() {
             return Err(UNEXPECTED);
         }
@@ -286,7 +299,8 @@ impl Returned {
         Ok(Reply::Refused(Refusal { owner, ahead: details.ahead, ..refusal }))
     }
 
-    /// For a waiter behind a full queue: the ticket that it must watch, or `None` if the queue has capacity.
+    /// Decodes the reply to `overflow.lua`: the ticket that the waiter must watch, or `None` if the
+    /// wait queue has room.
     pub(crate) fn ahead(self) -> Result<Option<Ticket>, ProtocolError> {
         match (self.code, self.number, self.details) {
             (code::DONE, None, None) => Ok(None),
@@ -295,7 +309,7 @@ impl Returned {
         }
     }
 
-    /// Decodes the reply to a release: whether the owner had the name.
+    /// Decodes the reply to a release: whether the owner held the lock.
     pub(crate) fn was_held(self) -> Result<bool, ProtocolError> {
         match self.code_and_number()? {
             (code::DONE, None) => Ok(true),
@@ -334,7 +348,7 @@ fn token(counter: i64) -> Result<FencingToken, ProtocolError> {
 
 /// No script returns this number of values.
 const WRONG_LENGTH: ProtocolError = ProtocolError("an array of unexpected length");
-/// The code, or the values behind it, do not fit the script that was called.
+/// The code, or the values after it, do not match the script that was called.
 const UNEXPECTED: ProtocolError = ProtocolError("an unknown result code");
 
 /// Parses the reply to TIME into microseconds. Returns `None` if it is malformed or out of range.
@@ -351,7 +365,7 @@ pub(crate) fn time(frame: &Resp3Frame) -> Option<u64> {
     (1..CLOCK_LIMIT).contains(&total).then_some(total)
 }
 
-/// Redis sends strings, and Dragonfly integers.
+/// Parses one element of a `TIME` reply. Redis sends strings, whereas Dragonfly sends integers.
 fn time_part(part: &Resp3Frame) -> Option<u64> {
     match part {
         Resp3Frame::Number { data, .. } => u64::try_from(*data).ok(),
@@ -369,7 +383,7 @@ pub(crate) fn text(frame: &Resp3Frame) -> Option<&str> {
     }
 }
 
-/// A string of any bytes.
+/// Returns the bytes of a bulk string, which need not be UTF-8.
 fn bytes(frame: &Resp3Frame) -> Result<&[u8], ProtocolError> {
     match frame {
         Resp3Frame::BlobString { data, .. } => Ok(data),
@@ -385,13 +399,13 @@ pub(crate) fn config_value(frame: &Resp3Frame) -> Option<&str> {
     }
 }
 
-/// A list of strings. An item of another type becomes an empty string.
+/// Parses an array of strings. Elements of any other type become empty strings.
 pub(crate) fn texts(frame: &Resp3Frame) -> Option<Vec<&str>> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     Some(data.iter().map(|item| text(item).unwrap_or_default()).collect())
 }
 
-/// An error reply.
+/// Returns the text of an error reply, or `None` for any other reply.
 #[inline]
 pub(crate) fn error(frame: &Resp3Frame) -> Option<String> {
     match frame {
@@ -408,7 +422,8 @@ fn number(frame: &Resp3Frame) -> Result<i64, ProtocolError> {
     }
 }
 
-/// -1 is a key without an end. -2 is a missing key, which nobody can hold.
+/// Converts a `PTTL` result. -1 means that the key never expires. -2 means that it is missing,
+/// which is invalid for a held lock.
 fn remaining(pttl: i64) -> Result<Option<Duration>, ProtocolError> {
     match u64::try_from(pttl) {
         Ok(millis) => Ok(Some(Duration::from_millis(millis))),

@@ -1,4 +1,4 @@
-//! The arguments of a script that is called alone.
+//! The arguments of a script call outside a batch.
 
 use fred::bytes_utils::Str;
 
@@ -9,7 +9,7 @@ pub(crate) struct ScriptCall {
     pub(crate) keys: Vec<Vec<u8>>,
     /// The values that follow the call id in the first argument.
     pub(crate) packed: Vec<u8>,
-    /// The further arguments.
+    /// Additional arguments, sent as plain strings after the packed one.
     pub(crate) texts: Vec<String>,
 }
 

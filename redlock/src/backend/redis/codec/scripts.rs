@@ -1,28 +1,33 @@
-//! The Lua that runs on the server: one script per operation, and one that runs many of them ([`Script::Batch`]).
+//! The Lua scripts that run on the server: one per operation, and [`Script::Batch`], which runs
+//! many operations in one call.
 //!
 //! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see [`assemble`].
-//! A batch calls the same files as functions, which replace its line `-- include: operations`.
+//! The batch script contains the same files as functions, inserted in place of its line
+//! `-- include: operations`.
 //! `scripts/acquire.snapshot` shows a script as the server gets it.
 //!
-//! The scripts must behave alike in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4, `math.min` and `math.max`
-//! convert no strings, `unpack` is `table.unpack`, and `/` gives a float, which no reply may contain. The test
-//! `hosting::lua` runs every line in both versions, so a new line needs a request there that reaches it.
-//! A new condition also needs a rule in `tests/integration/tests/scripts`, which `.ci/mutation/lua` checks.
+//! The scripts must behave the same in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4,
+//! `math.min` and `math.max` do not convert strings to numbers, `unpack` is called `table.unpack`,
+//! and `/` returns a float, which must not appear in a reply. The test `hosting::lua` runs every
+//! line in both versions, so when you add a line, add a request there that reaches it. A new
+//! condition also needs a rule in `tests/integration/tests/scripts`, which `.ci/mutation/lua`
+//! checks.
 //!
 //! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
-//! The first argument is packed, and begins with the [call id](super::call_id) and a recent time of the server, the *base*.
-//! A success replies with the id plus the microseconds since the base. Any other reply is `{id + code, clock}` with up
-//! to five values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
-//! writes, or restores what it has changed. Redis lets a script that has written finish whatever the memory limit
-//! says.
+//! The first argument is packed. It starts with the [call id](super::call_id) and the *base*, which
+//! is a recent reading of the server's clock. On success, a script returns the id plus the
+//! microseconds since the base. Any other reply is `{id + code, clock}` followed by up to five
+//! values, which [`super::reply`] parses. A script that fails leaves no changes behind: it either
+//! reads before it writes, or undoes its writes. Once a script has written, Redis lets it finish
+//! regardless of the memory limit.
 //!
-//! The first line contains the server's `run_id`, and scripts are called only by their hash (EVALSHA, never
-//! EVAL). So another process behind the same address replies NOSCRIPT, instead of granting a lock that its
-//! predecessor had given away.
+//! The first line of each script contains the server's `run_id`, and scripts are only called by
+//! their hash (`EVALSHA`, never `EVAL`). So if another process takes over the address, it replies
+//! `NOSCRIPT` instead of granting a lock that its predecessor had already granted.
 //!
-//! With the restart guard the scripts that grant or prolong also contain the expected marker. They do nothing
-//! if the server has another one.
+//! With the restart guard, the scripts that grant or extend locks also contain the expected marker.
+//! They do nothing if the server's marker is different.
 
 mod assemble;
 mod hashes;
@@ -37,26 +42,28 @@ use crate::protections::Protections;
 use assemble::Constants;
 pub(crate) use hashes::{Hashes, ScriptInputs, hash_of};
 
-/// Encloses the name of a constant in a template.
+/// The character that delimits a constant's name in a template.
 const PLACEHOLDER: char = '\0';
 
 /// The marker that the scripts of one connection expect on the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Guard<'a> {
-    /// Nothing: the restart guard is off.
+    /// The restart guard is off, so no marker is expected.
     Off,
-    /// The server has no marker of its present incarnation, but this text. It grants nothing.
+    /// The server has no valid marker for its current incarnation, so it grants nothing. `stored`
+    /// is the current value of the marker key.
     Unmarked { stored: &'a str },
-    /// The server has this marker. Without a floor for counters it grants nothing new.
+    /// The server has this marker. Until the marker contains a floor for the fencing counters, the
+    /// server does not grant new locks.
     Marked { text: &'a str, marker: &'a Marker },
 }
 
 /// The operations, in the order in which their scripts are loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Script {
-    /// Takes a free name.
+    /// Takes the lock if it is free.
     Acquire,
-    /// Prolongs the owner's lock.
+    /// Extends the owner's lock.
     Extend,
     /// Raises the fencing counter of the owner's lock.
     Raise,
@@ -64,27 +71,28 @@ pub(crate) enum Script {
     Release,
     /// Reads the holder, the counter and the number of waiters.
     Inspect,
-    /// Checks that the marker is unchanged, and reads the bound of all fencing counters.
+    /// Checks that the marker is unchanged, and returns an upper bound on all fencing counters.
     Probe,
     /// Replaces the marker by compare-and-set.
     Mark,
-    /// Many operations on names in one call.
+    /// Runs many lock operations in one call.
     Batch,
     /// A release that also returns the server's clock.
     Settle,
     /// Removes a ticket from a wait queue.
     Leave,
-    /// Any request of a reader but its release.
+    /// Any shared-lock request except a release.
     Shared,
     /// Removes a reader's entry.
     ReleaseShared,
-    /// The release of a holder that has an entry in the wait queue.
+    /// Releases a lock, and removes the holder's ticket from the wait queue.
     ReleaseAndLeave,
-    /// Lists a ticket behind a full wait queue.
+    /// Adds a ticket to the overflow list of a full wait queue.
     Overflow,
     /// Reads or writes a period record.
     Period,
-    /// Loaded when somebody revokes, and not before.
+    /// Replaces the owner with a tombstone. Unlike the others, this script is only loaded when it
+    /// is used.
     Revoke,
 }
 
@@ -92,13 +100,14 @@ pub(crate) enum Script {
 pub(crate) mod code {
     /// A success. In the reply to a batch, the array of the operations' replies follows.
     pub(crate) const DONE: i64 = 0;
-    /// The name has a holder. For a vote, that is another owner.
+    /// The lock is held. In the reply to a vote, this means that another owner holds it.
     pub(crate) const HELD: i64 = 1;
-    /// The owner does not have the name. For an inspection, nobody has it.
+    /// The owner does not hold the lock. In the reply to an inspection, this means that the lock is
+    /// free.
     pub(crate) const MISSING: i64 = 2;
     /// The request has arrived after its deadline.
     pub(crate) const STALE: i64 = 3;
-    /// The fencing counter can rise no further.
+    /// The fencing counter has reached its maximum.
     pub(crate) const EXHAUSTED: i64 = 4;
     /// The server's quarantine has not ended.
     pub(crate) const QUARANTINED: i64 = 5;
@@ -106,16 +115,18 @@ pub(crate) mod code {
     pub(crate) const UNMARKED: i64 = 6;
     /// An earlier ticket in the wait queue has precedence.
     pub(crate) const QUEUED: i64 = 7;
-    /// Every operation of a batch was a plain success. Their number follows the clock.
+    /// Every operation of a batch was a plain success. The clock and the number of operations
+    /// follow.
     pub(crate) const ALL_DONE: i64 = 8;
-    /// A reader's success. The fencing counter is above its token, and a writer has stored it.
+    /// A reader's renewal succeeded, but the fencing counter is above the reader's token and was
+    /// stored by a writer.
     pub(crate) const AFTER_WRITER: i64 = 9;
 }
 
-/// The kind of consecutive operations in a batch.
+/// The kind of a *run*, which is a sequence of consecutive, similar operations in a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Run {
-    /// Acquires with the settings of the batch.
+    /// Fenced acquires that use the batch's shared settings.
     Rows,
     /// Releases of exclusive locks.
     Releases,
@@ -156,7 +167,7 @@ impl Script {
         Self::ReleaseAndLeave,
     ];
 
-    /// The name in errors, and of the function in a batch.
+    /// The name used in error messages, which is also the name of the Lua function in a batch.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Acquire => "acquire",
@@ -197,8 +208,9 @@ impl Script {
         }
     }
 
-    /// The Lua statements that set the parameters of the file, and `id`, `base` and `success`. The keys come first.
-    /// `KEYS[2]` is the counter's key only if the operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
+    /// Generates the Lua statements that declare the file's parameters, as well as `id`, `base` and
+    /// `success`. The leading parameters are keys. `KEYS[2]` is the counter key only if the
+    /// operation has a counter, and `KEYS[3]` is the queue key only if it has a ticket.
     fn declarations(self) -> String {
         let (parameters, _) = self.parts();
         let parameters: Vec<_> = parameters.split(", ").filter(|name| !name.is_empty()).collect();
@@ -214,7 +226,8 @@ impl Script {
         };
         let (keys, values) = parameters.split_at(key_count.min(parameters.len()));
 
-        // Stored texts can be too long to be packed, so each is an argument of its own.
+        // Markers and period records can be too long to pack, so these scripts get each value as a
+        // separate argument.
         let packed_count = if matches!(self, Self::Mark | Self::Period) { 0 } else { values.len() };
         let (packed, texts) = values.split_at(packed_count);
 
@@ -235,14 +248,16 @@ impl Script {
         lua
     }
 
-    /// Reading the clock would cost as much as the rest of a release.
+    /// Whether the script reads the server's clock. A plain release does not, because that would
+    /// double its cost.
     fn reads_clock(self) -> bool {
         !matches!(self, Self::Release | Self::Leave | Self::ReleaseAndLeave | Self::Period)
     }
 
-    /// The script for one server process.
+    /// Renders the script for the server process `run_id`.
     pub(crate) fn render(self, run_id: &str, guard: Guard<'_>, protections: &Protections) -> String {
-        // Assembling costs more than the rest of a connection, so all connections share the result.
+        // Assembling the scripts costs more than the rest of a connection's setup, so cache the
+        // templates for all connections.
         static TEMPLATES: [OnceLock<String>; Script::ALL.len()] =
             [const { OnceLock::new() }; Script::ALL.len()];
 
@@ -252,7 +267,7 @@ impl Script {
             _ => &self.template(protections),
         };
 
-        // The first line gives the script another hash in each process.
+        // The `run_id` in the first line gives the script a different hash for each server process.
         let mut text = format!("-- redlock {run_id}\n");
         let constants = guard.constants();
         for part in template.split(PLACEHOLDER) {
@@ -327,17 +342,19 @@ impl<'a> Guard<'a> {
 
     /// The constants that describe the server's marker.
     fn constants(self) -> [(&'static str, String); 5] {
-        // No text under the marker's key is equal to a number.
+        // A Lua number, which never equals the string that `GET` returns for the marker key.
         const MATCHES_NOTHING: &str = "0";
 
-        // The marker with which the server grants. Without the restart guard there is none.
+        // The marker that the server must have in order to grant locks, or `nil` if the restart
+        // guard is off.
         let expected = match self {
             Self::Off => "nil".to_owned(),
             Self::Unmarked { .. } => MATCHES_NOTHING.to_owned(),
             Self::Marked { text, .. } => quoted(text),
         };
 
-        // The value of the marker's key when the connection was set up. Only plain text may become part of a script.
+        // The value of the marker key when the session was set up. It is only embedded in a script
+        // if it is plain text, and so is safe to quote.
         let stored = match self {
             Self::Unmarked { stored } if marker_text::is_plain(stored) => quoted(stored),
             _ => expected.clone(),
@@ -347,7 +364,7 @@ impl<'a> Guard<'a> {
             Self::Marked { marker, .. } => Some(marker),
             Self::Off | Self::Unmarked { .. } => None,
         };
-        // Fencing counters begin at the floor. There is none in quarantine.
+        // Fencing counters start above the floor. A quarantined server does not have a floor yet.
         let floor = marker.map_or(Some(0), |marker| marker.floor);
         let end = marker.map_or(0, |marker| marker.until);
         let admission = marker.and_then(Marker::latest_admission).unwrap_or(0);
@@ -409,14 +426,15 @@ mod tests {
         script.render("a", Guard::Off, protections)
     }
 
-    /// The process `run1` is admitted, and its floor is 1700000000000077.
+    /// The snapshot is for an admitted server with the process id `run1` and the floor
+    /// 1700000000000077.
     #[test]
     fn acquire_matches_its_snapshot() {
         let text = "1 0000000000000abc 000000000000feed 1 3 2 30000 1700000000000000 1700000030302000 \
                     1700000000000077 a run1 repl1";
         let marker = &marker_text::parse(text).unwrap().marker;
         let script = Script::Acquire.render("run1", Guard::Marked { text, marker }, &Protections::default());
-        // The snapshot is indented for its readers.
+        // The snapshot is indented for readability, so trim its lines.
         let snapshot = include_str!("scripts/acquire.snapshot").lines().map(str::trim);
         assert!(snapshot.eq(script.lines()), "scripts/acquire.snapshot differs from:\n{script}");
     }
@@ -480,11 +498,12 @@ mod tests {
     #[test]
     fn a_batch_reads_clock_and_marker_once() {
         let batch = render(Script::Batch, &Protections::default());
-        // Only a shared key that may have moved to another clock reads the time again.
+        // The one other `TIME` call, in `clock_shift`, is only for shared keys that may have been
+        // migrated.
         assert_eq!(["local time =", "local marker ="].map(|text| batch.matches(text).count()), [1, 1]);
     }
 
-    /// A safeguard is a line of its own, so its absence changes nothing else.
+    /// Each safeguard has a line to itself, so disabling it only removes that line.
     #[cfg(feature = "testing")]
     #[test]
     fn disabled_safeguard_is_left_out() {

@@ -1,7 +1,7 @@
-//! A server's identity (INFO), and whether it can be a node.
+//! Parses a server's identity from `INFO`, and checks that the server can be a node.
 //!
-//! `redis_version` of Valkey is the version of Redis that it is compatible with. Its own version and mode
-//! have fields of their own.
+//! Valkey reports the Redis version that it is compatible with as `redis_version`. It uses separate
+//! fields for its own version and mode.
 
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ const MIN_VERSION: (u32, u32) = (6, 0);
 /// Stands for an id that the server does not report.
 const NO_ID: &str = "";
 
-/// Servers that speak the protocol but cannot keep a lock: a field of their INFO, and the reason.
+/// Servers that speak the Redis protocol but cannot hold locks safely. Each entry has an `INFO`
+/// field that identifies such a server, and the reason.
 const UNSUPPORTED: [(&str, &str); 2] = [
     ("garnet_version", "Garnet, whose scripts are not atomic by default, so two clients could get one lock"),
     (
@@ -31,18 +32,20 @@ pub(crate) struct Server {
     pub(crate) version: String,
     /// The version of Redis that it is compatible with.
     pub(crate) compatible: String,
-    /// The id of the data's history (`master_replid`). It changes when the server has been a replica.
+    /// The replication id (`master_replid`), which identifies the history of the data. It changes
+    /// if the server has been a replica.
     pub(crate) history: String,
-    /// The server was a replica, and has the data of its former master.
+    /// Whether the server was promoted from a replica, and so has its former master's data.
     pub(crate) was_promoted: bool,
-    /// The server is a member of a Cluster.
+    /// Whether the server is a member of a Cluster.
     is_member: bool,
-    /// For how long the process has been running, as it says itself.
+    /// The uptime that the process reports.
     pub(crate) uptime: Duration,
 }
 
 impl Server {
-    /// Reads the sections `server` and `replication`. Fails unless the server is a supported master.
+    /// Parses the `server` and `replication` sections of `INFO`. Fails unless the server is a
+    /// supported master.
     pub(crate) fn from_info(server: &str, replication: &str) -> Result<Self, Failure> {
         if let Some((_, why)) = UNSUPPORTED.iter().find(|(name, _)| field(server, name).is_some()) {
             return Err(unsupported(format!("the server is {why}; use Redis or Valkey")));
@@ -65,7 +68,8 @@ impl Server {
         require_master(replication)?;
 
         let uptime = field(server, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
-        // This id consists of zeros unless the server continues an earlier history.
+        // This id is all zeros unless the server took over the replication history of another
+        // master.
         let previous_history = field(replication, "master_replid2").unwrap_or_default();
         Ok(Self {
             run_id,
@@ -78,7 +82,7 @@ impl Server {
         })
     }
 
-    /// The field of INFO with an id that the server does not report, if there is one.
+    /// The name of the first id field that is missing from the server's `INFO`, if any.
     pub(crate) fn missing_id(&self) -> Option<&'static str> {
         if self.run_id == NO_ID {
             return Some("run_id");
@@ -98,29 +102,32 @@ impl Server {
         )))
     }
 
-    /// Whether one script may touch the keys of several locks. A server without ids may be a sharding proxy.
+    /// Whether one script may access the keys of several locks. That rules out Cluster members, and
+    /// servers without ids, which may be sharding proxies.
     pub(crate) fn accepts_batches(&self) -> bool {
         !self.is_member && self.missing_id().is_none()
     }
 
-    /// Whether it is the same process with the same data, as far as its ids show.
+    /// Whether the ids of both show the same process with the same data.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         self.run_id == other.run_id && self.history == other.history
     }
 
-    /// Whether this section `server` of an INFO comes from the same process.
+    /// Whether `info`, the `server` section of an `INFO` reply, comes from this process.
     pub(crate) fn is_described_by(&self, info: &str) -> bool {
         field(info, "run_id").unwrap_or(NO_ID) == self.run_id
     }
 
-    /// Adapts a script to this process. From Redis 7.0 on it stays as it is.
+    /// Adapts a script to this server process. From Redis 7.0 on, the script is returned unchanged.
     ///
-    /// Behind a proxy a client can stay connected while another process takes over. Usually that process does
-    /// not know the scripts. Before Redis 7.0 it may know them, because they were handed on. So there a script
-    /// refuses to run in any other process.
+    /// Behind a proxy, another process can take over while the client stays connected. Usually that
+    /// process does not have our scripts, so calls fail. Before Redis 7.0, however, it may have
+    /// inherited them, so for those versions this adds a check that makes the script refuse to run
+    /// in any other process.
     pub(crate) fn bind(&self, script: String) -> String {
         let mut prelude = String::from("\n");
-        // Services without ids hide their failovers anyway, and forbid INFO in scripts.
+        // Skip the check for services that report no ids. They hide their failovers anyway, and
+        // forbid INFO in scripts.
         if !is_at_least(&self.compatible, (7, 0)) && self.missing_id().is_none() {
             prelude += &format!(
                 "if not string.find(redis.call('INFO','server'),'run_id:{}',1,true) then \
@@ -128,11 +135,11 @@ impl Server {
                 self.run_id
             );
         }
-        // SET has the options PXAT and GET since Redis 6.2.
+        // Emulate the PXAT and GET options of SET, which were only added in Redis 6.2.
         if !is_at_least(&self.compatible, (6, 2)) {
             prelude += include_str!("scripts/lib/redis_6_0.lua");
         }
-        // The first line is a comment.
+        // Insert the prelude after the first line, which is a comment.
         script.replacen('\n', &prelude, 1)
     }
 
@@ -153,7 +160,8 @@ impl Server {
     }
 }
 
-/// An id. It becomes part of a script and of the marker, so only plain digits and letters are accepted.
+/// Reads an id field. The id is embedded in scripts and in the marker, so only digits and lowercase
+/// letters are accepted.
 fn id(info: &str, name: &str) -> Result<String, Failure> {
     let id = field(info, name).unwrap_or(NO_ID);
     let is_plain = id.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
@@ -184,7 +192,7 @@ fn require_master(replication: &str) -> Result<(), Failure> {
     }
 }
 
-/// The value of a field of INFO. `None`: it is missing or empty.
+/// Returns the value of an `INFO` field, or `None` if it is missing or empty.
 pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
     // A new client reads dozens of fields, and a search is several times cheaper than splitting the text into lines.
     for (start, _) in info.match_indices(name) {

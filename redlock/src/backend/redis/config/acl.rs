@@ -1,4 +1,5 @@
-//! The permissions that the user of a node needs. No other place lists them.
+//! The ACL permissions that a node's user needs. This is the only place in the code that lists
+//! them.
 
 use super::RedisConfig;
 use crate::backend::common::failure::Failure;
@@ -17,19 +18,21 @@ const COMMANDS: [&str; 12] = [
     "+pttl",
     "+pexpire",
     "+client|tracking",
-    // fred uses it on each connection for wake-ups. It works without, but leaves an entry in the server's `ACL LOG`.
+    // fred sends CLIENT ID on each wake-up connection. It works without this permission, but each
+    // attempt leaves an entry in the server's `ACL LOG`.
     "+client|id",
-    // Wake-ups use it. Redis 6.0 and early releases of 6.2 need the permission. Later ones accept and ignore it.
+    // Wake-ups send HELLO. Redis 6.0 and early 6.2 releases require this permission, and later
+    // versions accept and ignore it.
     "+hello",
 ];
-/// Needed to check that the server writes through to its append only file.
+/// Needed to check that the server syncs every write to its append only file.
 const TRUST_AOF: &str = "+config|get";
-/// Another database than 0 is selected.
+/// Needed to select a database other than 0.
 const DATABASE: &str = "+select";
-/// A renewal behind sentinels waits for the replicas.
+/// Needed behind sentinels, where a renewal waits for the replicas.
 const SENTINEL: &str = "+wait";
 
-/// The minimal rule, as ACL SETUSER takes it: one word for each permission.
+/// Builds the minimal ACL rule, as space-separated arguments for `ACL SETUSER`.
 pub(crate) fn rule(config: &RedisConfig) -> String {
     let lock_keys = main_keys(&config.prefix);
     let mut words = vec![format!("~{lock_keys}")];
@@ -56,14 +59,16 @@ pub(crate) fn rule(config: &RedisConfig) -> String {
     words.join(" ")
 }
 
-/// Whether the user probably has this permission. Trying it would leave an entry in the server's `ACL LOG`, where
-/// security alarms look. The default user usually has all permissions, and other users those of [`rule`].
+/// Guesses whether the user has this permission. Simply trying the command could leave an entry in
+/// the server's `ACL LOG`, which security monitoring may alert on. The default user usually has all
+/// permissions, and other users are assumed to have those in [`rule`].
 pub(crate) fn is_expected(permission: &str, config: &RedisConfig) -> bool {
     let is_default = config.access.login.username.as_deref().is_none_or(|user| user == "default");
     is_default || rule(config).split(' ').any(|word| word == permission)
 }
 
-/// Adds all needed permissions to a failure, since not every server says which one is missing.
+/// Appends the full ACL rule to a permission error, because not every server says which permission
+/// is missing.
 pub(crate) fn with_rule(failure: Failure, config: &RedisConfig) -> Failure {
     if failure.cause != Cause::NoPermission {
         return failure;
@@ -77,17 +82,18 @@ pub(crate) fn main_keys(prefix: &str) -> String {
         return "*".to_owned();
     }
     let key = keys::escaped(format!("{prefix}:").into_bytes());
-    // The prefix is UTF-8, and so is the lead that may stand before it.
+    // The conversion is lossless, because both the prefix and any escape sequence in front of it
+    // are UTF-8.
     format!("{}*", literal(&String::from_utf8_lossy(&key)))
 }
 
-/// The pattern of the keys beside them.
+/// The pattern of all auxiliary keys.
 pub(crate) fn auxiliary_keys() -> String {
     format!("{}*", keys::AUXILIARY_LEAD)
 }
 
-/// A pattern that matches this text. A character that a rule cannot contain is replaced by one that matches
-/// any byte.
+/// Escapes `text` for use in a key pattern. Whitespace and control characters cannot appear in an
+/// ACL rule, so they are replaced with the wildcard `?`.
 fn literal(text: &str) -> String {
     let mut pattern = String::with_capacity(text.len());
     for character in text.chars() {
@@ -113,7 +119,7 @@ mod tests {
         let all = format!("~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top {commands}");
         assert_eq!(rule(&guarded), all);
         assert_eq!(rule(&guarded.trust_aof(true)), format!("{all} +config|get"));
-        // Without the guard nobody asks for it.
+        // Without the restart guard, `trust_aof` needs no extra permission.
         assert_eq!(rule(&plain.clone().trust_aof(true)), rule(&plain));
         assert_eq!(rule(&plain.clone().db(1)), format!("{} +select", rule(&plain)));
         assert_eq!(rule(&plain.prefix("").restart_guard(true)), format!("~* {commands}"));

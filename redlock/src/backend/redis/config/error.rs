@@ -20,7 +20,8 @@ pub enum RedisConfigError {
     /// The URL has an unsupported scheme.
     #[error("a Redis URL must begin with redis:// or rediss://")]
     Scheme,
-    /// A Unix socket has a host, no path, an unknown option, or TLS.
+    /// The Unix socket's URL has a host, lacks a path or has an unknown option, or TLS is enabled
+    /// for the socket.
     #[error("expected a Unix socket as unix://[user[:password]@]/absolute/path[?db=N], without TLS")]
     UnixSocket,
     /// There is no host.
@@ -54,7 +55,7 @@ pub enum RedisConfigError {
          and user and password do not belong in it"
     )]
     Address {
-        /// Which one, counted from 1.
+        /// The position of the address in the list, starting at 1.
         number: usize,
         /// `sentinels` or `Cluster members`.
         of: &'static str,
@@ -85,7 +86,7 @@ pub enum RedisConfigError {
          RedisConfig::sentinel"
     )]
     NoSentinels,
-    /// A Cluster has no databases.
+    /// A database other than 0 was set for a Cluster.
     #[error("database {db} is configured, but a Redis Cluster has only database 0")]
     ClusterDatabase {
         /// The database.
@@ -100,7 +101,7 @@ pub enum RedisConfigError {
     /// A Cluster is given where one master is expected, or the other way round.
     #[error("expected the configuration of {expected}")]
     Topology {
-        /// The expected topology, and the type that serves the other one.
+        /// The expected topology, and the type to use for the one that was given.
         expected: &'static str,
     },
     /// The prefix is longer than [`RedisConfig::MAX_PREFIX`].
@@ -135,10 +136,10 @@ pub enum RedisConfigError {
         /// The part that is missing.
         missing: &'static str,
     },
-    /// The certificates, key and platform are incompatible.
+    /// TLS cannot be set up with these certificates and this key on this platform.
     #[error("TLS cannot be set up: {reason}")]
     Tls {
-        /// Why.
+        /// The reason.
         reason: String,
     },
     /// The text is an address in the format of another client.

@@ -1,4 +1,5 @@
-//! Where the server of a node is found: at one address, by asking sentinels, or by asking the members of a Cluster.
+//! How a node finds its server: at a fixed address, through sentinels, or through the members of a
+//! Cluster.
 
 use super::RedisConfigError;
 use crate::backend::common::endpoint::{Endpoint, ListError};
@@ -9,9 +10,10 @@ use crate::backend::common::typos;
 pub(crate) enum Topology {
     /// The master is at the configuration's own host and port.
     Fixed,
-    /// These sentinels name it.
+    /// The master is found by asking these sentinels.
     Sentinel { master_name: String, sentinels: Vec<Endpoint> },
-    /// These members of a Cluster, and those that they name, know the master of each slot.
+    /// The master of each slot is found by asking these Cluster members, and the other members that
+    /// they report.
     Cluster { seeds: Vec<Endpoint> },
 }
 
@@ -20,7 +22,7 @@ impl Topology {
         matches!(self, Self::Sentinel { .. })
     }
 
-    /// The sentinels or seeds that are given by name.
+    /// The sentinels or seeds that are given as a host name rather than an IP address.
     pub(crate) fn named_hosts(&self) -> impl Iterator<Item = &Endpoint> {
         let hosts = match self {
             Self::Fixed => &[][..],
@@ -34,7 +36,8 @@ impl Topology {
         sentinels: Vec<impl AsRef<str>>,
     ) -> Result<Self, RedisConfigError> {
         let master_name = typos::trim(&master_name).to_owned();
-        // Sentinel allows no other names. The name is part of the node's address, which is printed.
+        // These are the only names that Sentinel allows. Validating them also matters because the
+        // name is printed as part of the node's address.
         let is_valid = (1..=128).contains(&master_name.len())
             && master_name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
         if !is_valid {

@@ -13,7 +13,8 @@ use crate::backend::common::login::{Login, Password};
 use crate::backend::common::typos;
 use crate::backend::common::url::{self, ServerUrl};
 
-/// No error repeats the input: whatever is misplaced in it may be a password.
+/// Parses a Redis URL. Errors never quote the input, because any misplaced part of it may be a
+/// password.
 pub(crate) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
     let url = ServerUrl::parse(text).map_err(|error| malformed(&error.to_string()))?;
     let tls = match url.scheme.as_str() {
@@ -43,7 +44,8 @@ fn malformed(reason: &str) -> RedisConfigError {
 
 /// Parses `unix://[user[:password]@]/path[?db=N]`.
 fn socket(text: &str, url: &ServerUrl<'_>) -> Result<RedisConfig, RedisConfigError> {
-    // An `@` in the path is the sign of a password with a slash, which must not become part of the address.
+    // An `@` in the path suggests a password that contains a slash. Reject it, so that the password
+    // does not end up in the node's address.
     let is_path = url.endpoints.is_empty() && url.path.len() > 1 && !url.path.contains('@');
     if !is_path {
         return Err(RedisConfigError::UnixSocket);

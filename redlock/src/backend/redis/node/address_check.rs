@@ -1,4 +1,4 @@
-//! Tests for an operator whether the address of a master leads to one server.
+//! A diagnostic check that a master's address always leads to the same server.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::protocol::safety::addresses::StoreIdentity;
 
 const WORDING: Wording = Wording { stores: "Redis servers", remedy: "give each server as a node of its own" };
 
-/// The id of a server's process. All servers without an id look alike.
+/// The id of a server process. Servers that report no id all compare as equal.
 struct RunId(String);
 
 impl StoreIdentity for RunId {

@@ -1,4 +1,4 @@
-//! Watches the blockers of a waiter that need more than one watched key.
+//! Watches for the kinds of [`Blocker`] that need more than a simple watch on one key.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ impl RedisNode {
             return result.map(|()| completed());
         }
 
-        // Readers may have followed the writer before the watch was active.
+        // The writer may have been replaced by readers before the watch became active, so check for
+        // that.
         let inspection = self.inspect(name).await?;
         if inspection.owner == Some(OwnerId::SHARED) {
             return Ok(completed());
@@ -32,8 +33,9 @@ impl RedisNode {
 
     /// Watches for [`Blocker::FullQueue`].
     ///
-    /// Clients of version 0.2.0 take a queue of more than 64 entries for an empty one. So further tickets are in a
-    /// list of their own, which only gives each waiter the ticket to watch.
+    /// Version 0.2.0 clients treat a queue of more than 64 entries as empty, so additional tickets
+    /// go into a separate overflow list. That list is only used to tell each waiter which ticket to
+    /// watch.
     pub(crate) async fn watch_full_queue(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
         let session = self.session()?;
         let main = self.key(&place.queue);

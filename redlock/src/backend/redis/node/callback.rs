@@ -11,14 +11,16 @@ use crate::backend::redis::transport::connection::Outcome;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Grant, LockMode, NodeRequest, ReleaseRequest, Released, Reply, ReplyTo};
 
-/// Builds a vote's request again.
+/// Rebuilds a vote's request, so that it can be sent again.
 pub(crate) type Repeat = Box<dyn FnOnce(ReplyTo<Reply>) -> NodeRequest + Send>;
 
-/// Runs once, on any thread, and under no lock. Votes and releases are variants, which saves an allocation.
+/// Receives the outcome of an operation. It runs once, on any thread, and with no mutex held. Votes
+/// and releases have their own variants, to avoid allocating a closure.
 pub(crate) enum Callback {
-    /// A grant without a counter has stored the `proposed` one.
+    /// A vote. A grant without a counter means that the `proposed` counter was stored.
     Vote { origin: Origin, proposed: Option<u64>, repeat: Option<Repeat>, reply_to: ReplyTo<Reply> },
-    /// Keeps only what a repeat needs. A queued operation of more than 128 bytes costs a `memcpy` at each move.
+    /// A release. This only holds the fields needed to repeat it, because a queued operation larger
+    /// than 128 bytes costs a `memcpy` on every move.
     Release {
         origin: Origin,
         name: LockName,
@@ -35,7 +37,8 @@ pub(crate) struct Origin {
     pub(crate) node: Arc<RedisNode>,
     pub(crate) session: Arc<Session>,
     pub(crate) script: Script,
-    /// The fields of the [`Attempt`](super::request::Attempt), which take half of its size here.
+    /// The fields of the [`Attempt`](super::request::Attempt), stored inline because that takes
+    /// half the space.
     pub(crate) give_up_at: Instant,
     pub(crate) repeats: u8,
 }
@@ -57,7 +60,8 @@ impl Origin {
 
         match self.decode(outcome, decoder) {
             Ok((Reply::Granted(grant), _)) => {
-                // The script grants only in the process and with the marker of its session, so the grant names those.
+                // The script only grants with its session's server process and marker, so attach
+                // those to the grant.
                 let session = &self.session;
                 let grant = Grant { counter: grant.counter.or(proposed), process: session.process, ..grant };
                 reply_to(Ok(Reply::Granted(session.marker.sign(grant, session.incarnation()))));
@@ -86,7 +90,8 @@ impl Origin {
                 reply_to(Ok(Released { was_held, settled, has_left }));
             }
             Err(error) => {
-                // A repeat carries no ticket, so the engine leaves the wait queue by itself.
+                // A repeated release does not carry the ticket, so the engine leaves the wait queue
+                // separately.
                 let mut request = ReleaseRequest::new(name, owner, unsettled);
                 if self.script == Script::ReleaseShared {
                     request.mode = LockMode::Shared;
@@ -96,11 +101,12 @@ impl Origin {
         }
     }
 
-    /// Whether a request with the deadline `unsettled` can no longer run after a release at this server time.
+    /// Whether the deadline `unsettled` had passed on the server's clock at `released_at`, so that
+    /// no earlier request can still run after the release.
     fn is_settled(&self, unsettled: Option<Instant>, released_at: Option<u64>) -> bool {
         let Some(deadline) = unsettled else { return true };
 
-        // Without any stated deadline, no request was sent that could still run.
+        // If no request with a deadline was ever sent to this node, nothing can still run there.
         let Some(settled_after) = self.node.node_clock().settled_after(deadline) else { return true };
         released_at.is_some_and(|released_at| released_at > settled_after)
     }

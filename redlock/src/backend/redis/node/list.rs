@@ -15,7 +15,7 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::id::LockName;
 use crate::node::{NamePage, NodeErrorKind, NodeFuture};
 
-/// The number of keys that the server scans in one step. It does nothing else meanwhile.
+/// The number of keys per `SCAN` step. The server is blocked for the duration of each step.
 const SCAN_COUNT: i64 = 1_000;
 
 /// The kind of names in a list.
@@ -36,7 +36,8 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
     })
 }
 
-/// All pages use one session, because a cursor means nothing to another server process.
+/// Fetches the page at `cursor`. All pages use the same session, because a cursor is only valid in
+/// one server process.
 fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
     Box::pin(async move {
         let scanned = scan(&node.state.config, &session.connection, listed, cursor).await;
@@ -45,7 +46,8 @@ fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Val
             return Ok(NamePage::new(names, Some(page(node, session, listed, cursor))));
         }
 
-        // SCAN does not show a flush. A probe returns no counter bound if the marker has changed.
+        // SCAN would not reveal a flush, so probe the marker at the end. The probe returns no
+        // counter bound if the marker has changed.
         if session.marker.stored().is_some() {
             let identity = node.probe_session(&session).await?;
             if identity.ceiling.is_none() {
@@ -56,8 +58,9 @@ fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Val
     })
 }
 
-/// The names of one step, and the next cursor. With an empty prefix every key could be that of a lock, so only names
-/// with a fencing counter are found.
+/// Runs one `SCAN` step, and returns the names found and the next cursor. With an empty prefix, any
+/// key could be a lock, so this scans for fencing counters instead and only finds the locks that
+/// have one.
 async fn scan(
     config: &RedisConfig,
     connection: &Connection,
@@ -115,7 +118,8 @@ fn parse_scan(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)
     Some((&next[..], keys))
 }
 
-/// Nothing else needs this permission, so it is not in the usual rule.
+/// Adds a hint to a permission error. Only listing needs `+scan`, so it is not part of the usual
+/// ACL rule.
 fn with_scan_hint(failure: Failure, listed: Listed) -> Failure {
     match (failure.kind, listed) {
         (NodeErrorKind::Denied, Listed::Locks) => {

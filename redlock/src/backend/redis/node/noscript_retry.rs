@@ -1,7 +1,8 @@
 //! Repeats a request if the server has lost its scripts, as after `SCRIPT FLUSH`.
 //!
-//! NOSCRIPT proves that the request did nothing, and starts a set-up that loads the scripts. A repeated request can run
-//! behind a later one. So a request that creates a lock is never repeated here: the engine begins a new round instead.
+//! `NOSCRIPT` proves that the request had no effect, and triggers a new session setup that reloads
+//! the scripts. A repeated request may run after one that was sent later, so requests that create a
+//! lock are never repeated here. The engine starts a new round for those instead.
 
 use std::sync::Arc;
 
@@ -17,11 +18,12 @@ use crate::backend::redis::session::state::Session;
 use crate::id::Instant;
 use crate::node::{Cause, NodeError, NodeRequest, ReplyTo};
 
-/// A flush can hit the load that the previous flush has caused.
+/// One repeat may not be enough, because another flush can remove the scripts that were just
+/// reloaded.
 const MAX_REPEATS: u8 = 3;
 
 impl RedisNode {
-    /// Calls `send`, and again if only a script was missing.
+    /// Calls `send`, and retries after the scripts have been reloaded if it fails with `NOSCRIPT`.
     pub(crate) async fn retry_on_noscript<T, F: Future<Output = Result<T, NodeError>>>(
         &self,
         session: &Arc<Session>,
@@ -34,7 +36,8 @@ impl RedisNode {
                 result => return result,
             };
 
-            // The request is meant for one process and marker, so no other may get it.
+            // The request was built for one server process and marker, so it must not be retried if
+            // either has changed.
             let Some(current) = current else { return Err(error) };
             if !self.has_reloaded(&current, NEVER).await {
                 return Err(error);
@@ -56,7 +59,8 @@ impl RedisNode {
         self.session_after(&session).await
     }
 
-    /// Waits until `old` is replaced. Each step of a set-up has its own timeout, so this needs no deadline.
+    /// Waits until the session `old` is replaced. This needs no deadline, because each step of the
+    /// setup has its own timeout.
     async fn session_after(&self, old: &Arc<Session>) -> Result<Arc<Session>, Failure> {
         self.state.connectivity.wait_for(|state| !has_session(state, old)).await
     }
@@ -79,7 +83,8 @@ impl RedisNode {
 }
 
 impl Origin {
-    /// Passes an error on, unless only a script was missing. Then it sends `request` again.
+    /// Sends `request` again if the error was `NOSCRIPT` and the scripts can be reloaded. Otherwise
+    /// passes the error to `reply_to`.
     #[cold]
     pub(crate) fn repeat_or_fail<T: 'static>(
         self,

@@ -18,12 +18,14 @@ pub(crate) type Decoder<T> = fn(Returned) -> Result<T, ProtocolError>;
 /// A decoded reply, with the server's clock in microseconds if the script has read it.
 pub(crate) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
 
-/// This happens to a process that had too little memory from its start.
+/// The message for a server that refuses to load the scripts. This happens if it has been out of
+/// memory ever since it started.
 const UNKNOWN_SCRIPTS: &str =
     "the server has lost the lock scripts and refuses to load them, so its locks can only expire";
 
-/// The cause for a request whose connection has ended. It only tells whether the server was unable to serve, because
-/// other causes of that end, such as a missing script, would suggest that the request has not run.
+/// Returns the cause to report for a request whose connection ended before the reply. Only "cannot
+/// serve" is passed on, because other causes, such as a missing script, would wrongly suggest that
+/// the request did not run.
 fn cause_of_loss(session: &Session) -> Cause {
     match session.connection.end().map(|failure| failure.cause) {
         Some(Cause::CannotServe | Cause::ConnectionLimit) => Cause::CannotServe,
@@ -49,11 +51,12 @@ impl RedisNode {
         Ok((result, clock))
     }
 
-    /// The error for an outcome that is no result. A request that may have run gets an unknown effect.
+    /// Converts a failed outcome into a `NodeError`. If the request may have run, the error's
+    /// effect is unknown.
     #[cold]
     fn error_of(&self, session: &Session, script: Script, outcome: Outcome<ScriptReply>) -> NodeError {
         match outcome {
-            // Of all returned codes, only a wrong marker is an error.
+            // A script that ran only ends up here if it found the wrong marker.
             Outcome::Replied(ScriptReply::Returned(_)) => self.unmarked(),
             Outcome::Replied(ScriptReply::Refused(text)) => self.refused(session, script, &text),
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
@@ -67,7 +70,7 @@ impl RedisNode {
         }
     }
 
-    /// The error for an error reply of the server.
+    /// Converts a Redis error reply into a `NodeError`.
     fn refused(&self, session: &Session, script: Script, text: &str) -> NodeError {
         if let Some(why) = session.connection.script_refusal()
             && has_reason(text, "NOSCRIPT")
@@ -75,7 +78,9 @@ impl RedisNode {
             return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
         }
 
-        // Only the guard's keys still lie in other slots once the connection knows of the shards.
+        // The connection has now detected the sharding, and will keep each request within one slot.
+        // So this error is transient, unless the restart guard is on, whose keys are in other
+        // slots.
         if has_reason(text, "CROSSSLOT") && !self.state.config.restart_guard {
             let detail =
                 "the server is sharded (CROSSSLOT); from now on, each request uses a single hash slot";
@@ -95,7 +100,8 @@ impl RedisNode {
         NodeError::maybe_applied(&self.address, NodeErrorKind::Disconnected, detail)
     }
 
-    /// The request has done nothing, since the server's marker is not the expected one.
+    /// The error for a request that had no effect because the server's marker is not the expected
+    /// one.
     pub(crate) fn unmarked(&self) -> NodeError {
         if let Some(error) = &*lock(&self.marker_refusal) {
             let detail = format!(
@@ -108,7 +114,7 @@ impl RedisNode {
         Failure::new(NodeErrorKind::NotReady, detail).to_error(&self.address)
     }
 
-    /// A server that sends a malformed reply loses its connection.
+    /// Closes the connection after a malformed reply, and returns the error for that reply.
     fn protocol_error(&self, session: &Session, script: Script, why: &ProtocolError) -> NodeError {
         session.connection.control.send(ControlRequest::Close);
         let detail =

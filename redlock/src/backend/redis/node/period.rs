@@ -26,7 +26,8 @@ impl RedisNode {
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, NodeError> {
         let to_error = |failure| acl::with_rule(failure, &self.state.config).to_error(&self.address);
-        // A new process has its lock before a distant node is connected. That node should get the record too.
+        // Wait for the first connection attempt. A new process can get its lock before a distant
+        // node has connected, and that node should get the record too.
         let session = self.state.connectivity.first().await.map_err(to_error)?;
         let send = || async { self.send_period(&session, prefix, &request).await.map_err(to_error) };
         let stored = self.retry_on_noscript(&session, send).await?;
@@ -36,7 +37,8 @@ impl RedisNode {
             return Ok(stored);
         }
 
-        // In a planned failover the old master still accepts writes, but no longer replicates them.
+        // During a planned failover, the old master still accepts writes but no longer replicates
+        // them. Track this write, so that it can be repeated on the new master.
         if let Some(hold) = write.hold.as_ref().and_then(Weak::upgrade) {
             track_period(
                 &self.state,
@@ -46,7 +48,8 @@ impl RedisNode {
             );
         }
 
-        // A start must not fail here: the successor gets it anyway, so the job would be skipped for a period.
+        // Only confirm a write that ends the period. Recording a start must not fail here: the new
+        // master gets the record anyway, so the job would be skipped for a whole period.
         let ends_period = write.record.due == 0;
         if ends_period {
             let confirmed = confirm_writes(&self.state, &session).await;
@@ -60,7 +63,8 @@ impl RedisNode {
         let Some(write) = &request.write else { return call };
         call.texts = vec![write.record.to_text(), millis_up(write.retention()).to_string()];
 
-        // With this length the script compares the headers, so that only a greater version replaces a record.
+        // Passing the header length makes the script compare the headers, so that only a greater
+        // version replaces a record.
         if self.state.protections.period_order() {
             call.texts.push(PeriodRecord::HEADER_BYTES.to_string());
         }

@@ -41,7 +41,7 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
         Err(failure) => return failure,
     };
 
-    // The sentinels may have named another master, which has another clock.
+    // The sentinels may have named a different master, so discard the clock estimate.
     let is_discovered = state.config.topology != Topology::Fixed;
     if is_discovered {
         lock(&state.clock).begin_anew();
@@ -57,7 +57,8 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
             let _up = state.telemetry.up();
             let failure = serve(state, &config, &guard.connection, valid_for).await;
 
-            // The connection is closed before its state changes, so that nobody waits on it.
+            // Close the connection before its state changes, so that no request is left waiting on
+            // it.
             guard.connection.close(failure.clone());
             failure
         }
@@ -65,7 +66,8 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
     };
 
     if is_discovered {
-        // The sentinels have replied, so the node as a whole refuses no connections.
+        // The sentinels did reply, so report a refused connection as coming from one member rather
+        // than from the whole node.
         failure.cause = if failure.cause == Cause::Refused { Cause::MemberRefused } else { failure.cause };
         return failure.about(&format!("master {}", config.address()));
     }
@@ -76,7 +78,7 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
 struct Connected {
     guard: ConnectionGuard,
     session: Session,
-    /// The time for which the token of the login is valid.
+    /// How long the login's token is valid.
     valid_for: Option<Duration>,
 }
 
@@ -121,7 +123,8 @@ async fn verify_process(state: &NodeState, session: &Session) -> Result<(), Fail
     state.dialer.verify_process(&session.config.endpoint(), peer, process).await
 }
 
-/// Suggests a scheme only if that would change the port, as the scheme of another store does.
+/// Adds advice about the URL scheme to a failed connect, but only if that scheme would change the
+/// port, as another store's scheme does.
 fn explain_failed_open(failure: Failure, config: &RedisConfig) -> Failure {
     if config.port != RedisConfig::DEFAULT_PORT || config.access.likely_scheme == Some("rediss") {
         return failure;
@@ -136,14 +139,14 @@ fn explain_failed_handshake(failure: Failure, config: &RedisConfig, connection: 
         _ => failure,
     };
 
-    // A server that has never replied may need another scheme.
+    // If the server never replied, the URL may have the wrong scheme.
     if connection.replies() == 0 {
         return config.access.advise_scheme(failure);
     }
     failure
 }
 
-/// Completes when the host name means another server than the one of this connection.
+/// Completes when the host name resolves to a different server than the one we are connected to.
 async fn until_moved(state: &NodeState, config: &RedisConfig, connection: &Connection) -> Failure {
     #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
     let Peer::Tcp(address) = connection.peer else { return pending().await };
@@ -207,8 +210,8 @@ async fn serve(
     }
 }
 
-/// Completes when the connection has ended, is silent, or leads to the wrong server. Until then it renews the login
-/// and the signature of the AOF.
+/// Completes when the connection has ended, has gone silent, or leads to the wrong server. Until
+/// then, keeps renewing the login and the AOF signature.
 async fn until_unusable(
     state: &NodeState,
     config: &RedisConfig,

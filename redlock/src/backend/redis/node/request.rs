@@ -27,12 +27,12 @@ use crate::node::{
 /// Stands for "no timeout" where an `Option` would take more space.
 pub(crate) const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
-/// One sending of a request.
+/// One attempt to send a request.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Attempt {
     /// `None` if the caller has its own timeout.
     pub(crate) give_up_at: Option<Instant>,
-    /// The number of earlier attempts, which found no script.
+    /// The number of earlier attempts, all of which failed with `NOSCRIPT`.
     pub(crate) repeats: u8,
 }
 
@@ -42,7 +42,8 @@ impl RedisNode {
         self.submit_attempt(request, Attempt { give_up_at, repeats: 0 });
     }
 
-    /// Encodes and sends a request. One that can create a lock gets no [`Repeat`], which could run after its release.
+    /// Encodes and sends a request. Requests that can create a lock do not get a [`Repeat`],
+    /// because the repeat could run after the lock's release.
     pub(crate) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
         match request {
             NodeRequest::Acquire(request, callback) => {
@@ -80,7 +81,7 @@ impl RedisNode {
         send: impl FnOnce(&Arc<Self>, ReplyTo<T>) + Send + 'static,
     ) -> NodeFuture<T> {
         Box::pin(async move {
-            // In a forked child the connection is the parent's. The library itself sends nothing there.
+            // A forked child shares its parent's connection, so it must not send anything on it.
             if self.process.is_forked() {
                 return Err(self.not_connected(
                     "the connection belongs to the parent process; build Locks after the fork",
@@ -132,7 +133,8 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
 
-        // The reply may come at once, and end the caller's share of the hold.
+        // Upgrade the shutdown hold before sending, because the reply may arrive immediately and
+        // drop the caller's reference.
         let hold = request.hold.as_ref().and_then(Weak::upgrade);
 
         let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
@@ -176,7 +178,7 @@ impl RedisNode {
         });
     }
 
-    /// Sends an operation on a name, alone or in a batch.
+    /// Sends an operation on a lock, either on its own or in a batch.
     fn send_script(
         self: &Arc<Self>,
         session: &Arc<Session>,
@@ -223,7 +225,8 @@ impl RedisNode {
         let outcome = session.connection.call_script(call.clone()).await;
         let (value, clock) = self.decode_reply(session, script, outcome, decoder)?;
 
-        // A reply that is read late may come from a server that is not the node any more.
+        // Use the clock reading only while connected, because the node may have moved to another
+        // server.
         let is_connected = session.connection.end().is_none();
         if is_connected && let Some(clock) = clock {
             self.state.sample(clock, sent);
@@ -256,12 +259,14 @@ impl RedisNode {
         Ok((session, Operation::Acquire { terms, fence, queue }))
     }
 
-    /// The request's place in a wait queue, if it has one that its script can reach.
+    /// Encodes the request's place in a wait queue. Returns `None` if it has none, or if the script
+    /// could not access the queue.
     #[inline]
     fn encode_place(&self, session: &Session, request: &AcquireRequest) -> Option<Queued> {
         let place = request.place.as_ref()?;
 
-        // The queue of a semaphore and its permits lie in different slots.
+        // A semaphore's queue and its permits are in different hash slots, so one script cannot
+        // access both on a sharded server.
         if session.connection.is_sharded() && place.queue.permit().is_some() {
             return None;
         }
@@ -318,13 +323,13 @@ impl RedisNode {
             return Ok(reply);
         }
 
-        // Few clients ever revoke, so this script is loaded only now.
+        // Few clients ever revoke a lock, so this script is loaded on demand.
         let guard = Guard::of(&session.marker);
         let text = Script::Revoke.render(&session.server.run_id, guard, &self.state.protections);
         let hash = script_loading::load(&session.connection, session.server.bind(text)).await;
         let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
 
-        // The script takes the arguments of a raise.
+        // The script takes the same arguments as a raise, so encode it as one.
         let fence = MinCounter { description, ..min_counter(ttl, &Raise::new(0, retention)) };
         let revoke = Operation::Raise { terms, fence };
         let call = revoke.alone(&hash, &self.key(&name), hashes.guard_keys(Script::Revoke));
@@ -336,13 +341,13 @@ impl RedisNode {
         keys::main(&self.state.config.prefix, name)
     }
 
-    /// The terms of a vote, in the server's time.
+    /// Builds the terms of a vote, with the deadline converted to the server's clock.
     fn terms(&self, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Result<Terms, NodeError> {
         self.state.ttls.note(ttl);
         Ok(Terms { owner, ttl: ttl.as_millis_up(), deadline: self.deadline(deadline)? })
     }
 
-    /// `at` in the server's time, in microseconds.
+    /// Converts `at` to the server's clock, in microseconds.
     fn deadline(&self, at: Instant) -> Result<u64, NodeError> {
         // Every connection reads the clock before it is used, so this only fails without a connection.
         let deadline = self.node_clock().deadline(at);
@@ -358,8 +363,9 @@ fn min_counter(ttl: Ttl, raise: &Raise) -> MinCounter {
     }
 }
 
-/// How long a counter is kept, in milliseconds. This is enough for a counter that is up to a second ahead of
-/// the server's time, and for hints that are a second late. A server accepts no longer TTL.
+/// How long to keep a fencing counter, in milliseconds. The allowance covers a counter that is up
+/// to a second ahead of the server's clock, plus hints that are a second behind it. The result is
+/// capped, because servers reject excessive TTLs.
 fn counter_ttl(ttl: Ttl, retention: Duration) -> u64 {
     const MAX_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
     const SKEW_ALLOWANCE: Duration = Duration::from_secs(2);
@@ -372,7 +378,8 @@ fn encode_release(request: &ReleaseRequest) -> Operation {
         return Operation::ReleaseShared { owner };
     }
 
-    // Only the server's clock settles an unanswered request, and the script that also leaves does not read it.
+    // Settling an unanswered request needs the server's clock, which `ReleaseAndLeave` does not
+    // read. So use a release that does.
     if request.unsettled.is_some() {
         return Operation::Release { owner, returns_clock: true };
     }

@@ -18,7 +18,8 @@ use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind, NodeFuture};
 
-/// The server's ids are read this often at most. Every script compares the process and the marker anyway.
+/// The minimum time between two reads of the server's ids. Every script checks the process and the
+/// marker anyway.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(10);
 
 impl RedisNode {
@@ -54,7 +55,7 @@ impl RedisNode {
         Ok(Identity { roster, ..identity })
     }
 
-    /// Inspects a name. If the marker has changed, reads the new one and inspects once more.
+    /// Inspects a lock. If the marker has changed, reads the new one and inspects once more.
     pub(crate) async fn inspect_name(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
         let session = self.session()?;
         match self.retry_on_noscript(&session, || self.inspect_once(name.clone())).await {
@@ -62,7 +63,7 @@ impl RedisNode {
             reply => return reply,
         }
 
-        // The reply has already requested the next session.
+        // The failed reply has already triggered a new session setup, so just wait for it.
         self.state.connectivity.refresh(&session, || (), |_| true).await;
         self.inspect_once(name).await
     }
@@ -87,8 +88,9 @@ impl RedisNode {
                 mode = settings.map_err(|failure| failure.to_error(&self.address))?.mode(&server);
             }
 
-            // A proxy may have led the connection to another process, its data may have been replaced, or an
-            // operator has changed how it writes to disk.
+            // Set up a new session if anything has changed. A proxy may have switched to another
+            // process, the data may have been replaced, or an operator may have changed the
+            // persistence settings.
             if server.is_same(&session.server) && mode == session.aof {
                 self.state.record_identified();
             } else {
@@ -99,8 +101,8 @@ impl RedisNode {
         })
     }
 
-    /// Changes the marker if nobody else has changed it since the connection was set up, and then sets the
-    /// connection up again.
+    /// Changes the marker, unless someone else has changed it since this session was set up. Then
+    /// sets up a new session.
     pub(crate) async fn change_marker(&self, request: &MarkRequest) -> Result<MemoryStatus, NodeError> {
         let session = self.session()?;
         let (stored, text) = match &session.marker {
@@ -109,7 +111,8 @@ impl RedisNode {
             Marker::Marked { stored, text } => (stored, Some(text)),
         };
 
-        // The uptime must not shorten a quarantine, because a flush loses the data without a restart.
+        // Do not count the server's uptime towards the quarantine, because a flush loses data
+        // without a restart.
         let is_counted_from_marker = self.state.protections.quarantine_from_marker();
         let past = if is_counted_from_marker { Duration::ZERO } else { session.server.uptime };
         let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
@@ -125,7 +128,8 @@ impl RedisNode {
         let call = update.call(session.hashes.of(Script::Mark));
         self.call_script(&session, Script::Mark, call, Returned::marked).await?;
 
-        // The scripts contain the marker, so they need a new session. The marker that it reads is the result.
+        // The marker is embedded in the scripts, so set up a new session, and return the marker
+        // that it reads.
         let set_up = || session.connection.control.send(ControlRequest::SetUp);
         self.state.connectivity.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())

@@ -1,9 +1,9 @@
 //! Wake-ups: the server reports which keys have changed (client-side caching, `CLIENT TRACKING`).
 //!
-//! This uses a connection of its own. A server reports changes to the keys that a connection has read, and
-//! the scripts on the other connection read keys all the time. To watch a key is to read it with `PTTL`,
-//! which says whether the lock is free and requests the next notification. `echo.lua` does that, so that each reply
-//! has a call id.
+//! This needs a separate connection: the server reports changes to every key that a connection has
+//! read, and the scripts on the main connection read keys all the time. A key is watched by reading
+//! its `PTTL`, which both shows whether the lock is free and subscribes to the key's next change.
+//! The read goes through `echo.lua`, so that each reply has a call id.
 //!
 //! The connection is opened for the first waiter, and closed when nobody has waited for 5 to 10 s. While it opens,
 //! watches [poll](early_reads).
@@ -37,32 +37,34 @@ use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
 use crate::telemetry;
 use key_watch::{KeyState, KeyWatch};
 
-/// How long the connection stays when nobody waits.
+/// How long the connection stays open after the last waiter has left.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long a server is left alone that refuses notifications; at most twice as long. A connection and a
-/// login cost as much as hundreds of rounds. Fifty processes that tried as often as with a server that is
-/// down had no time left for locks.
+/// How long to wait before retrying a server that refuses notifications. Jitter can double it. The
+/// pause is long because connecting and logging in cost as much as hundreds of rounds: with the
+/// normal reconnect backoff, fifty processes had no time left for locks.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// The state of a key that completes a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Until {
-    /// The key is missing. A change may be a renewal, so the key is read again.
+    /// The key is missing. After a change notification the key is read again, because the change
+    /// may have been a renewal.
     Gone,
     /// The key is missing or has changed. This saves a round trip after a release.
     GoneOrChanged,
-    /// The key exists. It is read only once, because its waiter asks the nodes now and then anyway.
+    /// The key exists. It is only read once, because this waiter periodically retries on the nodes
+    /// anyway.
     Set,
 }
 
-/// The waiters on one node, and their connection. Dropping it closes the connection.
+/// A node's watches and their shared connection. Dropping this closes the connection.
 pub(crate) struct Wakeups(Arc<WakeupConnection>);
 
 struct WakeupConnection {
     node_state: Arc<NodeState>,
     state: watch::Sender<WakeupState>,
     watchers: Arc<Watchers<Vec<u8>, ()>>,
-    /// The watches that use the connection, or wait for it.
+    /// The number of watches that are using the connection or waiting for it.
     users: AtomicUsize,
     /// Limits the watches that poll while the connection opens.
     polling_watches: Semaphore,
@@ -71,11 +73,12 @@ struct WakeupConnection {
     stop: Notify,
 }
 
-/// The connection.
+/// The state of the wake-up connection.
 enum WakeupState {
-    /// There is no connection, for this reason. None is opened before `again_at`, unless the node's own
-    /// connection has changed since the one on which notifications were `refused`: the user may have got the
-    /// permission, or it is another server.
+    /// There is no connection, for the reason `why`, and none is opened before `again_at`. If the
+    /// server refused notifications, `refused` is the node's main connection at that time. The wait
+    /// ends early once that connection is replaced, because the user may have gained the
+    /// permission, or the server may be a different one.
     Down { why: Failure, again_at: Instant, failures: u32, refused: Option<Weak<Connection>> },
     /// An attempt to connect is under way, after this many failed ones.
     Opening { failures: u32 },
@@ -91,7 +94,7 @@ impl WakeupState {
 }
 
 impl Wakeups {
-    /// Connects to nothing yet.
+    /// Creates the state without connecting yet.
     pub(crate) fn new(node_state: &Arc<NodeState>) -> Self {
         Self(Arc::new(WakeupConnection {
             node_state: Arc::clone(node_state),
@@ -110,7 +113,8 @@ impl Wakeups {
         let node = Arc::clone(node);
 
         Box::pin(async move {
-            // The first branch begins the opening, which the second one checks for.
+            // The order matters: the first branch starts opening the connection, and the second
+            // only polls while it is opening.
             tokio::select! {
                 biased;
                 watch = wakeups.track(node, &key, until) => watch,
@@ -120,7 +124,7 @@ impl Wakeups {
     }
 }
 
-/// The watch for a blocker that is gone already.
+/// Returns a watch that is already complete, for a blocker that is already gone.
 pub(super) fn completed() -> Watch {
     Box::pin(std::future::ready(Ok(())))
 }
@@ -192,7 +196,7 @@ impl WakeupConnection {
         match state.wait_for(|state| !matches!(state, WakeupState::Opening { .. })).await.as_deref() {
             Ok(WakeupState::Up(client)) => Ok(Arc::clone(client)),
             Ok(WakeupState::Down { why, .. }) => Err(why.clone()),
-            // The sender lives in `self`.
+            // Unreachable: `wait_for` skips `Opening`, and `self` keeps the sender alive.
             Ok(WakeupState::Opening { .. }) | Err(_) => Err(nobody_waits()),
         }
     }
@@ -212,7 +216,8 @@ impl WakeupConnection {
         true
     }
 
-    /// Whether the node still uses this connection for votes, or has no other yet.
+    /// Whether this is still the node's connection for votes. Also true while the node is not
+    /// connected.
     fn is_used(&self, connection: &Weak<Connection>) -> bool {
         let ConnectionState::Connected(session) = &*self.node_state.connectivity.now() else { return true };
         std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session.connection))
@@ -247,7 +252,8 @@ impl WakeupConnection {
         }
     }
 
-    /// Logs a failure, and delays the next attempt. `votes` is the connection whose server was tried, if any.
+    /// Logs a failure, and delays the next attempt. `votes` is the node's main connection at the
+    /// time of the attempt, if it had one.
     fn on_failure(&self, why: Failure, votes: Option<Weak<Connection>>) {
         let address = self.node_state.config.address();
         telemetry::events::wakeups_unavailable(&address, &why.detail);
@@ -266,7 +272,7 @@ impl WakeupConnection {
         self.pause(why, votes);
     }
 
-    /// Ends all watches, and refuses later ones: the node was dropped.
+    /// Ends all watches and rejects new ones. Called when the node is dropped.
     fn close(&self) {
         let why = Failure::new(NodeErrorKind::Unreachable, "the node was dropped");
         let again_at = Instant::from_nanos(u64::MAX);
@@ -317,7 +323,7 @@ impl WakeupConnection {
         let ended = tokio::select! {
             biased;
             ended = self.listen(&mut guard, invalidations) => ended,
-            // The node may be another server from now on.
+            // The node may reconnect to a different server, so end this connection too.
             why = votes.ended() => {
                 let failure = Failure::new(NodeErrorKind::Unreachable, why.detail);
                 Some(failure.about("the main connection has ended"))
@@ -325,7 +331,7 @@ impl WakeupConnection {
             never = logins => match never {},
         };
 
-        // The connection is closed before its state changes, so that nobody waits on it.
+        // Close the connection before its state changes, so that no request is left waiting on it.
         client.close(ended.clone().unwrap_or_else(nobody_waits));
         ended
     }
@@ -354,7 +360,8 @@ impl WakeupConnection {
                     return Some(Failure::new(NodeErrorKind::Unreachable, why));
                 }
                 _ = client.control.next() => {
-                    // A mismatch has closed the client already, with its own reason.
+                    // After a reply mismatch, the client is already closed and has a more precise
+                    // reason.
                     if let Some(why) = client.end() {
                         return Some(why.clone());
                     }
@@ -365,7 +372,7 @@ impl WakeupConnection {
         }
     }
 
-    /// Completes when nobody has waited for a while. Then there is no connection.
+    /// Completes once there have been no waiters for a while, after marking the connection as down.
     async fn idle(&self) {
         let env = &self.node_state.env;
         loop {
@@ -382,7 +389,7 @@ impl WakeupConnection {
     }
 
     fn close_if_unused(&self, state: &mut WakeupState) -> bool {
-        // A new waiter is counted before it reads the state, so none is missed.
+        // A new waiter increments `users` before it reads the state, so this check cannot miss one.
         if self.users.load(Ordering::SeqCst) > 0 {
             return false;
         }
@@ -392,7 +399,8 @@ impl WakeupConnection {
     }
 }
 
-/// Whether the server refuses, and will go on refusing. Otherwise it is down or not ready yet.
+/// Whether the error means that the server will keep refusing notifications, rather than being down
+/// or not ready yet.
 fn is_refusal(kind: NodeErrorKind) -> bool {
     matches!(kind, NodeErrorKind::Denied | NodeErrorKind::Unsupported | NodeErrorKind::Protocol)
 }

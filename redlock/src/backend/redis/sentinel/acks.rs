@@ -1,7 +1,9 @@
-//! Makes the master ask its replicas for an acknowledgement now. By themselves they send one each second.
+//! Makes the master request an immediate acknowledgement from its replicas. On their own, they only
+//! send one per second.
 //!
-//! Only `WAIT` does that, and it blocks its connection. So it gets a second connection, from the first renewal on.
-//! The count in its reply is not used: the [checks](super::confirm) read the acknowledged offsets.
+//! `WAIT` is the only command that does this. It blocks its connection, so it uses a second one,
+//! which is opened at the first renewal. The count that `WAIT` returns is ignored, because the
+//! [checks](super::confirm) read the acknowledged offsets instead.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -22,11 +24,13 @@ use crate::protocol::safety::failover::MAX_REPLICAS;
 
 /// The pause after a new connection has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
-/// The pause after a refused `WAIT`. The `ACL LOG` merges refusals that are less than a minute apart.
+/// The pause after a refused `WAIT`. It is below a minute, because the `ACL LOG` merges refusals
+/// that are less than a minute apart into one entry.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
 
-/// The arguments of `WAIT`. The master asks its replicas only if too few are up to date, so the count is never
-/// reached. The timeout is the shortest one.
+/// The arguments of `WAIT`: an unreachable number of replicas, and the shortest possible timeout.
+/// The number must be unreachable, because the master only asks its replicas if too few of them are
+/// up to date.
 pub(super) fn wait_arguments() -> Vec<Value> {
     vec![(MAX_REPLICAS + 1).to_string().into(), "1".into()]
 }
@@ -44,14 +48,16 @@ pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -
         }
         attempted_at = state.env.now();
 
-        // The permission may have been granted since. If not, the earlier warning still stands.
+        // Try again, because the permission may have been granted in the meantime. If not, the
+        // earlier warning still applies.
         if is_refused {
             kept = Box::pin(connect_and_send_wait(state, master)).await.ok();
             state.failover.master().refuses_wait = kept.is_none();
             continue;
         }
 
-        // The server may have closed an idle connection, or its login may have expired. A new one mends both.
+        // Try the existing connection first. If that fails, the server may have closed it as idle,
+        // or its login may have expired. A new connection fixes both.
         if let Some(opened) = kept.take()
             && send_wait(state, &opened).await.is_ok()
         {
@@ -66,7 +72,8 @@ pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -
     }
 }
 
-/// Requests acknowledgements once. Returns the connection, or warns of the failure.
+/// Connects and requests acknowledgements once. Returns the connection, or logs a warning and
+/// returns `None`.
 pub(super) async fn request_on_new_connection(
     state: &NodeState,
     master: &RedisConfig,
@@ -86,7 +93,7 @@ pub(super) async fn request_on_new_connection(
     None
 }
 
-/// Lets renewals do without `WAIT` until a later one succeeds.
+/// Lets renewals proceed without waiting for acknowledgements, until a later `WAIT` succeeds.
 pub(super) fn give_up(state: &NodeState, cause: Risk) {
     state.failover.master().refuses_wait = true;
     warn(state, cause);
@@ -101,7 +108,7 @@ async fn connect_and_send_wait(state: &NodeState, master: &RedisConfig) -> Resul
 }
 
 async fn send_wait(state: &NodeState, opened: &ConnectionGuard) -> Result<(), Failure> {
-    // The connection of the votes keeps that script loaded.
+    // The main connection keeps `echo.lua` loaded, so this one can rely on it.
     script_loading::expect_echo(&opened.connection);
 
     let timeout = query_timeout(state);

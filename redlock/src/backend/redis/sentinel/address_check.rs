@@ -1,4 +1,5 @@
-//! Tests for an operator whether all sentinels, and all connections to each, lead to one master.
+//! A diagnostic check that all sentinels, and all connections to each of them, lead to the same
+//! master.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -22,7 +23,7 @@ use crate::protocol::safety::failover::claims::Claim;
 
 const ADVICE: &str = "unless a failover is under way, correct its `sentinel monitor` line";
 
-/// The claim on one connection.
+/// What a sentinel claimed about the master on one connection.
 struct Sample(Claim<Endpoint>);
 
 impl StoreIdentity for Sample {
@@ -30,7 +31,8 @@ impl StoreIdentity for Sample {
         let Self(one) = self;
         let Self(other) = other;
 
-        // The master's own address may be a balancer.
+        // Compare process ids even if the addresses are equal, because the master's address may be
+        // a load balancer.
         if one.master == other.master && one.is_running() && other.is_running() {
             return one.run_id == other.run_id;
         }
@@ -41,7 +43,8 @@ impl StoreIdentity for Sample {
 pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
     diagnosis::on_io_thread(&state.env, state, |state, locks| {
         Box::pin(async move {
-            // Both wait for a silent sentinel, so they run concurrently.
+            // Run both concurrently, because each of them would wait for a sentinel that does not
+            // reply.
             let (mut findings, of_failover) =
                 join(compare_sentinels(&state), check_failover(&state, locks)).await;
             findings.extend(of_failover);
@@ -63,7 +66,8 @@ async fn compare_sentinels(state: &NodeState) -> Vec<FindingKind> {
     findings
 }
 
-/// A sentinel without a running master contradicts nobody, so it only adds a warning.
+/// Returns a sentinel's claim about the master. If it has no running master, it cannot contradict
+/// the others, so this only adds a warning.
 async fn identify(
     state: &NodeState,
     master_name: &str,

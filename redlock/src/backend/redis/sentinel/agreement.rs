@@ -1,4 +1,5 @@
-//! Applies the [rule for different masters](crate::protocol::safety::failover::claims) before and during a connection.
+//! Applies the [rule for sentinels that name different
+//! masters](crate::protocol::safety::failover::claims), both before connecting and while connected.
 
 use std::sync::Mutex;
 
@@ -21,14 +22,14 @@ pub(super) const WORDING: Wording = Wording {
     remedy: "list only the sentinels of one master, or correct their `sentinel monitor` lines",
 };
 
-/// The knowledge of sentinels that may not agree with the others. Sentinels are indexes into the configured list.
+/// Tracks the sentinels that may disagree with the others, by their index in the configured list.
 #[derive(Default)]
 pub(super) struct Dissent {
-    /// The sentinels that have not named our master before the connection.
+    /// The sentinels that had not named our master by the time we connected.
     unconfirmed: Mutex<Vec<usize>>,
     strays: Mutex<Overruled<Endpoint>>,
     log: StrayLog,
-    /// A sentinel names another master than ours.
+    /// Notified when a sentinel may be naming a different master than ours.
     pub(super) seen: Notify,
 }
 
@@ -56,7 +57,8 @@ pub(super) async fn choose(
     let unconfirmed = (0..sentinels.len()).filter(|&sentinel| replies.master_of(sentinel) != Some(&master));
     *lock(&state.failover.dissent.unconfirmed) = unconfirmed.collect();
 
-    // An outdated sentinel names a replaced master. As a suspect, that server would look promoted.
+    // Leave out masters that are known to have been replaced, which only outdated sentinels still
+    // name. If such a server became a suspect, it would look like a promoted replica.
     let mut replicas: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
     replicas.retain(|replica| !replaced.contains(&replica.address));
     state.failover.follow(&master, replicas);
@@ -72,7 +74,7 @@ pub(super) async fn until_contradicted(
 ) -> Failure {
     let dissent = &state.failover.dissent;
 
-    // The connection has not waited for these sentinels.
+    // We connected without waiting for these sentinels, so ask them again now.
     let unconfirmed = lock(&dissent.unconfirmed).clone();
     let queries =
         unconfirmed.into_iter().map(|index| query_one(state, master_name, &sentinels[index], false));
@@ -102,7 +104,7 @@ pub(super) async fn until_contradicted(
     }
 }
 
-/// Turns the replies of known strays into failures, unless a majority names their master by now.
+/// Turns the replies of known strays into failures, unless a majority now names their master too.
 fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Replies) {
     let mut strays = lock(&state.failover.dissent.strays);
     if let Some(agreed) = replies.named_by_majority() {
@@ -118,7 +120,7 @@ fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Rep
     }
 }
 
-/// The claims of all sentinels, and the rule's decision on them.
+/// The claims of all sentinels, and the resulting choice of a master.
 struct Comparison {
     claims: Vec<Option<Claim<Endpoint>>>,
     choice: Choice,
@@ -171,7 +173,8 @@ impl Comparison {
             &format!("{} (master {})", sentinels[second], other.master),
         );
 
-        // Only two independent masters that run prove a wrong set-up. Any other conflict can end by itself.
+        // Only two running, unrelated masters prove a misconfiguration. Any other conflict may
+        // resolve itself, so it is transient.
         if !one.is_running() || !other.is_running() || one.is_related(other) {
             failure.kind = NodeErrorKind::Unreachable;
         }
@@ -186,7 +189,7 @@ impl Comparison {
             .collect()
     }
 
-    /// The masters whose epoch proves that they came before the chosen one.
+    /// The masters whose lower epoch proves that they preceded the chosen one.
     fn outdated_by(&self, chosen: &Claim<Endpoint>) -> Vec<Endpoint> {
         let is_outdated = |claim: &&Claim<Endpoint>| claim.epoch.is_some() && claim.epoch < chosen.epoch;
         self.claims.iter().flatten().filter(is_outdated).map(|claim| claim.master.clone()).collect()
@@ -199,7 +202,8 @@ mod tests {
     use super::*;
     use crate::backend::redis::tests::server::*;
 
-    /// Two independent masters, and one sentinel for each index into them.
+    /// Two independent masters, and a list of sentinels. The sentinel at index `i` names
+    /// `masters[named[i]]`.
     struct Fixture {
         masters: [FakeRedis; 2],
         sentinels: Vec<FakeRedis>,

@@ -1,8 +1,9 @@
-//! Holds each grant back until the [rule for failovers](crate::protocol::safety::failover::ReplicaSet) decides on it.
+//! Holds each grant back until the [rule for
+//! failovers](crate::protocol::safety::failover::ReplicaSet) accepts or rejects it.
 //!
-//! A *check* asks the master for its replicas (`INFO`), on the connection of the votes. Concurrent grants share one.
-//! The first check of a renewal follows it in the same pipeline. Checks repeat while a grant waits for evidence, and
-//! such a grant delays no other.
+//! A *check* asks the master for its replicas with `INFO`, on the same connection as the votes.
+//! Concurrent grants share a check, and a renewal's first check is pipelined right after it. Checks
+//! repeat while a grant is waiting for evidence, and a waiting grant does not delay the others.
 
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -25,7 +26,8 @@ use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGra
 
 /// The shortest timeout of a check.
 const MIN_TIMEOUT: Duration = Duration::from_millis(250);
-/// The pause between two checks equals the longest wait so far, within these bounds.
+/// While grants are waiting, the pause between checks equals the time that the oldest one has
+/// waited, within these bounds.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
@@ -38,7 +40,7 @@ enum Write {
     Release,
 }
 
-/// The facts about a vote that its confirmation needs.
+/// The details of a vote that are needed to confirm it.
 pub(crate) struct VoteContext {
     ttl: Duration,
     write: Write,
@@ -55,21 +57,21 @@ impl VoteContext {
     }
 }
 
-/// The grants that have had no check yet.
+/// Schedules the checks, and holds the grants that are waiting for their first one.
 #[derive(Default)]
 pub(super) struct Checks {
     queue: Mutex<CheckQueue>,
     due: Notify,
 }
 
-/// Checks run one at a time, and are numbered from 1.
+/// The state of the checks, which run one at a time and are numbered from 1.
 #[derive(Default)]
 struct CheckQueue {
     started: u64,
     finished: u64,
     /// The timeout of the next check, if one is due.
     next_timeout: Option<Duration>,
-    /// Each with the number of a check that is sent behind its request.
+    /// The held grants, each with the number of a check that is sent after its request.
     grants: Vec<(u64, HeldGrant)>,
 }
 
@@ -77,7 +79,7 @@ struct HeldGrant {
     connection: Arc<Connection>,
     ttl: Duration,
     write: Write,
-    /// The timeout of the request. That of a repeated renewal exceeds the node timeout.
+    /// The request's timeout. For a repeated renewal, it is longer than the node timeout.
     timeout: Duration,
     callback: Box<dyn FnOnce(Result<(), Failure>) + Send>,
 }
@@ -85,7 +87,7 @@ struct HeldGrant {
 /// A grant after its first check.
 struct CheckedGrant {
     grant: HeldGrant,
-    /// The end of the master's stream at that check, which includes the grant.
+    /// The master's replication offset at that check. It covers the grant's write.
     position: Position,
 }
 
@@ -126,14 +128,14 @@ pub(crate) fn send_confirmed(
         state_for_reply.failover.checks.push(grant, known_check.get().copied());
     }));
 
-    // A renewal is nearly always granted, so its check does not wait for the reply.
+    // A renewal almost always succeeds, so request its check now instead of waiting for the reply.
     if write == Write::Renewal {
         pipelined_check.get_or_init(|| state.failover.checks.request(timeout));
     }
 }
 
 impl Checks {
-    /// Returns the number of a check that has not started yet.
+    /// Requests a check that starts after this call, and returns its number.
     pub(super) fn request(&self, timeout: Duration) -> u64 {
         let check = lock(&self.queue).request(timeout);
         self.due.notify_one();
@@ -160,7 +162,7 @@ impl Checks {
         Some(timeout)
     }
 
-    /// Returns the grants that the running check covers.
+    /// Marks the running check as finished, and returns the grants that it covers.
     fn finish(&self) -> Vec<HeldGrant> {
         let mut queue = lock(&self.queue);
         let finished = queue.started;
@@ -176,7 +178,7 @@ impl CheckQueue {
     }
 }
 
-/// Treats the master's writes so far as a renewal with this TTL, and waits for the decision.
+/// Confirms the master's writes so far as if they were a renewal with this TTL.
 pub(super) async fn confirm_as_renewal(
     state: &NodeState,
     session: &Session,
@@ -185,9 +187,10 @@ pub(super) async fn confirm_as_renewal(
     confirm(state, session, Write::Renewal, ttl.get()).await
 }
 
-/// Fails if a replica was promoted, and may lack the releases and period records so far.
+/// Confirms the releases and period records sent so far. Fails if a promoted replica may have
+/// missed them.
 pub(crate) async fn confirm_writes(state: &NodeState, session: &Session) -> Result<(), Failure> {
-    // The waits for a stopped replica are parts of the TTL, so there are none.
+    // Waits for a stopped replica are a fraction of the TTL, so a TTL of zero skips them.
     confirm(state, session, Write::Release, Duration::ZERO).await
 }
 
@@ -262,12 +265,13 @@ async fn next_check(state: &NodeState, waiting_since: Option<Instant>) -> Durati
     }
 }
 
-/// Records the master's replicas. Returns the connection that was used, and the end of the master's stream.
+/// Runs one check, and records the master's replicas. Returns the connection that was used, and the
+/// master's replication offset.
 async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>, Position), Failure> {
     let session = state.connectivity.now().session().cloned().ok_or_else(ended)?;
     let connection = &session.connection;
 
-    // A command would overtake the renewals that wait for their batch.
+    // Flush the collected renewals first, because `INFO` would otherwise overtake them.
     connection.send_collected();
     let requested_at = state.env.now();
     let Some(info) = within(&*state.env, timeout, read_info(connection, vec!["replication".into()])).await
@@ -276,12 +280,14 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>,
     };
     let MasterInfo { replication_id, predecessor_id, offset, replicas } = MasterInfo::parse(&info?)?;
 
-    // The next connection may have another master, whose replicas are known by now.
+    // Discard the reply if the connection has ended. The shared state may already describe the
+    // replicas of a different master.
     if connection.end().is_some() {
         return Err(ended());
     }
 
-    // Renewals show the state of a replica that the master lists.
+    // Resolve the warnings about detached replicas that the master lists again. Renewals will
+    // report any problem that remains.
     let is_listed = |replica: &Endpoint| replicas.iter().any(|listed| listed.address == *replica);
     state.failover.warnings.resolve(|cause| cause.detached_replica().is_some_and(is_listed));
 
@@ -310,7 +316,8 @@ fn conclude(
     }
 
     let master = state.failover.master();
-    // Without `WAIT`, each renewal would take until the next periodic acknowledgement.
+    // Skip the acknowledgements if `WAIT` is refused. Otherwise each renewal would have to wait for
+    // the next periodic one.
     let awaits_acks = checked.grant.write == Write::Renewal && !master.refuses_wait;
     let grant = PendingGrant {
         ttl: checked.grant.ttl,
@@ -327,7 +334,8 @@ fn conclude(
     match decision {
         Decision::Wait => None,
         Decision::Refuse(objection) => Some(Err(refusal(&objection))),
-        // A lost release gives no lock a second holder.
+        // Do not warn about gaps for a release, because a lost release cannot give a lock two
+        // holders.
         Decision::Count(_) if checked.grant.write == Write::Release => Some(Ok(())),
         Decision::Count(gaps) => {
             if awaits_acks && gaps.is_empty() {
@@ -341,19 +349,22 @@ fn conclude(
     }
 }
 
-/// The time that a replica which has left its master may take to reply.
+/// How long to wait for a reply from a replica that has left its master.
 fn replica_timeout(state: &NodeState, write: Write) -> Duration {
     let node_timeout = state.config.access.reply_timeout(Duration::ZERO);
     if write != Write::Release {
         return node_timeout;
     }
 
-    // If the sentinels exclude a failover, a release must count before it is considered stuck, and before its caller
-    // gives up. With a short TTL, all attempts of that caller end within this node timeout, which is the longest TTL's.
+    // Use a shorter timeout for a release. If the sentinels rule out a failover, the release must
+    // be confirmed before it counts as stuck, and before its caller gives up. `node_timeout` is
+    // sized for the longest TTL, so a caller with a short TTL uses up all its attempts within that
+    // time.
     node_timeout.min(evidence_timeout(state)) / 2
 }
 
-/// Whether the servers have had their time to show a failover, and have neither shown nor excluded one.
+/// Whether the servers have stayed silent for too long, neither confirming nor ruling out a
+/// failover.
 fn is_stuck_on_silence(state: &NodeState, checked: &CheckedGrant, decision: &Decision<Endpoint>) -> bool {
     match decision {
         Decision::Wait => {

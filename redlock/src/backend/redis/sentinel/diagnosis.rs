@@ -1,4 +1,5 @@
-//! Tests for an operator whether a planned failover is protected. It takes the steps of a renewal, without a write.
+//! A diagnostic check that locks are protected during a planned failover. It goes through the steps
+//! of a renewal, without writing anything.
 
 use std::sync::Arc;
 
@@ -24,11 +25,13 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
 
     let master = session.config.endpoint();
     let renewal = async {
-        // The request also extends the replication stream, so the replicas of an idle master have work too.
+        // Requesting acknowledgements also advances the replication stream, so even the replicas of
+        // an idle master have something to acknowledge.
         request_acks(state, &session).await;
         confirm::confirm_as_renewal(state, &session, ttl).await
     };
-    // A sentinel that denies its list leaves a warning.
+    // Query the sentinels too, so that a warning is recorded for any that refuses to list the
+    // replicas.
     let (confirmed, ()) = join(renewal, suspects::query_sentinels(state, &master, &[])).await;
 
     let mut findings = Vec::new();

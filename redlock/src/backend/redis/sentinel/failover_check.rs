@@ -1,7 +1,8 @@
-//! Checks for an operator what a healthy master hides: whether this client reaches the servers that a failover involves,
-//! and whether an isolated master would stop granting in time.
+//! Diagnostic checks for problems that stay hidden while the master is healthy: whether this client
+//! can reach the servers involved in a failover, and whether an isolated master would stop granting
+//! locks in time.
 //!
-//! No finding is an error, because locks work until that failover.
+//! None of the findings is an error, because locks work until a failover happens.
 
 use std::time::Duration;
 
@@ -23,7 +24,8 @@ use crate::protocol::safety::failover::MAX_REPLICAS;
 
 /// A replica that has left the pings of all sentinels unanswered for this long is unlikely to answer this client.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
-/// Such a replica only gets this time, so that its outage does not delay `redlock wait` by a whole connect timeout.
+/// The timeout for querying such a replica. It is short, so that the replica's outage does not
+/// delay `redlock wait` by a whole connect timeout.
 const SILENT_TIMEOUT: Duration = Duration::from_millis(250);
 
 const ALLOW_ACCESS: &str = "if it is running, let every client connect and log in; \
@@ -39,7 +41,8 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
         findings.push(warning(format!("cannot query the sentinel {sentinel}: {failure}"), ALLOW_ACCESS));
     }
 
-    // Sentinels find a new replica only after some seconds, and the master forgets one that has lost its link.
+    // Combine both lists of replicas. Sentinels take some seconds to discover a new replica, and
+    // the master forgets one that has disconnected.
     let monitored: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
     let mut replicas: Vec<_> = monitored.iter().map(|replica| replica.address.clone()).collect();
     if let Some((master, limit)) = master {
@@ -52,7 +55,8 @@ pub(super) async fn check_failover(state: &NodeState, locks: LockDurations) -> V
     findings
 }
 
-/// Returns `None` if the master does not reply, which the diagnosis reports.
+/// Reads the master's replicas and its write limit. Returns `None` if the master does not reply,
+/// which the diagnosis reports separately.
 async fn read_master(state: &NodeState) -> Option<(MasterInfo, WriteLimit)> {
     let session = state.connectivity.now().session().cloned()?;
     let info =
@@ -103,7 +107,8 @@ async fn query_replica(
 }
 
 fn unreachable_replica(master_name: &str, replica: &Endpoint, failure: &Failure) -> FindingKind {
-    // Sentinels never forget a replica by themselves. A reset one needs some time to find the other servers again.
+    // Sentinels never forget a replica on their own. After a reset, a sentinel needs some time to
+    // rediscover the other servers.
     let advice = format!(
         "{ALLOW_ACCESS}. If it was removed permanently, run `SENTINEL RESET {master_name}` on each sentinel, \
          30 s apart and only while the master is healthy"

@@ -1,7 +1,9 @@
-//! Checks for an operator whether the locks of an isolated master end before its successor grants any.
+//! A diagnostic check that the locks of an isolated master expire before its successor starts
+//! granting locks.
 //!
-//! A master that is cut off from its replicas renews locks for `min-replicas-max-lag`, and the last renewal is valid for
-//! a TTL. Its successor is promoted after `down-after-milliseconds`, and then waits for any quarantine. The rule is:
+//! A master that is cut off from its replicas keeps renewing locks for `min-replicas-max-lag`, and
+//! the last renewal is valid for one TTL. Its successor is promoted after
+//! `down-after-milliseconds`, and then waits out any quarantine. So the following must hold:
 //!
 //! ```text
 //! lag + TTL + MARGIN <= down-after + quarantine
@@ -17,11 +19,13 @@ use crate::backend::redis::session::state::{NodeState, Session};
 use crate::node::{FindingKind, LockDurations, Severity};
 
 const LAG_SETTING: &str = "min-replicas-max-lag";
-/// Redis counts the lag in whole seconds and checks it once a second, so a master can stop 2 s late. A sentinel can
-/// count from its last successful ping, which may precede the partition by another second.
+/// The safety margin. Redis counts the lag in whole seconds and checks it once a second, so a
+/// master can stop 2 s late. A sentinel may count from its last successful ping, which can be up to
+/// a second before the partition.
 const MARGIN: Duration = Duration::from_secs(3);
 const DEFAULT_LAG: Duration = Duration::from_secs(10);
-/// Replicas report once a second, so a lower limit could stop a healthy master.
+/// The lowest lag limit that we advise. Replicas report once a second, so a lower one could stop a
+/// healthy master.
 const MIN_LAG: Duration = Duration::from_secs(2);
 
 /// The time for which a master accepts writes after it has lost its replicas.
@@ -37,7 +41,8 @@ pub(super) enum WriteLimit {
 impl WriteLimit {
     /// `info` is the master's `INFO replication`.
     pub(super) async fn read(state: &NodeState, session: &Session, info: &str, replicas: usize) -> Self {
-        // INFO has this line only while both settings are in force.
+        // INFO only has this field while both `min-replicas-to-write` and `min-replicas-max-lag`
+        // are enabled.
         if field(info, "min_slaves_good_slaves").is_none() {
             return Self::Off { replicas };
         }
@@ -48,10 +53,11 @@ impl WriteLimit {
     }
 }
 
-/// The settings that a [`WriteLimit`] must fit.
+/// The timing settings that a [`WriteLimit`] is checked against.
 pub(super) struct FailoverTiming<'a> {
     pub(super) master_name: &'a str,
-    /// The lowest value among the sentinels. `None` if none of them has listed a replica.
+    /// The lowest `down-after-milliseconds` among the sentinels. `None` if none of them has listed
+    /// a replica.
     pub(super) down_after: Option<Duration>,
     pub(super) locks: LockDurations,
 }
@@ -83,7 +89,8 @@ impl FailoverTiming<'_> {
         Some(warning(what, &self.remedy(lag, down_after)))
     }
 
-    /// Most servers keep the default, so this is a warning if the default would break the rule.
+    /// The finding for a lag setting that cannot be read. Most servers keep the default, so it is a
+    /// warning if the default would be unsafe.
     fn unreadable_lag(&self, down_after: Duration) -> FindingKind {
         const HOW_TO_READ: &str = "check it by hand, or allow +config|get on Redis 7 or later";
 
@@ -106,7 +113,8 @@ impl FailoverTiming<'_> {
     }
 
     fn missing_limit(&self, replicas: usize) -> FindingKind {
-        // With a single replica, the setting would stop all locks whenever either server is down.
+        // With a single replica, `min-replicas-to-write` would stop all locking whenever either
+        // server is down.
         let first_step = if replicas < 2 { "run at least two replicas, and then " } else { "" };
 
         let max_lag = self.down_after.map_or(DEFAULT_LAG, |down_after| self.max_lag(down_after));
@@ -114,7 +122,8 @@ impl FailoverTiming<'_> {
         let last_step =
             if lag > max_lag { format!(", and {}", self.delay_failover(lag)) } else { String::new() };
 
-        // A new master then grants nothing until a replica has copied its data, which Redis delays by 5 s by default.
+        // With this setting, a new master cannot grant locks until a replica has synced. Redis
+        // delays that sync by 5 s by default, so advise turning the delay off.
         let advice = format!(
             "{first_step}set `min-replicas-to-write 1`, `{LAG_SETTING} {}` and `repl-diskless-sync-delay 0` on the \
              master and every replica{last_step}; from then on, plan a failover only while two replicas are in sync",
@@ -124,7 +133,7 @@ impl FailoverTiming<'_> {
         warning(what.to_owned(), &advice)
     }
 
-    /// The longest lag that keeps the rule, or zero if none does.
+    /// The longest lag that is still safe, or zero if none is.
     fn max_lag(&self, down_after: Duration) -> Duration {
         let first_grant = down_after.saturating_add(self.locks.quarantine);
         first_grant.saturating_sub(self.locks.ttl.get()).saturating_sub(MARGIN)

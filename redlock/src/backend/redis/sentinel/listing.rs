@@ -1,4 +1,4 @@
-//! Parses the lists of replicas that masters and sentinels give.
+//! Parses the lists of replicas that masters and sentinels report.
 
 use std::time::Duration;
 
@@ -19,9 +19,9 @@ use crate::protocol::safety::failover::{ListedReplica, MAX_REPLICAS};
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct MasterInfo {
     pub(super) replication_id: String,
-    /// The replication id of the master that it has succeeded.
+    /// The replication id of the previous master, which this one replaced.
     pub(super) predecessor_id: String,
-    /// The end of its replication stream.
+    /// The master's current replication offset.
     pub(super) offset: u64,
     pub(super) replicas: Vec<ListedReplica<Endpoint>>,
 }
@@ -30,9 +30,9 @@ pub(super) struct MasterInfo {
 #[derive(Debug)]
 pub(super) struct MonitoredReplica {
     pub(super) address: Endpoint,
-    /// This sentinel leads a failover, and has chosen this replica.
+    /// Whether this sentinel is leading a failover and has chosen this replica for promotion.
     pub(super) is_promoted: bool,
-    /// This sentinel could choose it.
+    /// Whether this sentinel could choose this replica for promotion.
     pub(super) is_eligible: bool,
     /// The age of the oldest ping without a reply.
     pub(super) silence: Duration,
@@ -55,14 +55,16 @@ impl MasterInfo {
         Ok(Self {
             replication_id: field(info, "master_replid").unwrap_or_default().to_owned(),
             predecessor_id: field(info, "master_replid2").unwrap_or_default().to_owned(),
-            // Without an offset, no replica may seem up to date.
+            // If the offset is missing, use the maximum, so that no replica appears to be up to
+            // date.
             offset: number(field(info, "master_repl_offset")).unwrap_or(u64::MAX),
             replicas: lines.filter_map(parse_listed).collect(),
         })
     }
 }
 
-/// Returns `None` for a backup, which appears as a replica with port 0.
+/// Parses one `slaveN` line. Returns `None` for a backup client, which appears as a replica with
+/// port 0.
 fn parse_listed(line: &str) -> Option<ListedReplica<Endpoint>> {
     let value = |name| line.split(',').find_map(|pair| pair.strip_prefix(name));
     let is_online = value("state=") == Some("online");
@@ -85,7 +87,8 @@ impl MonitoredReplica {
         let value = |name| value_of(&fields, name);
         let has_flag = |wanted| value("flags").unwrap_or_default().split(',').any(|flag| flag == wanted);
 
-        // Sentinels never forget a server. They list a replaced master too, without an id until it replies.
+        // Sentinels never forget a server, so they also list a replaced master. Its `runid` is
+        // empty until it replies.
         let has_replied = value("runid") != Some("");
 
         Some(Self {
@@ -98,7 +101,7 @@ impl MonitoredReplica {
     }
 }
 
-/// A value in a sentinel's flat list of names and values.
+/// Looks up `name` in a sentinel's flat list of alternating names and values.
 pub(super) fn value_of<'a>(fields: &[&'a str], name: &str) -> Option<&'a str> {
     fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1])
 }

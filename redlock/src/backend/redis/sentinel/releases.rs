@@ -1,11 +1,13 @@
 //! Repeats a release on the next master, if a failover may have kept it from being replicated.
 //!
-//! The caller gets the old master's reply at once. A [check](super::confirm) follows the release in the same pipeline.
-//! If it shows a promotion, the release goes straight to the promoted replica. So it needs no wait for the sentinels,
-//! and holds whether they finish or abandon the failover. A release affects only its owner, so it is safe on any server.
+//! The caller gets the old master's reply immediately, and a [check](super::confirm) is pipelined
+//! after the release. If the check reveals a promotion, the release is sent directly to the
+//! promoted replica. That does not have to wait for the sentinels, and works whether they complete
+//! or abandon the failover. A release only affects its own owner's lock, so it is safe to repeat on
+//! any server.
 //!
-//! Period records take the same path, so they reach the next master before the release of their lock does. A repeated
-//! record is safe too, because it never replaces a later one.
+//! Period records are repeated in the same way, so they reach the new master before the release of
+//! their lock does. Repeating a record is also safe, because it never replaces a newer one.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -44,18 +46,20 @@ use crate::node::{Cause, NodeErrorKind, ShutdownHold};
 const SECOND_CHECK: Duration = Duration::from_secs(1);
 /// The pause between two checks, so that the releases of a busy client share them.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
-/// The pause in a failover or an outage is a quarter of the oldest release's age, within these bounds.
+/// During a failover or an outage, the pause between attempts is a quarter of the oldest release's
+/// age, within these bounds.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// The longest time for which a release delays a shutdown.
 const MAX_HOLD: Duration = Duration::from_secs(5);
-/// An older release is left to its TTL. So are those beyond the limit of their number.
+/// A release is given up once it is older than `MAX_AGE`, or if more than `MAX_RELEASES` are
+/// pending. Its lock then expires through its TTL.
 const MAX_AGE: Duration = Duration::from_secs(60);
 const MAX_RELEASES: usize = 16_384;
-/// The number of repeated releases in flight.
+/// The maximum number of repeated releases in flight.
 const WINDOW: usize = 256;
 
-/// The releases that have had no check yet.
+/// The releases that are waiting for their first check.
 #[derive(Default)]
 pub(super) struct NewReleases {
     queue: Mutex<VecDeque<SentWrite>>,
@@ -145,11 +149,13 @@ fn count_older(open: &VecDeque<SentWrite>, age: Duration, now: Instant) -> usize
     open.partition_point(|release| now.saturating_since(release.sent_at) >= age)
 }
 
-/// Makes one attempt, and removes the releases that need no other. Returns whether it has found no sign of a failover.
+/// Checks the pending releases once, repeats them where needed, and removes those that are done.
+/// Returns `true` if there was no sign of a failover.
 async fn settle(state: &NodeState, open: &mut VecDeque<SentWrite>) -> bool {
     let Some(session) = state.connectivity.now().session().cloned() else { return false };
 
-    // The client may have followed the sentinels already.
+    // If the client has already switched to a new master, repeat the releases that went to the old
+    // one.
     let moved = open.iter().take_while(|release| !release.session.server.is_same(&session.server)).count();
     let repeated = repeat(state, &session.connection, &session.hashes, open, moved).await;
     if repeated.is_err() {
@@ -158,13 +164,13 @@ async fn settle(state: &NodeState, open: &mut VecDeque<SentWrite>) -> bool {
 
     let checked_at = state.env.now();
     if let Err(failure) = confirm_writes(state, &session).await {
-        // A silent replica could not take the releases anyway, so a shutdown does not wait for it.
+        // A silent replica could not accept the releases anyway, so do not delay a shutdown for it.
         if failure.cause == Cause::SilentReplica {
             end_holds(open);
             return false;
         }
 
-        // A failure leaves the releases open for the next attempt.
+        // Ignore a failure, because the releases stay pending for the next attempt.
         let _ = repeat_on_successor(state, open).await;
         return false;
     }
@@ -191,7 +197,8 @@ async fn repeat_on_successor(state: &NodeState, open: &mut VecDeque<SentWrite>) 
     repeat(state, &guard.connection, &hashes, open, open.len()).await
 }
 
-/// Opens a connection for releases. They depend on no marker, so it needs no session.
+/// Connects to a replica, and fails unless it has been promoted. Releases do not depend on the
+/// marker, so no full session is needed.
 async fn connect_if_promoted(
     state: &NodeState,
     replica: &Endpoint,
@@ -250,7 +257,8 @@ async fn repeat(
     Ok(())
 }
 
-/// Sends a write at the first poll. Returns whether it has run, or never will.
+/// Repeats a write, sending it when first polled. Returns `true` if it has run or was refused
+/// permanently, so that it needs no further attempt.
 async fn send(state: &NodeState, connection: &Connection, hashes: &Hashes, write: &Write) -> bool {
     match write {
         Write::Release { name, operation } => {
@@ -282,7 +290,8 @@ async fn send_period(connection: &Connection, call: ScriptCall) -> bool {
     is_permanent(&text)
 }
 
-/// Whether repeating a refused write is pointless. A key of another type must not hold back the other writes.
+/// Whether repeating a refused write is pointless. For example, a key of the wrong type must not
+/// hold up the other writes.
 fn is_permanent(refusal: &str) -> bool {
     server_error(refusal).is_some_and(|kind| !kind.is_transient())
 }

@@ -1,4 +1,4 @@
-//! The state that the tasks of a node behind sentinels share.
+//! The state shared by the tasks of a node that is behind sentinels.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -23,18 +23,18 @@ pub(crate) struct FailoverState {
     pub(super) unknown_master: Mutex<UnknownMaster>,
     pub(super) dissent: Dissent,
     pub(super) warnings: Warnings,
-    /// A renewal waits for acknowledgements.
+    /// Notified when a renewal is waiting for acknowledgements.
     pub(super) acks_due: Notify,
-    /// A new suspect must be queried.
+    /// Notified when there is a new suspect to query.
     pub(super) inquiry_due: Notify,
-    /// The sentinels may name another master soon.
+    /// Notified when a failover is suspected, so the sentinels may soon name another master.
     pub(super) suspected: Notify,
 }
 
-/// The facts since the sentinels have last named a master.
+/// What we have learned since the sentinels last named a master.
 #[derive(Default)]
 pub(super) struct UnknownMaster {
-    /// Whether they monitor no other master either. `None` until they were asked.
+    /// Whether the sentinels monitor no other master either. `None` until they have been asked.
     pub(super) are_sentinels_empty: Option<bool>,
     pub(super) forming: Forming,
 }
@@ -43,13 +43,13 @@ pub(super) struct UnknownMaster {
 #[derive(Default)]
 pub(super) struct Master {
     address: Option<Endpoint>,
-    /// The replicas that they named then.
+    /// The replicas that the sentinels listed at that time.
     monitored: Vec<Endpoint>,
     pub(super) replication_id: String,
-    /// The replication id of the master that it has succeeded.
+    /// The replication id of the previous master, which this one replaced.
     pub(super) predecessor_id: String,
     pub(super) replicas: ReplicaSet<Endpoint>,
-    /// It has refused `WAIT` since that attempt.
+    /// Whether the master has refused `WAIT` since that connection attempt.
     pub(super) refuses_wait: bool,
 }
 
@@ -70,7 +70,8 @@ impl FailoverState {
     pub(super) fn follow(&self, address: &Endpoint, replicas: Vec<MonitoredReplica>) {
         *lock(&self.unknown_master) = UnknownMaster::default();
 
-        // A replica that can still be promoted is announced below, and so is queried again.
+        // Resolve all warnings about detached replicas. Any replica that can still be promoted is
+        // announced below, and so gets queried again.
         self.warnings.resolve(|cause| cause.detached_replica().is_some());
 
         let mut master = self.master();
@@ -83,7 +84,8 @@ impl FailoverState {
         for replica in replicas {
             // A sentinel that has missed a failover still lists the new master as a replica.
             if replica.address != *address && (replica.is_eligible || replica.is_promoted) {
-                // Silence excludes a promotion only until a sentinel has chosen the replica.
+                // A replica's silence rules out its promotion, but not once a sentinel has already
+                // chosen it.
                 let silence = if replica.is_promoted { Duration::ZERO } else { replica.silence };
                 master.replicas.announce(replica.address, silence);
             }
@@ -119,7 +121,7 @@ mod tests {
             let state = FailoverState::default();
             state.follow(&local(1), vec![replica]);
 
-            // A new connection to the same master forgets nothing.
+            // Reconnecting to the same master keeps the known replicas.
             state.follow(&local(1), Vec::new());
 
             let replicas = &mut state.master().replicas;

@@ -1,4 +1,5 @@
-//! Collects the evidence on replicas that have left their master, from those replicas and from the sentinels.
+//! Collects evidence about replicas that have left their master, by querying those replicas and the
+//! sentinels.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -23,13 +24,14 @@ use crate::node::Cause;
 use crate::protocol::safety::failover::Gap;
 use crate::protocol::safety::failover::suspect::{Inquiry, SentinelReport};
 
-/// The rule learns this often for how long the sentinels have been silent.
+/// How often the failover rule is told how long we have been waiting for the sentinels.
 const TICK: Duration = Duration::from_millis(10);
-/// A longer tick shows a pause of this process, after which a reply may be there, unnoticed.
+/// The most waiting time that one tick can add. A longer tick means that this process was paused,
+/// so a reply may have arrived without being read yet.
 const MAX_TICK: Duration = Duration::from_millis(30);
 
-/// Queries each new suspect at once. It repeats the queries, because a failover can be abandoned, and a silent
-/// replica can reply later.
+/// Queries each new suspect immediately, and then periodically, because a failover can be abandoned
+/// and a silent replica can reply later.
 pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> Infallible {
     loop {
         // A new suspect starts a new round, because earlier replies of the sentinels say nothing about it.
@@ -41,7 +43,7 @@ pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> Infalli
     }
 }
 
-/// Completes when the next round is due.
+/// Queries the suspects and the sentinels once, and then waits until the next round is due.
 async fn run_round(state: &NodeState, master: &Endpoint) {
     let suspects = state.failover.master().replicas.suspects();
     if suspects.is_empty() {
@@ -64,8 +66,8 @@ async fn run_round(state: &NodeState, master: &Endpoint) {
     sleep(&*state.env, poll_pause(state)).await;
 }
 
-/// Asks every sentinel whether it replaces this master. Records each reply at once, so a sentinel that hangs delays
-/// no other one's report.
+/// Asks every sentinel whether it is failing this master over. Records replies as they arrive, so a
+/// hung sentinel does not delay the others.
 pub(super) async fn query_sentinels(state: &NodeState, master: &Endpoint, suspects: &[Endpoint]) {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return };
 
@@ -91,7 +93,7 @@ pub(super) async fn query_sentinels(state: &NodeState, master: &Endpoint, suspec
     }
 }
 
-/// `result` is `None` after a timeout.
+/// Converts the result of a query to a sentinel into a report. `result` is `None` after a timeout.
 fn report_of_query(
     result: Option<&Result<SentinelReply, Failure>>,
     master: &Endpoint,
@@ -113,12 +115,13 @@ fn report(reply: &SentinelReply, master: &Endpoint, suspect: &Endpoint) -> Senti
         return SentinelReport::Failover;
     }
 
-    // A sentinel that denies the list may be promoting a replica.
+    // If the sentinel refuses to list the replicas, we cannot tell whether it is promoting one.
     let Some(replicas) = &reply.replicas else {
         return SentinelReport::Unknown;
     };
 
-    // Our master keeps the flag until the end of the failover that has promoted it.
+    // Ignore the `promoted` flag on our own master, which keeps it until the failover that promoted
+    // it has ended.
     if replicas.iter().any(|replica| replica.is_promoted && replica.address != *master) {
         return SentinelReport::Failover;
     }
@@ -126,7 +129,7 @@ fn report(reply: &SentinelReply, master: &Endpoint, suspect: &Endpoint) -> Senti
     if named == master { SentinelReport::NoFailover } else { SentinelReport::Unknown }
 }
 
-/// Asks a suspect whether it has succeeded its master.
+/// Asks a suspect whether it has been promoted to replace its master.
 async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
     let connect = async { state.dialer.open_tcp(state.dialer.resolve_fresh(replica).await?).await };
     let address = match within_running_time(state, connect).await {
@@ -151,7 +154,8 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
         return Inquiry::Promoted;
     }
 
-    // After a failover, the sentinels list the former master as a replica before it has become one.
+    // Do not mistake the former master for a restarted replica. After a failover, the sentinels
+    // list it as a replica before it has become one.
     let is_predecessor = field(&info, "master_replid") == Some(&state.failover.master().predecessor_id);
     if field(&info, "role") == Some("master") && !is_predecessor {
         return Inquiry::Restarted;
@@ -164,8 +168,9 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
     Inquiry::NotPromoted
 }
 
-/// A promotion keeps the old master's id as the second one. From Redis 7.0 a restart from a snapshot does that too,
-/// but such a process has received nothing from a master.
+/// Returns the replication id of the master that this server replaced, which a promotion stores in
+/// `master_replid2`. From Redis 7.0 on, a restart from a snapshot sets that field too, so it is
+/// ignored if the process has never received data from a master.
 pub(super) fn predecessor_id(info: &str) -> Option<&str> {
     if field(info, "total_net_repl_input_bytes") == Some("0") {
         return None;
@@ -177,13 +182,15 @@ pub(super) fn is_successor(info: &str, replication_id: &str) -> bool {
     predecessor_id(info) == Some(replication_id)
 }
 
-/// Ends before the timeout of any step of a connection, so that silence is not taken for a failed login.
+/// The timeout for collecting evidence. It is shorter than the timeout of any connection step, so
+/// that silence is not mistaken for a failed login.
 pub(super) fn evidence_timeout(state: &NodeState) -> Duration {
     query_timeout(state).min(state.config.access.connect_timeout / 2)
 }
 
-/// Runs `work` within the timeout for evidence. It counts slices and not time: after a pause of this process the
-/// reply may be there, unnoticed.
+/// Runs `work` with the evidence timeout. The timeout is split into slices, so that a pause of this
+/// process uses up only one of them. Otherwise it could expire during the pause, although the reply
+/// had arrived.
 async fn within_running_time<T>(state: &NodeState, work: impl Future<Output = T> + Send) -> Option<T> {
     const SLICES: u32 = 4;
 

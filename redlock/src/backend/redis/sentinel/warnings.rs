@@ -10,10 +10,11 @@ use crate::id::Instant;
 use crate::protocol::safety::failover::Gap;
 use crate::telemetry::events;
 
-/// A cause has ended when it was not seen for this long. So a replica that lags now and then gives one warning.
+/// A cause counts as ended once it has not been seen for this long, so a replica that lags
+/// intermittently only produces one warning.
 const RETENTION: Duration = Duration::from_secs(60);
 
-/// A reason why the protection is off.
+/// A reason why locks are not protected during a planned failover.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Risk {
     /// A replica may lack the master's writes, or its role is unknown.
@@ -26,12 +27,12 @@ pub(super) enum Risk {
     ListDenied(Endpoint),
 }
 
-/// The evidence that ends a cause.
+/// When a cause counts as ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Ends {
-    /// Renewals would show the cause again, so their silence is enough.
+    /// Once it has not been seen for `RETENTION`. Renewals would keep reporting it if it persisted.
     WhenUnseen,
-    /// Renewals do not show the cause, so it lasts until [`Warnings::resolve`].
+    /// Only after [`Warnings::resolve`] was called for it, because renewals do not detect it.
     WhenResolved,
 }
 
@@ -41,16 +42,18 @@ struct Warning {
     ends: Ends,
 }
 
-/// The logged causes. Empty only if no warning has followed the latest report of protection.
+/// The causes that have been logged. This is empty only if there has been no warning since
+/// protection was last reported as restored.
 #[derive(Default)]
 pub(super) struct Warnings(Mutex<Vec<Warning>>);
 
-/// Logs a cause that each renewal shows, unless it is known.
+/// Logs a cause that every renewal detects again, unless it was seen recently.
 pub(super) fn warn(state: &NodeState, cause: Risk) {
     log(state, &cause, Ends::WhenUnseen);
 }
 
-/// Logs a cause that renewals do not show, unless it is known.
+/// Logs a cause that renewals do not detect, unless it was seen recently. It lasts until it is
+/// resolved.
 pub(super) fn warn_until_resolved(state: &NodeState, cause: Risk) {
     log(state, &cause, Ends::WhenResolved);
 }
@@ -62,7 +65,8 @@ fn log(state: &NodeState, cause: &Risk, ends: Ends) {
     }
 }
 
-/// Logs once that all causes have ended. Call it after a renewal that every replica has acknowledged.
+/// Logs that protection is restored, if all causes have ended. Call this after a renewal that every
+/// replica has acknowledged.
 pub(super) fn report_protection(state: &NodeState) {
     let have_ended = state.failover.warnings.clear_if_ended(state.env.now());
     if have_ended {
@@ -71,7 +75,7 @@ pub(super) fn report_protection(state: &NodeState) {
 }
 
 impl Warnings {
-    /// Returns whether the cause is new.
+    /// Records that the cause was seen, and returns whether it is new.
     fn record(&self, cause: &Risk, ends: Ends, now: Instant) -> bool {
         let mut warnings = lock(&self.0);
         let is_known = warnings.iter().any(|known| known.cause == *cause && known.is_recent(now));
@@ -81,7 +85,7 @@ impl Warnings {
         !is_known
     }
 
-    /// Lets the matching causes end, unless they are seen again.
+    /// Marks the matching causes as resolved, so that they end unless they are seen again.
     pub(super) fn resolve(&self, is_resolved: impl Fn(&Risk) -> bool) {
         for warning in lock(&self.0).iter_mut() {
             if is_resolved(&warning.cause) {
@@ -90,7 +94,7 @@ impl Warnings {
         }
     }
 
-    /// Returns whether there were causes, and all of them have ended.
+    /// Clears the warnings if all have ended. Returns whether any were cleared.
     fn clear_if_ended(&self, now: Instant) -> bool {
         let mut warnings = lock(&self.0);
         if warnings.is_empty() || !warnings.iter().all(|warning| warning.has_ended(now)) {

@@ -1,7 +1,8 @@
 //! Signs a server's append only file (AOF), and collects the evidence for [`judge_aof`].
 //!
-//! The signature is a key that is written to the AOF alone. Replicas never get it, and it is deleted from memory at
-//! once, so no snapshot has it. A replay brings it into memory, until a client signs again.
+//! The signature is a key that is only written to the AOF. Replicas never get it, and it is deleted
+//! from memory immediately, so snapshots do not contain it either. Replaying the AOF loads it into
+//! memory, where it stays until a client signs again.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -30,10 +31,11 @@ const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
 /// The longest pause between two signatures.
 const MAX_SIGN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The number of bytes that a server may cut from a damaged AOF. Redis 7 and Valkey lack this setting.
+/// The setting for how many bytes a server may truncate from a damaged AOF. Redis 7 and Valkey do
+/// not have it.
 pub(crate) const REPAIR_LIMIT: &str = "aof-load-corrupt-tail-max-size";
 
-/// Whether this version confirms a write although its fsync has failed. Later ones exit.
+/// Whether this version acknowledges a write even if its fsync failed. Later versions exit instead.
 pub(crate) fn ignores_failed_sync(version: &str) -> bool {
     !is_at_least(version, (6, 2))
 }
@@ -69,7 +71,8 @@ pub(crate) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Resul
         )
         .await;
 
-        // With pauses, nothing is synced while the server writes a snapshot or rewrites its AOF.
+        // With `no-appendfsync-on-rewrite`, nothing is synced while the server writes a snapshot or
+        // rewrites its AOF.
         let is_synced = reply::config_value(&has_aof?) == Some("yes")
             && reply::config_value(&fsync?) == Some("always")
             && reply::config_value(&pauses?) == Some("no");
@@ -95,10 +98,12 @@ pub(crate) fn script(server: &Server) -> String {
     server.bind(format!("-- redlock {}\n{}", server.run_id, include_str!("../codec/scripts/sign.lua")))
 }
 
-/// Names this process and its time in its AOF, if it is durable and has a valid marker.
+/// Writes the server's process id and current time to its AOF, if the server is durable and has a
+/// valid marker.
 ///
-/// Both keys are written in one transaction, like a lock and its counter. So a replay that drops locks drops the
-/// signature too. A failure is harmless: without a signature, the next restart only costs a quarantine.
+/// Both signature keys are written in one transaction, just like a lock and its counter, so a
+/// replay that drops locks also drops the signature. A failure is harmless: without a signature,
+/// the next restart only costs a quarantine.
 pub(crate) fn sign<'a>(
     connection: &'a Arc<Connection>,
     server: &'a Server,
@@ -124,7 +129,8 @@ pub(crate) fn sign<'a>(
     })
 }
 
-/// Repeats the signature, because it gets too old, and because a rewrite of the AOF drops it.
+/// Signs the AOF periodically, because a signature becomes outdated, and because an AOF rewrite
+/// drops it.
 pub(crate) async fn keep_signed(state: &NodeState) -> Infallible {
     if !state.config.trust_aof {
         return pending().await;
@@ -142,7 +148,8 @@ pub(crate) async fn keep_signed(state: &NodeState) -> Infallible {
     }
 }
 
-/// A signature counts for one `maxExpiration`, so it is repeated several times within that.
+/// The pause between two signatures. A signature is valid for `maxExpiration`, so it is renewed
+/// several times within that period.
 fn sign_interval(state: &NodeState) -> Duration {
     let Some(session) = state.connectivity.now().session().cloned() else { return MIN_SIGN_INTERVAL };
     let Some(marker) = session.marker.marker() else { return MIN_SIGN_INTERVAL };
@@ -173,7 +180,8 @@ pub(crate) fn read_replay(connection: &Arc<Connection>) -> BoxFuture<'_, Result<
     })
 }
 
-/// Judges a server that has the marker of an earlier process.
+/// Decides whether a restarted server's AOF can be trusted. `earlier` is the marker that was
+/// written for the previous process.
 pub(crate) fn judge_restart(
     state: &NodeState,
     server: &Server,
@@ -184,7 +192,7 @@ pub(crate) fn judge_restart(
     let Replay { roster, signature, info, now } = replay;
     let config = earlier.marker.charter;
 
-    // The roster of another fleet is no evidence.
+    // Ignore a roster that belongs to another fleet.
     let is_outside_roster = match roster.and_then(|text| Roster::parse(&text)) {
         Some(roster) if roster.fleet == config.fleet => roster.excludes(&state.config.address()),
         _ => false,
@@ -205,13 +213,15 @@ pub(crate) fn judge_restart(
     judge_aof(&evidence, &state.protections)
 }
 
-/// The number of commands that failed while the server read its AOF. Some versions check the permissions of
-/// the default user then, and drop every transaction that it may not run.
+/// The number of commands that failed while the server replayed its AOF. Some versions apply the
+/// default user's permissions during the replay, and drop every transaction that this user may not
+/// run.
 pub(crate) fn dropped_commands(info: &str) -> Option<u64> {
     field(info, "unexpected_error_replies")?.parse().ok()
 }
 
-/// Whether the server can evict keys, or has done so. A missing field counts against it.
+/// Whether the server can evict keys, or has done so. If a field is missing, this assumes the
+/// worst.
 fn may_evict(info: &str) -> bool {
     if field(info, "evicted_keys") != Some("0") {
         return true;

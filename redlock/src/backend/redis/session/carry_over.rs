@@ -18,8 +18,9 @@ use crate::backend::redis::codec::server_info::{Server, field};
 use crate::backend::redis::transport::connection::Connection;
 use crate::protocol::safety::aof::AofVerdict;
 
-/// Gives the marker the server's present ids, if the server has kept its data. The incarnation stays, so no
-/// quarantine follows. With `trustAof`, also records whether the server syncs each write.
+/// Updates the marker with the server's current ids, if the server has kept its data. The
+/// incarnation stays the same, so there is no quarantine. With `trustAof`, also records whether the
+/// server syncs each write.
 ///
 /// Returns the marker that is stored afterwards.
 pub(crate) fn carry_over<'a>(
@@ -34,7 +35,8 @@ pub(crate) fn carry_over<'a>(
                 let check = has_kept_data(state, connection, facts, text);
                 let is_intact = state.dialer.step("the check for lost data", check).await?;
                 if !is_intact {
-                    // Another client may have passed the check, and then removed the signature.
+                    // Read the marker again. Another client may have passed the check, updated the
+                    // marker, and then removed the signature.
                     let read = marker::read(connection, server);
                     return state.dialer.step("the read of the marker", read).await;
                 }
@@ -69,13 +71,15 @@ async fn has_kept_data(
         return Ok(!may_be_replaced);
     }
 
-    // After a restart, only `trustAof` has evidence.
+    // After a restart, only the AOF can prove that the data survived, and it is only checked with
+    // `trustAof`.
     let Some(replay) = facts.replay.clone() else { return Ok(false) };
     let verdict = aof::judge_restart(state, server, earlier, facts.aof, replay?);
     Ok(verdict == AofVerdict::Trusted)
 }
 
-/// Stores `text` with the server's ids, unless the marker has changed since it was read. Returns the stored one.
+/// Stores `text` with the server's current ids, unless the marker has changed since it was read.
+/// Returns the marker that is stored afterwards.
 async fn update(
     state: &NodeState,
     connection: &Arc<Connection>,
@@ -94,7 +98,7 @@ async fn update(
         not_before: None,
     };
 
-    // Another client may be first, so the marker is read back in the same pipeline.
+    // Another client may have updated the marker first, so read it back in the same pipeline.
     let call = |hash| join(connection.call_numbered(update.call(&hash)), marker::read(connection, server));
     let (updated, stored) = script_loading::load_and_call(connection, script, call).await?;
     updated.of_command("EVALSHA", false)?;
@@ -103,8 +107,8 @@ async fn update(
 
 /// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.
 ///
-/// `master_replid` changes in that case. It also changes when a first replica attaches, as every backup does,
-/// and some time after the last one has left.
+/// That would change `master_replid`, but a changed id is not proof. It also changes when the first
+/// replica attaches, which every backup does, and some time after the last one has left.
 async fn may_have_followed(
     connection: &Arc<Connection>,
     server: &Server,
@@ -120,8 +124,9 @@ async fn may_have_followed(
         return Ok(bytes != "0");
     }
 
-    // Redis 6 does not count these bytes. It forgets the id of a former master `repl-backlog-ttl` after its
-    // last replica has left.
+    // Redis 6 does not count these bytes, so we must rely on `was_promoted`. But the server forgets
+    // its former master's id once it has had no replicas for `repl-backlog-ttl`, so that setting
+    // must be long enough.
     let backlog_ttl = match connection.command("CONFIG", vec!["GET".into(), "repl-backlog-ttl".into()]).await
     {
         Ok(frame) => reply::config_value(&frame).and_then(|seconds| seconds.parse().ok()),
@@ -131,9 +136,10 @@ async fn may_have_followed(
 
     match backlog_ttl {
         None => Ok(true),
-        // The id is kept permanently, so `was_promoted` would show a former master.
+        // 0 means that the id is never forgotten, so `was_promoted` would have revealed a former
+        // master.
         Some(0) => Ok(false),
-        // Twice the time covers any drift of the clocks.
+        // Require twice `max_ttl`, to allow for clock drift.
         Some(seconds) => Ok(Duration::from_secs(seconds) < max_ttl.saturating_mul(2)),
     }
 }

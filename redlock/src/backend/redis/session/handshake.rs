@@ -1,9 +1,11 @@
 //! Sets up a session, in two round trips if the server has a valid marker and our scripts.
 //!
-//! 1. The login, the load of `echo.lua` if that may be missing, and the reads: the clock, the ids, the marker and the evidence on the AOF.
-//!    A node's first set-up also asks for its permissions, and whether the server has any short [`Receipt`].
-//! 2. The test for the scripts or their load, the signature and the first probe. The readings for preflight follow if the permissions are known,
-//!    and otherwise the permissions. Then the process id is read again.
+//! 1. Logs in, loads `echo.lua` if it may be missing, and reads the clock, the ids, the marker and
+//!    the evidence about the AOF. A node's first setup also checks the user's permissions, and
+//!    whether the server has any short [`Receipt`].
+//! 2. Tests for the scripts or loads them, signs the AOF, and runs the first probe. Then takes the
+//!    preflight readings if the permissions are known, or else checks the permissions. Finally
+//!    reads the process id again.
 //!
 //! A command is sent when it is first polled, so each `join` is a pipeline in the order of its arguments.
 //!
@@ -34,7 +36,7 @@ use crate::backend::redis::transport::connection::{Connection, Outcome};
 use crate::node::{ClockReading, Identity, NodeErrorKind};
 use crate::protocol::safety::aof::AofMode;
 
-/// The longest wait for the scripts, in connect timeouts.
+/// The longest wait for the scripts to load, as a multiple of the connect timeout.
 const MAX_TIMEOUT_FACTOR: u32 = 16;
 
 /// The results of the first round trip.
@@ -42,26 +44,29 @@ pub(crate) struct Facts {
     pub(crate) server: Server,
     pub(crate) marker: Marker,
     pub(crate) aof: AofMode,
-    /// Only with `trustAof`. A failure matters only after a restart.
+    /// Only read with `trustAof`. A failure is ignored unless the server has restarted.
     pub(crate) replay: Option<Result<aof::Replay, Failure>>,
     clock: ClockReading,
-    /// Known only if the second round trip is to take the readings for preflight.
+    /// The user's permissions. Only set if the second round trip should take the preflight
+    /// readings.
     permissions: Option<Checked>,
-    /// Whether the server has any short receipt for clients like this one. Only a node's first set-up asks.
+    /// Whether the server has any short receipt for clients with these settings. Only a node's
+    /// first setup checks this.
     has_short_receipts: Option<bool>,
 }
 
-/// The result of the second round trip.
+/// The result of the second round trip: a session, or what the server is missing.
 type Opened = Result<Session, Missing>;
 
-/// What a server lacks after [`ScriptStep::Test`] has failed.
+/// What the server is missing when [`ScriptStep::Test`] fails.
 enum Missing {
-    /// The probe's script has run, so the others are probably there too.
+    /// Only the receipt. The probe script ran, so the other scripts are probably loaded too.
     Receipt,
     Scripts,
 }
 
-/// Each step has its own timeout. Nothing is written before `login` has succeeded.
+/// Sets up a session on a connection. Each step has its own timeout, and nothing is written before
+/// `login` has succeeded.
 pub(crate) fn set_up<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
@@ -69,7 +74,8 @@ pub(crate) fn set_up<'a>(
     login: BoxFuture<'a, Result<(), Failure>>,
 ) -> BoxFuture<'a, Result<Session, Failure>> {
     Box::pin(async move {
-        // Only a failed login ends the join early, because it explains why the reads fail too.
+        // Only a failed login may end the join early, because its error explains why the reads fail
+        // too.
         let reads = async {
             Ok(state.dialer.step("the first commands (INFO, TIME)", read_facts(state, connection)).await)
         };
@@ -79,7 +85,8 @@ pub(crate) fn set_up<'a>(
 
         let marker = carry_over(state, connection, &facts).await?;
 
-        // The scripts contain the marker. A server without ids may be a proxy, whose shards have different scripts.
+        // A changed marker needs new scripts, because it is embedded in them. A server without ids
+        // always gets them loaded, because it may be a proxy whose shards have different scripts.
         let has_missed_script = connection.take_missing_script();
         let lacks_scripts =
             has_missed_script || marker != facts.marker || facts.server.missing_id().is_some();
@@ -123,23 +130,24 @@ async fn open_with_receipt(
         match test(Receipt::Short).await? {
             Ok(session) => return Ok(Some(session)),
             Err(Missing::Scripts) => return Ok(None),
-            // An older client was the first to load the scripts for this marker. One more round trip is much cheaper
-            // than loading them all again.
+            // An older client loaded the scripts for this marker, so try the full receipt. One more
+            // round trip is much cheaper than loading all scripts again.
             Err(Missing::Receipt) => {}
         }
     }
 
     let Ok(session) = test(Receipt::Full).await? else { return Ok(None) };
 
-    // Only a first set-up has looked for the short receipt, and so knows that it is missing.
+    // Add the short receipt, but only in a first setup. Later ones do not look for it, so they do
+    // not know that it is missing.
     if facts.has_short_receipts.is_some() {
         bundle.leave_short_receipt(connection);
     }
     Ok(Some(session))
 }
 
-/// Runs a load of the scripts, whose timeout grows each time it expires. If all clients of a slow server gave up
-/// and loaded again, it would stay too slow for any to succeed.
+/// Runs `load` with a timeout that grows each time it expires. If all clients of a slow server kept
+/// giving up and loading again, the server would stay too slow for any of them to succeed.
 async fn with_load_timeout(
     state: &NodeState,
     load: BoxFuture<'_, Result<Opened, Failure>>,
@@ -175,7 +183,8 @@ fn read_facts<'a>(
             join(aof::read_settings(connection), aof::read_replay(connection))
         });
 
-        // A later session is probed anew before it is examined.
+        // Only read ahead for preflight on the first attempt. A later session is probed again
+        // before it is examined, which discards the readings.
         let is_examined_next = is_first_attempt && state.protections.preflight();
         let permissions = run_if(is_examined_next, || preflight::permissions(connection));
         let receipts = run_if(is_first_attempt, || has_short_receipts(connection, config));
@@ -183,7 +192,8 @@ fn read_facts<'a>(
         let (echo, (selected, clock, server), stored, evidence, (permissions, has_short_receipts)) =
             join5(echo, identify, stored, evidence, join(permissions, receipts)).await;
 
-        // The server's identity comes first, since it explains why other commands fail.
+        // Check the server's identity first, because that error would explain why the other
+        // commands failed.
         let server = server?;
         selected.transpose()?;
         let clock = clock?;
@@ -201,19 +211,21 @@ fn read_facts<'a>(
             None => Marker::Unguarded,
         };
 
-        // A user that may not load scripts must fail now, and not only after the server's next restart.
+        // Fail now if the user may not load scripts. Otherwise that would only be noticed after the
+        // server's next restart.
         if is_new && let Some(Err(failure)) = echo {
             return Err(failure);
         }
 
-        // A shard may refuse the key of the check, which would then be repeated after the handshake's last command.
+        // Do not read ahead on a server that may be sharded. It could reject the check's key, and
+        // the retry would then be sent after the handshake's last command.
         let permissions = if server.accepts_batches() { permissions.flatten() } else { None };
 
         Ok(Facts { server, marker, aof, replay, clock, permissions, has_short_receipts })
     })
 }
 
-/// An optional part of a pipeline. Its result is `None` if it is left out.
+/// Runs an optional part of a pipeline. The result is `None` if it was skipped.
 fn run_if<F: Future>(is_needed: bool, start: impl FnOnce() -> F) -> OptionFuture<F> {
     is_needed.then(start).into()
 }
@@ -230,7 +242,8 @@ fn open<'a>(
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;
 
-        // These may fail. `keep_signed`, the probe and the examination then repeat them.
+        // These may fail, in which case `keep_signed`, the next probe and the examination repeat
+        // them later.
         let optional = join3(
             aof::sign(connection, server, &bundle.hashes, marker, *aof),
             probe(connection, facts, &bundle.hashes),
@@ -245,7 +258,8 @@ fn open<'a>(
         )
         .await;
 
-        // A proxy may have led the connection to another server meanwhile, which must not get or run these scripts.
+        // A proxy may have switched the connection to another server in the meantime. That server
+        // must not receive or run these scripts.
         let is_same_process = reply::text(&last_info?).is_some_and(|info| server.is_described_by(info));
         if !is_same_process {
             let detail = "another server took over while the connection was being set up";
@@ -259,7 +273,8 @@ fn open<'a>(
         };
         connection.set_echo_script(Some(hashes.echo.clone()));
 
-        // A server or proxy that edits scripts names other hashes than those that were called.
+        // A server or proxy that rewrites scripts reports different hashes, so the calls above used
+        // the wrong ones. Sign again, and discard the other results.
         if hashes.contradict(&bundle.hashes) {
             let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
             identity = None;
@@ -297,7 +312,8 @@ async fn read_preview(
     Some((permissions.clone(), readings))
 }
 
-/// The server's identity, if its marker is unchanged.
+/// Runs the first probe. Returns the server's identity, or `None` if the probe fails or the marker
+/// has changed.
 async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> Option<Identity> {
     if facts.marker == Marker::Unguarded {
         return Some(facts.server.identity());
@@ -312,7 +328,8 @@ async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> 
     Some(Identity { ceiling, roster: roster.ok()?, ..facts.server.identity() })
 }
 
-/// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.
+/// Reads keys from several hash slots, so that the connection detects a sharding proxy before a
+/// real request fails because of it.
 async fn detect_shards(connection: &Connection, hashes: &Hashes) {
     let keys = [b"0", b"1", b"2"].map(|name| keys::auxiliary(name));
     connection.call_script(ScriptCall::new(hashes.of(Script::Inspect), keys)).await;

@@ -18,10 +18,11 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::id::micros;
 use crate::node::NodeErrorKind;
 
-/// The server's marker. Its stored text is empty where there is none.
+/// The server's marker. The stored text is empty if the server has none.
 pub(crate) type Marker = MarkerState<String>;
 
-/// A marker is valid only if it has both ids of the server. An unmarked server grants nothing.
+/// Validates the stored marker, which must match both of the server's ids. A server without a valid
+/// marker grants nothing.
 ///
 /// | stored marker | cause | result |
 /// |---|---|---|
@@ -30,7 +31,7 @@ pub(crate) type Marker = MarkerState<String>;
 /// | another `master_replid` | the server was a replica, or had one | `Unmarked` |
 /// | none, or malformed | a new server, an empty restart or a flush | `Unmarked` |
 ///
-/// Only [`carry_over`](super::carry_over) gives an earlier marker the new ids.
+/// Only [`carry_over`](super::carry_over) updates an outdated marker with the new ids.
 pub(crate) fn compare(stored: String, run_id: &str, master_replid: &str) -> Marker {
     match marker_text::parse(&stored) {
         Some(text) if text.process == run_id && text.history == master_replid => {
@@ -48,7 +49,8 @@ pub(crate) fn read<'a>(
     Box::pin(async move { Ok(compare(read_text(connection).await?, &server.run_id, &server.history)) })
 }
 
-/// Reads the stored marker, which is empty if there is none. Fails if a later version has written it.
+/// Reads the stored marker, which is empty if there is none. Fails if a newer version of this
+/// library wrote it.
 pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Failure> {
     let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(unreadable)?;
     let stored = match &frame {
@@ -68,7 +70,8 @@ pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Fa
 
 fn unreadable(failure: Failure) -> Failure {
     let kind = match failure.kind {
-        // Nobody locks this key. The node works again as soon as somebody has deleted it.
+        // This is not a lock's key, so treat the error as transient. The node works again as soon
+        // as someone deletes the key.
         NodeErrorKind::WrongType => NodeErrorKind::NotReady,
         kind => kind,
     };

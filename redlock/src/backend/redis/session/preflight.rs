@@ -1,5 +1,6 @@
-//! Reads how a server is set up, for preflight. That takes three round trips, unless the handshake has left a [`Preview`].
-//! It needs only the permissions that every node needs, and tries nothing that the user may not do.
+//! Reads a server's configuration for preflight. This takes three round trips, unless the handshake
+//! has left a [`Preview`]. It needs no extra permissions, and avoids commands that the user is not
+//! allowed to run.
 
 mod aof;
 mod check;
@@ -34,18 +35,21 @@ pub(crate) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
 pub(crate) use replicated::adapt_to_replication;
 
-/// Settings that INFO does not report. None of them is a secret, and no other setting may be read.
+/// Settings that `INFO` does not report, and that are read with `CONFIG GET`. Never add a setting
+/// that may contain a secret.
 const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "stop-writes-on-bgsave-error"];
 
-/// An examination ignores an older [`Preview`].
+/// The maximum age of a [`Preview`]. An examination ignores an older one.
 const MAX_PREVIEW_AGE: Duration = Duration::from_secs(2);
 
-/// The part of an examination that the handshake has read, between two readings of the same process id.
+/// The data that the handshake has read ahead for an examination. The process id was checked both
+/// before and after these reads.
 #[derive(Debug)]
 pub(crate) struct Preview {
     pub(crate) clocks: [ClockReading; 2],
     pub(crate) permissions: Checked,
-    /// Only in a node's first session. The next probe discards them, so they are never older than the latest probe.
+    /// Only present in a node's first session. The next probe discards them, so they are never
+    /// older than the latest probe.
     pub(crate) readings: Option<Readings>,
 }
 
@@ -57,9 +61,11 @@ fn optional_commands() -> [Vec<Value>; 2] {
     ]
 }
 
-/// Reads the permissions of a [`Preview`]. Loads no script, and touches no key.
+/// Checks which of the optional commands the user may run, for a [`Preview`]. This does not load a
+/// script or access a key.
 pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
-    // Without a login, a server closes the connection at a command of more than ten words. One call would have eleven.
+    // Use one call per command. A single call would have eleven words, and a server closes an
+    // unauthenticated connection if a command has more than ten.
     let hash = hash_of(SCRIPT);
     let [config, acl] = optional_commands()
         .map(|command| connection.command("EVALSHA", check::arguments(&hash, None, &[command])));
@@ -82,25 +88,25 @@ pub(crate) async fn read_ahead(
     read(state, config, connection, server, &CheckResult::ScriptReply(permissions)).await.ok()
 }
 
-/// A server's description of itself, as far as the ACL permits reading it.
+/// The server's status and settings, as far as the ACL allows reading them.
 #[derive(Debug)]
 pub(crate) struct Readings {
     info: String,
     /// In the order of [`SETTINGS`].
     settings: [Result<String, Unread>; SETTINGS.len()],
-    /// Whether it starts from an AOF whose end is missing (`aof-load-truncated`).
+    /// Whether the server starts even if its AOF is truncated (`aof-load-truncated`).
     loads_truncated_aof: bool,
-    /// Whether it cuts a damaged end from its AOF when it starts.
+    /// Whether the server cuts a corrupt tail off its AOF at startup.
     repairs_aof: bool,
-    /// The error reply with which it refuses every write, if it does.
+    /// The server's error reply to a test write, if it refused that write.
     refusal: Option<Failure>,
     /// The permissions that the scripts need and the ACL denies.
     missing: Result<Vec<String>, Unread>,
     /// Whether the ACL certainly forbids `CLIENT TRACKING`.
     must_poll: bool,
-    /// Whether the default user gets in without a password; `None`: it was not asked for.
+    /// Whether the default user can log in without a password. `None` if that was not checked.
     open: Option<Result<bool, Unread>>,
-    /// Whether the default user may run what the append only file contains; `None`: unknown.
+    /// Whether the default user may run the commands in the append only file. `None` if unknown.
     may_replay: Option<bool>,
 }
 
@@ -112,7 +118,8 @@ async fn complete_preview(
     let Session { config, connection, server, .. } = session;
     let ([first, second], permissions) = match take_recent_preview(state, session) {
         Some(Preview { clocks: [first, second], readings: Some(readings), .. }) => {
-            // One slow round trip must not make a server seem slow, and two have no median.
+            // Use the faster of the two round trips. Two samples have no median, and one slow
+            // sample must not make the server look slow.
             let faster = if first.error() < second.error() { first } else { second };
             return Ok((vec![faster], readings));
         }
@@ -185,7 +192,8 @@ pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'s
     setting(&session.connection, name, may_read).await.ok()
 }
 
-/// The cause for which `trustAof` distrusts a restarted server. The new marker of a quarantine replaces the evidence.
+/// Reports why `trustAof` does not trust a restarted server. This only works until the quarantine
+/// starts, because its new marker replaces the evidence.
 async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<FindingKind>, Failure> {
     let Session { connection, server, marker, .. } = session;
     let Marker::Unmarked { earlier: Some(text), .. } = marker else { return Ok(None) };
@@ -197,7 +205,8 @@ async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Opti
     let (settings, replay) = join(read_settings(connection), read_replay(connection)).await;
     let verdict = judge_restart(state, server, text, settings?.mode(server), replay?);
 
-    // A client that has replaced the marker meanwhile may have removed the evidence too.
+    // If another client has replaced the marker in the meantime, it may also have removed the
+    // evidence, so report nothing.
     let current = marker::read(connection, server).await?;
     if current != *marker {
         return Ok(None);
@@ -205,7 +214,8 @@ async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Opti
     Ok(aof::distrust(verdict))
 }
 
-/// Reads everything at once. `permissions` are those for [`optional_commands`].
+/// Takes all readings in one pipeline. `permissions` says which of the [`optional_commands`] the
+/// user may run.
 fn read<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
@@ -214,7 +224,7 @@ fn read<'a>(
     permissions: &'a CheckResult,
 ) -> BoxFuture<'a, Result<Readings, Failure>> {
     Box::pin(async move {
-        // A further command shows whether waiters are notified.
+        // Also check `CLIENT TRACKING`, which shows whether waiters can be notified.
         let needed = permissions::needed(&state.config);
         let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
         let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]).collect();
@@ -274,7 +284,8 @@ struct DefaultUserReadings {
     may_replay: Option<bool>,
 }
 
-/// Reads the default user, as far as it matters for the access to this server or for the replay of its AOF.
+/// Reads the default user's ACL, if it affects who can access this server or how its AOF is
+/// replayed.
 async fn examine_default_user(
     state: &NodeState,
     config: &RedisConfig,

@@ -31,7 +31,7 @@ pub(crate) async fn swap(
     expected: &[u8],
     new: &[u8],
 ) -> Result<Vec<u8>, Failure> {
-    // The roster rarely changes, so its script is loaded only now.
+    // The roster rarely changes, so its script is loaded on demand.
     let hash =
         script_loading::load(connection, include_str!("../codec/scripts/roster.lua").to_owned()).await?;
     let arguments = vec![

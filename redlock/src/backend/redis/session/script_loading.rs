@@ -1,11 +1,13 @@
 //! Loads the scripts of a connection.
 //!
-//! That costs a server as much as a hundred rounds, so only the first client does it. The ACL rule has no
-//! `SCRIPT EXISTS`. Instead, that client loads *receipts* last: empty scripts whose presence shows that the others are
-//! there. A later client calls a [`Receipt`], and loads nothing if the server knows it. A server without ids gets the
-//! scripts at each connection.
+//! Loading them costs the server as much as a hundred rounds, so only the first client does it. Our
+//! ACL rule does not allow `SCRIPT EXISTS`, so that client finishes by loading *receipts*: empty
+//! scripts whose presence shows that all the others are loaded. Later clients call a [`Receipt`],
+//! and skip loading if the server knows it. A server without ids gets the scripts on every
+//! connection.
 //!
-//! Safety does not depend on a receipt. If a script is missing all the same, the first NOSCRIPT loads it.
+//! Safety does not depend on receipts. If a script is missing anyway, the first `NOSCRIPT` error
+//! triggers a reload.
 
 use std::sync::Arc;
 
@@ -25,11 +27,12 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::compact::try_join_all;
 use crate::node::NodeErrorKind;
 
-/// The same on every server, because it grants nothing.
+/// The text of `echo.lua`. It is not bound to a server process, because it never grants a lock.
 const ECHO: &str = include_str!("../codec/scripts/echo.lua");
 
-/// Identifies the scripts of this build, without the cost of rendering them. The crate's version would not do, because
-/// builds from git can share it. After a script has changed, the test `revision_matches_the_scripts` prints the new value.
+/// A hash that identifies this build's scripts without having to render them. The crate's version
+/// is not enough, because different builds from git can share it. After a script has changed, the
+/// test `revision_matches_the_scripts` prints the new value.
 const REVISION: &str = "c7e22e0fbbe71598313849a94f3dcc03a07e1dd5";
 
 /// An empty script which shows that a server has all scripts of a [`Bundle`].
@@ -37,11 +40,12 @@ const REVISION: &str = "c7e22e0fbbe71598313849a94f3dcc03a07e1dd5";
 pub(crate) enum Receipt {
     /// Lists the hash of every script. It is costly to compute, but versions up to 0.2.7 load and call only this one.
     Full,
-    /// Names only the [`REVISION`] and the inputs of the scripts, which keeps the start of a client cheap.
+    /// Contains only the process id, the [`REVISION`] and a digest of the scripts' inputs, so it is
+    /// cheap to compute at startup.
     Short,
 }
 
-/// The way in which a set-up makes sure that the server has the scripts.
+/// How a session setup makes sure that the server has the scripts.
 ///
 /// It is prepared before the round trip begins. Otherwise, the time to render scripts would count as the server's latency.
 pub(crate) enum ScriptStep {
@@ -124,7 +128,8 @@ impl Bundle {
         }
     }
 
-    /// Adds the short receipt to a server that has only the full one. It is for later clients, so no reply is awaited.
+    /// Adds the short receipt to a server that only has the full one. This only benefits later
+    /// clients, so the replies are not awaited.
     pub(crate) fn leave_short_receipt(&self, connection: &Connection) {
         for text in [self.short_receipt(), self.revision_script.clone()] {
             // The first poll sends the command.
@@ -142,7 +147,8 @@ impl Bundle {
         hashes.ok_or_else(|| not_redis("it has lost a script"))
     }
 
-    /// Assigns hashes to their scripts, by the order of [`Self::prepare_load`].
+    /// Matches the hashes that the server returned to their scripts, in the order used by
+    /// [`Self::prepare_load`].
     fn assign(&self, hashes: &[Str]) -> Option<Hashes> {
         let (echo, rest) = hashes.split_first()?;
         let (operations, rest) = rest.split_first_chunk()?;
@@ -151,14 +157,15 @@ impl Bundle {
     }
 }
 
-/// An empty script that is loaded with every short receipt. A client can call it before it knows the process and the
-/// marker. It names the settings that lead to another marker, and so to other scripts.
+/// An empty script that is loaded along with every short receipt. It does not depend on the process
+/// or the marker, so a client can call it before it knows them. It includes the settings that would
+/// lead to a different marker, and so to different scripts.
 fn revision_script(config: &RedisConfig) -> String {
     format!("-- redlock {REVISION} {} {}\n", config.database(), config.restart_guard)
 }
 
-/// Whether the server has any short receipt for these settings. If only older clients have used it, testing for one
-/// would waste a round trip.
+/// Whether the server has any short receipt for these settings. If only older clients have used the
+/// server, it has none, and testing for one would waste a round trip.
 pub(crate) async fn has_short_receipts(connection: &Connection, config: &RedisConfig) -> bool {
     call_empty_script(connection, hash_of(&revision_script(config))).await.is_ok()
 }
@@ -167,7 +174,8 @@ async fn call_empty_script(connection: &Connection, hash: Str) -> Result<(), Fai
     connection.command("EVALSHA", vec![hash.into(), 0.into()]).await.map(drop)
 }
 
-/// Lets a new connection call `echo.lua`. The server has that script, or the set-up loads it first.
+/// Tells a new connection that it can call `echo.lua`. Either the server already has that script,
+/// or the setup loads it first.
 pub(crate) fn expect_echo(connection: &Connection) {
     connection.set_echo_script(Some(hash_of(ECHO)));
 }
@@ -185,12 +193,14 @@ pub(crate) async fn load_and_call<F: Future>(
     let expected = hash_of(&text);
     let (hash, reply) = join(load(connection, text), call(expected.clone())).await;
     let hash = hash?;
-    // A server or proxy that edits scripts names another hash.
+    // If a server or proxy rewrote the script, it reports a different hash, so call again with that
+    // one.
     Ok(if hash == expected { reply } else { call(hash).await })
 }
 
-/// Loads a script and returns its hash. A full server may refuse it (Valkey after 9.1), but still runs
-/// scripts that it knows. So locks can be renewed and released over a new connection.
+/// Loads a script and returns its hash. A server that is out of memory may refuse the load (Valkey
+/// after 9.1), but still runs the scripts that it already has. In that case this returns the
+/// computed hash, so that locks can still be renewed and released over a new connection.
 pub(crate) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, Result<Str, Failure>> {
     Box::pin(async move {
         let text = Str::from(text);

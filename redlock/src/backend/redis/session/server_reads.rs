@@ -13,7 +13,7 @@ use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::transport::connection::Connection;
 use crate::node::ClockReading;
 
-/// Reads the server's clock, however many requests wait.
+/// Reads the server's clock, even if the connection has reached its limit of pending requests.
 pub(crate) fn read_clock<'a>(
     state: &'a NodeState,
     connection: &'a Connection,

@@ -1,4 +1,4 @@
-//! The state that a node shares with its tasks, and the session in it.
+//! The state that a node shares with its tasks, including the current session.
 
 use std::sync::atomic::{AtomicBool, AtomicU32};
 use std::sync::{Arc, Mutex};
@@ -34,14 +34,15 @@ pub(crate) struct NodeState {
     pub(crate) clock: Mutex<NodeClock>,
     /// The time at which the server's identity was last read.
     pub(crate) identified_at: Mutex<Instant>,
-    /// The next set-up waits for its scripts for this many connect timeouts.
+    /// The timeout for loading the scripts in the next setup, as a multiple of the connect timeout.
     pub(crate) load_timeout_factor: AtomicU32,
     pub(crate) ttls: Ttls,
-    /// No set-up has succeeded yet.
+    /// Whether no session has been set up yet.
     pub(crate) is_new: AtomicBool,
-    /// The latest attempt to connect has failed.
+    /// Whether the latest connection attempt failed.
     pub(crate) has_failed: AtomicBool,
-    /// Locked during each attempt to connect. While the server is down, a Cluster's query of slots locks it too.
+    /// Held during each connection attempt. While the server is down, a Cluster's slot queries to
+    /// it also take this lock, so that they do not overlap with a reconnect.
     pub(crate) turn: tokio::sync::Mutex<()>,
     pub(crate) connectivity: Connectivity<Session>,
     pub(crate) telemetry: telemetry::Link,
@@ -51,16 +52,17 @@ pub(crate) struct NodeState {
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) connection: Arc<Connection>,
-    /// How this one server was reached, whoever named it.
+    /// The configuration of this particular server. Behind sentinels, it has the address of the
+    /// master that they named.
     pub(crate) config: RedisConfig,
     pub(crate) server: Server,
     /// The result of [`Server::process`], which every grant needs.
     pub(crate) process: Option<Incarnation>,
     pub(crate) hashes: Hashes,
     pub(crate) marker: Marker,
-    /// `Unsynced` without `trustAof`.
+    /// How the server persists writes. Always `Unsynced` without `trustAof`.
     pub(crate) aof: AofMode,
-    /// The probe of the handshake, and when it was sent.
+    /// The time at which the handshake sent its probe, and the probe's result.
     pub(crate) first_probe: Option<(Instant, Identity)>,
     /// Taken by the first examination.
     pub(crate) preview: Mutex<Option<Preview>>,

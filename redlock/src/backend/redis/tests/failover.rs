@@ -117,7 +117,8 @@ async fn idle_client_lists_the_replicas_and_notices_a_dissenting_sentinel() {
     let named = FakeRedis::sentinel_of(&master.address).await;
     let dissenting = FakeRedis::sentinel_of(&master.address).await;
 
-    // With a host name, the sentinels are queried as often as it is resolved.
+    // Sentinels that are given by host name are polled once per resolve interval, so a short
+    // interval speeds up the test.
     let env = ManualEnv::new();
     lock(&env.lookups).push(vec![socket_address(&named.address)]);
     let mut config =

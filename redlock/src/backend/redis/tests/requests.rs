@@ -118,7 +118,8 @@ async fn every_kind_of_reply_shows_the_clock() {
         assert_eq!(node.clock().unwrap().at(START), server.state().time);
     }
 
-    // After a batch of two, the connection counts as busy, and sends a single request in a batch too.
+    // After a batch of two, the connection counts as busy, so even a single request is sent as a
+    // batch.
     futures::future::try_join3(extend(&node), extend(&node), extend(&node)).await.unwrap();
     server.state().time += 1;
     extend(&node).await.unwrap();

@@ -48,7 +48,7 @@ async fn new_history_is_trusted_only_if_the_server_has_followed_no_master() {
     assert!(!keeps_marker(false, &[NEW_HISTORY, ("master_replid2", "0b")]).await);
     assert!(!keeps_marker(false, &[NEW_HISTORY, ("total_net_repl_input_bytes", "1")]).await);
 
-    // Redis 6 shows a former master only for this time.
+    // Redis 6 only remembers a former master for `repl-backlog-ttl` seconds.
     for (seconds, is_kept) in [("", false), ("59", false), ("60", true), ("0", true)] {
         let facts = [NEW_HISTORY, ("total_net_repl_input_bytes", ""), ("repl-backlog-ttl", seconds)];
         assert_eq!(keeps_marker(false, &facts).await, is_kept, "{seconds}");
@@ -131,7 +131,7 @@ async fn server_gets_the_whole_quarantine_and_checks_its_end() {
         Arc::clone(&node).mark(MarkRequest::new(node_set(), mark)).await.unwrap();
     }
 
-    // The arguments end with the length, the floor, the ids and the earliest time.
+    // The last four arguments are the quarantine's length, the floor, the ids and `not_before`.
     let calls = server.received("- a1 b1");
     assert_eq!(calls[0].last_chunk().unwrap(), &["0", "9", "- a1 b1", "2"]);
     assert_eq!(calls[1].last_chunk().unwrap(), &["30000000", "-", "- a1 b1", ""]);

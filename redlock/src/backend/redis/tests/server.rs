@@ -1,4 +1,5 @@
-//! A scripted Redis, sentinel or member of a Cluster. It runs no Lua: a script succeeds unless the test says otherwise.
+//! A fake Redis server, sentinel or Cluster member. It does not run Lua: every script succeeds
+//! unless the test says otherwise.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -36,18 +37,18 @@ const FACTS: [(&str, &str); 15] = [
 
 #[derive(Default)]
 pub(crate) struct State {
-    /// The fields of INFO, the settings and the keys.
+    /// The values that the server reports: `INFO` fields, settings and keys.
     facts: HashMap<String, String>,
-    /// Replies in RESP, by the first two words of their command.
+    /// Canned RESP replies, keyed by the first two words of the command.
     replies: HashMap<String, String>,
     /// The commands whose scripted error has not been sent yet, each with that error.
     unsent_errors: Vec<(String, String)>,
     pub(crate) time: u64,
     /// No reply is sent while this is set.
     pub(crate) is_stalled: bool,
-    /// The error of the next script with a call id.
+    /// The error to return for the next script call that has a call id.
     pub(crate) next_error: Option<&'static str>,
-    /// The code that the next script with a call id returns.
+    /// The reply code to return for the next script call that has a call id.
     pub(crate) next_code: i64,
     /// The number of connections so far.
     pub(crate) connections: usize,
@@ -59,7 +60,7 @@ pub(crate) struct FakeRedis {
     state: Arc<Mutex<State>>,
 }
 
-/// A test must not pass without the faults that it has armed.
+/// Fails the test if a fault that it injected was never triggered.
 impl Drop for FakeRedis {
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -74,7 +75,7 @@ impl Drop for FakeRedis {
 }
 
 impl FakeRedis {
-    /// A durable master without a marker.
+    /// Starts a durable master that has no marker.
     pub(crate) async fn start() -> Self {
         let state = Arc::new(Mutex::new(State { time: START_MICROS, ..State::default() }));
         let served = Arc::clone(&state);
@@ -112,7 +113,7 @@ impl FakeRedis {
         lock(&self.state)
     }
 
-    /// An empty value removes the fact.
+    /// Sets `INFO` fields, settings or keys. An empty value removes the entry.
     pub(crate) fn set(&self, facts: &[(&str, &str)]) {
         let mut state = self.state();
         for &(name, value) in facts {
@@ -125,7 +126,8 @@ impl FakeRedis {
         self.state().facts[name].clone()
     }
 
-    /// Sets the reply to a command. If it is an error, the test fails unless it is sent.
+    /// Sets the reply to a command. If the reply is an error, the test fails unless the server
+    /// actually sends it.
     pub(crate) fn reply(&self, command: &str, reply: &str) {
         let mut state = self.state();
         if reply.starts_with('-') {
@@ -144,7 +146,8 @@ impl FakeRedis {
     }
 }
 
-/// A marker of the default process, with this floor and flag of durability.
+/// Builds a marker for the default process. `floor_and_flag` holds its floor and its durability
+/// flag.
 pub(crate) fn marker(floor_and_flag: &str) -> String {
     format!("{} 1 2 {floor_and_flag} a1 b1", marker_text::head(INCARNATION, &node_set()))
 }
@@ -238,7 +241,7 @@ impl State {
             ([0xdc, 0, 2, _, size], _) => {
                 return format!("*3\r\n:{}\r\n:{time}\r\n:{size}\r\n", id + code::ALL_DONE);
             }
-            // A probe has the time as its counter bound.
+            // A probe. Return the current time as the counter bound.
             (_, [keys::MARKER, keys::TOP, _]) => return format!("*3\r\n:{id}\r\n:{time}\r\n:{time}\r\n"),
             (_, [keys::MARKER, .., head, born, until, _, floor, tail, _]) => {
                 self.facts.insert(keys::MARKER.to_owned(), format!("{head} {born} {until} {floor} {tail}"));

@@ -1,10 +1,11 @@
-//! The connection for votes, and for the commands that check its server.
+//! The connection that carries votes, and the commands that check the server.
 //!
-//! Commands go out in order, and each reply must [prove](matching) which one it answers. The caller writes its vote to the socket
-//! itself, in its own thread, which saves waking another one. A [`Reader`] on the library's I/O thread takes the
-//! replies and runs their callbacks. No waker and no callback runs while the output is locked.
+//! Commands are sent in order, and each reply must [prove](matching) which command it answers. A
+//! caller writes its vote to the socket from its own thread, which avoids waking another thread. A
+//! [`Reader`] on the library's I/O thread reads the replies and runs their callbacks. Wakers and
+//! callbacks never run while the output is locked.
 //!
-//! A connection is used once. When it breaks, every request on it fails, and nothing is repeated.
+//! A connection never reconnects. When it breaks, every pending request fails, and none is resent.
 
 mod batch;
 mod encoded;
@@ -63,11 +64,11 @@ pub(crate) enum Peer {
 pub(crate) struct Connection {
     env: Arc<dyn Env>,
     pub(crate) peer: Peer,
-    /// The server has accepted a login, so NOAUTH means that the login has expired.
+    /// Whether the server has accepted a login. If so, `NOAUTH` means that the login has expired.
     is_logged_in: AtomicBool,
-    /// The server has refused a script with keys of several slots.
+    /// Whether the server has refused a script because its keys were in different hash slots.
     is_sharded: AtomicBool,
-    /// The server has replied NOSCRIPT since the last set-up.
+    /// Whether the server has replied `NOSCRIPT` since the last session setup.
     lacks_script: AtomicBool,
     output: Mutex<Output>,
     flusher: Flusher,
@@ -75,17 +76,18 @@ pub(crate) struct Connection {
     timer_needed: Notify,
     /// The number of replies so far. Distinguishes a slow server from a silent one.
     replies: AtomicU64,
-    /// Just before the server's time in the latest reply of a script. The next one counts from here.
+    /// The server's clock in the latest script reply, minus one microsecond. Later scripts return
+    /// their clock as an offset from this value.
     base: AtomicU64,
-    /// Why the server refused the last script, if it did.
+    /// The error with which the server refused the latest `SCRIPT LOAD`, if it did.
     script_refusal: Mutex<Option<Failure>>,
-    /// Why it ended.
+    /// Why the connection ended, once it has.
     closed: OnceLock<Failure>,
     closing: Notify,
     pub(crate) control: Control,
 }
 
-/// An operation on a name.
+/// An operation on a lock, with the context needed to encode it.
 #[derive(Clone, Copy)]
 pub(crate) struct Request<'a> {
     pub(crate) hashes: &'a Hashes,
@@ -99,11 +101,11 @@ pub(crate) struct Request<'a> {
 pub(crate) enum Outcome<T = Resp3Frame> {
     /// The server's reply, which may be an error.
     Replied(T),
-    /// Not sent: the connection had ended, or too many are waiting already.
+    /// Not sent, because the connection had ended or too many requests were pending.
     NotSent(Failure),
     /// Possibly sent, and the connection ended without a reply.
     Lost(String),
-    /// There was no reply in this time.
+    /// The request timed out after waiting this long.
     GivenUp(Duration),
 }
 
@@ -159,7 +161,7 @@ impl Connection {
         self.is_logged_in.store(true, Ordering::Release);
     }
 
-    /// Sends a command at the first poll, behind all earlier requests.
+    /// Sends a command when first polled, after the requests that were already sent.
     pub(crate) async fn call(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
         if let Err(why) = self.output_with_capacity() {
             return Outcome::NotSent(why);
@@ -167,7 +169,7 @@ impl Connection {
         self.call_unbounded(command, arguments).await
     }
 
-    /// The same, however many requests wait.
+    /// Like [`call`](Self::call), but ignores the limit on pending requests.
     pub(crate) fn call_unbounded(
         &self,
         command: &'static str,
@@ -181,7 +183,8 @@ impl Connection {
         })
     }
 
-    /// Sends one of the first commands, whose reply counts for nothing: PING or the login.
+    /// Sends `PING` or `AUTH` at the start of a connection. Nothing relies on these replies for
+    /// safety, so they need no call id.
     pub(crate) async fn call_first(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
         self.exchange(move |output, now, awaited| {
             output.append_command(now, (command, &arguments), Proof::NotNeeded, awaited)
@@ -218,17 +221,20 @@ impl Connection {
         self.base.load(Ordering::Relaxed)
     }
 
-    /// Sets the hash of `echo.lua`, which the server has or is about to get.
+    /// Sets the hash of `echo.lua`, which the server must already have or be about to load. `None`
+    /// stops using the script.
     pub(crate) fn set_echo_script(&self, hash: Option<Str>) {
         lock(&self.output).set_echo_script(hash);
     }
 
-    /// Delivers replies by their position alone, as without the safeguard `reply_id`.
+    /// Matches replies to requests by their order alone. Used when the safeguard `reply_id` is
+    /// disabled.
     pub(crate) fn trust_order(&self) {
         lock(&self.output).queue.sent.trusts_order = true;
     }
 
-    /// Calls a script, and reacts to its reply.
+    /// Calls a script and parses its reply. Triggers a new session setup or closes the connection
+    /// if the reply requires it.
     pub(crate) fn call_script(&self, call: ScriptCall) -> BoxFuture<'_, Outcome<ScriptReply>> {
         Box::pin(async move {
             match self.call_numbered(call).await {
@@ -244,7 +250,7 @@ impl Connection {
         })
     }
 
-    /// Sends an operation behind all earlier requests, alone or in a batch.
+    /// Sends an operation after all earlier requests, either on its own or in a batch.
     pub(crate) fn request(&self, request: Request<'_>, give_up_at: Option<Instant>, callback: Callback) {
         let now = self.env.now();
         let mut output = match self.output_with_capacity() {
@@ -264,7 +270,8 @@ impl Connection {
         self.flusher.arrange(flush);
     }
 
-    /// Locks the output, unless the connection has ended. The connection stays open while it is locked.
+    /// Locks the output, or fails if the connection has ended. The connection cannot be closed
+    /// while the guard is held.
     fn open_output(&self) -> Result<MutexGuard<'_, Output>, Failure> {
         let output = lock(&self.output);
         match self.closed.get() {
@@ -273,7 +280,7 @@ impl Connection {
         }
     }
 
-    /// As [`open_output`](Self::open_output), but also fails if too many requests wait.
+    /// Like [`open_output`](Self::open_output), but also fails if too many requests are pending.
     fn output_with_capacity(&self) -> Result<MutexGuard<'_, Output>, Failure> {
         let output = self.open_output()?;
         if output.queue.is_full() {
@@ -301,7 +308,7 @@ impl Connection {
             ScriptReply::Refused(text) if has_reason(text, "READONLY") => {
                 self.control.send(ControlRequest::SetUp)
             }
-            // A proxy had hidden that this is a Cluster.
+            // The server is a proxy in front of a Cluster, so stop sending batches.
             ScriptReply::Refused(text) if has_reason(text, "CROSSSLOT") => {
                 self.is_sharded.store(true, Ordering::Release);
                 self.allow_batches(false);
@@ -314,14 +321,16 @@ impl Connection {
         }
     }
 
-    /// Asks for a set-up that loads the scripts. It reads the ids first, because the process may be another one.
+    /// Requests a new session setup to reload the scripts. The setup reads the ids first, because
+    /// the server process may have changed.
     pub(crate) fn on_missing_script(&self) {
         self.set_echo_script(None);
         self.lacks_script.store(true, Ordering::Release);
         self.control.send(ControlRequest::SetUp);
     }
 
-    /// Whether the server has replied NOSCRIPT, and no set-up has begun to load the scripts yet.
+    /// Whether the server has replied `NOSCRIPT`, and no session setup has started reloading the
+    /// scripts yet.
     pub(crate) fn lacks_script(&self) -> bool {
         self.lacks_script.load(Ordering::Acquire)
     }
@@ -331,7 +340,8 @@ impl Connection {
         self.lacks_script.swap(false, Ordering::AcqRel)
     }
 
-    /// Ends every request on the connection. Collected ones are never sent. The first reason stays.
+    /// Closes the connection and fails all pending requests. Operations that are still waiting for
+    /// their batch are never sent. Only the first reason is kept.
     pub(crate) fn close(&self, why: Failure) {
         let mut output = lock(&self.output);
         let was_closed = self.closed.set(why.clone()).is_err();
@@ -342,19 +352,19 @@ impl Connection {
         let stream = output.stream.take();
         let queue = std::mem::take(&mut output.queue);
 
-        // A callback may send another request, which locks the output.
+        // Unlock the output before running the callbacks, because they may send new requests.
         drop(output);
         drop(stream);
         queue.fail_all(&why);
         self.closing.notify_waiters();
     }
 
-    /// Why it ended, if it has.
+    /// Why the connection ended, or `None` if it is still open.
     pub(crate) fn end(&self) -> Option<&Failure> {
         self.closed.get()
     }
 
-    /// Completes when it has ended.
+    /// Completes when the connection has ended, and returns the reason.
     pub(crate) async fn ended(&self) -> Failure {
         loop {
             // Created before the check, so that a close in between is not missed.
@@ -376,7 +386,8 @@ impl Connection {
         self.replies.load(Ordering::Acquire)
     }
 
-    /// Why the server takes no scripts, if it does not: its memory is full.
+    /// The error with which the server refused to load scripts, if it did. This happens when it is
+    /// out of memory.
     pub(crate) fn script_refusal(&self) -> Option<Failure> {
         lock(&self.script_refusal).clone()
     }
@@ -386,7 +397,8 @@ impl Connection {
         *lock(&self.script_refusal) = refusal;
     }
 
-    /// A command whose effect does not matter.
+    /// Sends a command, and turns an error reply into a `Failure`. Failures do not say whether the
+    /// command took effect.
     pub(crate) fn command(
         &self,
         name: &'static str,
@@ -397,7 +409,8 @@ impl Connection {
 }
 
 impl Outcome {
-    /// The result of a command whose effect does not matter. `is_first`: the server has never replied on this connection.
+    /// Converts the outcome of the command `name` into a result, without tracking whether a failed
+    /// command took effect. `is_first` means that the server has never replied on this connection.
     pub(crate) fn of_command(self, name: &str, is_first: bool) -> Result<Resp3Frame, Failure> {
         match self {
             Self::Replied(frame) => match reply::error(&frame) {
@@ -406,7 +419,7 @@ impl Outcome {
             },
             Self::NotSent(failure) => Err(failure),
             Self::Lost(why) if is_first => Err(closed_early(&format!("no reply to {name}: {why}"))),
-            // The server has replied before, so it is a Redis.
+            // The server has replied before, so there is no need to ask whether it is Redis.
             Self::Lost(why) => {
                 let detail = format!("the connection ended before the reply to {name}: {why}");
                 Err(Failure::new(NodeErrorKind::Unreachable, detail))

@@ -25,7 +25,7 @@ pub(crate) struct ConnectionGuard {
     _reader: Task,
 }
 
-/// Only the main connection of a node samples its clock.
+/// A no-op clock callback, because only a node's main connection samples the server's clock.
 fn ignore_clock(_micros: u64, _sent: Instant) {}
 
 impl ConnectionGuard {
@@ -38,7 +38,7 @@ impl ConnectionGuard {
         Self { connection, _reader: Task::start(&*dialer.env, reader.run(on_clock)) }
     }
 
-    /// Opens a further connection to a server that is known to be a Redis, and logs in.
+    /// Opens an additional connection to a server that is known to be Redis, and logs in.
     pub(crate) fn open<'a>(
         dialer: &'a Dialer,
         config: &'a RedisConfig,
@@ -65,7 +65,7 @@ impl ConnectionGuard {
             let opened = Self::start(dialer, connection, reader, ignore_clock);
 
             if let Err(failure) = opened.verify_protocol(dialer).await {
-                // A server that has never replied may need another scheme.
+                // If the server never replied, the URL may have the wrong scheme.
                 if opened.connection.replies() == 0 {
                     return Err(dialer.access.advise_scheme(failure));
                 }
@@ -77,7 +77,8 @@ impl ConnectionGuard {
         })
     }
 
-    /// Must precede the login, so that a server of another kind gets no password.
+    /// If the URL's scheme is in doubt, checks that the server speaks Redis's protocol. Call this
+    /// before logging in, so that the password is not sent to a different kind of server.
     pub(crate) async fn verify_protocol(&self, dialer: &Dialer) -> Result<(), Failure> {
         match dialer.access.likely_scheme {
             Some(_) => dialer.step("the first command (PING)", self.ping()).await,
@@ -106,7 +107,8 @@ impl ConnectionGuard {
     async fn ping(&self) -> Result<(), Failure> {
         let outcome = self.connection.call_first("PING", Vec::new()).await;
         let has_replied = matches!(outcome, Outcome::Replied(_));
-        // After a final error, the login would not learn the reason.
+        // Report an error after which the server closes the connection, because the login would
+        // fail without learning the reason.
         match outcome.of_command("PING", true) {
             Err(failure) if !has_replied || is_final(failure.cause) => Err(failure),
             _ => Ok(()),

@@ -16,7 +16,8 @@ use crate::backend::redis::config::RedisConfig;
 use crate::node::{Cause, NodeErrorKind};
 use crate::telemetry::events;
 
-/// The shortest pause between two logins. A provider may return its cached token until that expires.
+/// The shortest pause between two logins. It is needed because a provider may keep returning its
+/// cached token until that expires.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 /// The longest pause after a failed renewal of the login.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -42,7 +43,7 @@ pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Sen
 ) -> Result<(), Failure> {
     let arguments = credentials.username.iter().chain([&credentials.password]).map(Value::from).collect();
     match dialer.step("the login", auth(arguments)).await {
-        // Preflight warns of it.
+        // The server does not need a password. Carry on, because preflight warns about that.
         Err(failure) if failure.cause == Cause::UnusedPassword => Ok(()),
         Err(mut failure) if failure.kind == NodeErrorKind::Denied && has_only_user(credentials) => {
             failure.detail += "; the login has a user but no password: to give only a password, put a colon \
@@ -54,13 +55,14 @@ pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Sen
     }
 }
 
-/// `redis-cli` takes the only word before the `@` of a URL for the password. Here it is the user.
+/// Whether there is a user but no password. That is a likely mistake: if a URL has only one word
+/// before the `@`, `redis-cli` treats it as the password, but we treat it as the user.
 fn has_only_user(credentials: &Credentials) -> bool {
     credentials.username.is_some() && credentials.password.is_empty()
 }
 
-/// Logs in again whenever half of a token's time has passed. A refused AUTH leaves the earlier login in
-/// place, so failures are retried on the same connection.
+/// Logs in again whenever half of the token's lifetime has passed. A rejected `AUTH` leaves the
+/// previous login in place, so failures are retried on the same connection.
 pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     dialer: &Dialer,
     config: &RedisConfig,
@@ -82,18 +84,19 @@ pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure
     std::future::pending().await
 }
 
-/// Returns how long the new token is valid.
+/// Logs in with fresh credentials, and returns how long the new token is valid.
 async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     dialer: &Dialer,
     config: &RedisConfig,
     auth: impl Fn(Vec<Value>) -> F,
 ) -> Result<Option<Duration>, Failure> {
     let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
-    // Redis from 7.2 may omit its reply to a refused AUTH on a busy connection, which then has to close. So a new
-    // connection tries the token first.
+    // Try the token on a new connection first. From 7.2 on, Redis may not reply to a rejected AUTH
+    // on a busy connection, and we would then have to close that connection.
     let trial = ConnectionGuard::open(dialer, config, Some(&credentials)).await.map(drop);
 
-    // A server at its limit of connections allows no trial, and the open connection must not expire for that.
+    // Carry on if the trial may have failed because the server is at its connection limit. The open
+    // connection's login must not expire for that reason.
     if let Err(failure) = trial
         && !may_be_full(&failure)
     {
@@ -104,7 +107,8 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     Ok(credentials.valid_for)
 }
 
-/// A full server closes a new connection at once, even before the TLS handshake. So its error may be lost.
+/// Whether the failure may be due to the server's connection limit. Such a server closes new
+/// connections immediately, even before the TLS handshake, so its error message may be lost.
 fn may_be_full(failure: &Failure) -> bool {
     matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Tls)
         || failure.cause == Cause::ConnectionLimit

@@ -1,13 +1,14 @@
 //! Builds the text of a script from Lua files, line by line.
 //!
-//! * `-- include: lib/name.lua` stands for that file. Lua creates local functions again on every call, so
-//!   includes come after a fast path.
-//! * The name of a constant stands for its value, also inside a string. It begins with a capital letter.
+//! * A line `-- include: lib/name.lua` is replaced with that file. Lua recreates local functions on
+//!   every call, so scripts put their includes after the fast path.
+//! * The name of a constant is replaced with its value, even inside a string. Such names start with
+//!   a capital letter.
 //! * A line that ends with `-- safeguard: name` is left out if that switch of [`Protections`] is off.
 //! * Comment lines and indentation are not sent.
 //!
-//! Plain concatenation, with all definitions at the top, is slower: by 7 % for one task, and by 14 % for four
-//! (benchmarks `latency` and `throughput`).
+//! Simply concatenating the files, with all definitions at the top, is 7 % slower with one task and
+//! 14 % slower with four (benchmarks `latency` and `throughput`).
 
 use crate::protections::Protections;
 
@@ -24,7 +25,7 @@ pub(super) fn lua_constants() -> Constants {
     definitions.map(|(name, value)| (name, value.to_owned())).collect()
 }
 
-/// Appends `source` to `script`, by the rules of this module.
+/// Appends `source` to `script`, applying the rules in the module documentation.
 pub(super) fn append(script: &mut String, source: &str, constants: &Constants, protections: &Protections) {
     for line in source.lines().map(str::trim) {
         if let Some(file) = included(line) {
@@ -36,7 +37,8 @@ pub(super) fn append(script: &mut String, source: &str, constants: &Constants, p
     }
 }
 
-/// Appends `code`, with each constant replaced by its value. Every process runs this, so it only examines capitals.
+/// Appends `code`, with each constant replaced by its value. Every client process runs this, so for
+/// speed it only looks at words that contain a capital letter.
 fn substitute(script: &mut String, mut code: &str, constants: &Constants) {
     while let Some(start) = code.as_bytes().iter().position(u8::is_ascii_uppercase) {
         let (before, rest) = code.split_at(start);
@@ -65,13 +67,14 @@ fn included(line: &str) -> Option<&'static str> {
     }
 }
 
-/// The part of a line that is sent.
+/// Returns the part of a line that is sent to the server, if any.
 fn code<'a>(line: &'a str, protections: &Protections) -> Option<&'a str> {
     if line.is_empty() || line.starts_with("--") {
         return None;
     }
 
-    // Few lines have a colon, and that search is far cheaper than the next one.
+    // Most lines have no colon, and checking for one is much cheaper than searching for
+    // `SAFEGUARD`.
     if !line.contains(':') {
         return Some(line);
     }

@@ -1,7 +1,8 @@
 //! The hashes by which a session calls its scripts.
 //!
-//! Rendering and hashing every script would cost a new process more than all the rest of its first lock. Most
-//! clients call only a few scripts, so each hash is computed when it is first needed.
+//! Rendering and hashing every script would take longer than everything else that a new process
+//! does for its first lock. Most clients only call a few scripts, so each hash is computed on first
+//! use.
 
 use std::sync::{Arc, OnceLock};
 
@@ -39,7 +40,8 @@ impl ScriptInputs {
         let constants = Guard::of(&self.marker).constants();
         let mut text = constants.map(|(_, value)| value).join("\n");
 
-        // The defaults are left out, because their text depends on the feature `testing`.
+        // Leave out the default protections, because their `Debug` text depends on the `testing`
+        // feature.
         if self.protections != Protections::default() {
             text += &format!("\n{:?}", self.protections);
         }
@@ -88,7 +90,8 @@ impl Hashes {
         }
     }
 
-    /// Whether the server has reported other hashes than `expected`, as a proxy does that edits scripts.
+    /// Whether the hashes that the server reported differ from `expected`. This happens behind a
+    /// proxy that rewrites scripts.
     pub(crate) fn contradict(&self, expected: &Self) -> bool {
         let OperationHashes::Reported(reported) = &self.operations else { return false };
 
@@ -97,7 +100,7 @@ impl Hashes {
             || reported.each_ref() != Script::ALL.map(|script| expected.of(script))
     }
 
-    /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
+    /// The restart guard's keys that a call of `script` must declare, after the keys of its locks.
     pub(crate) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
         match script {
             Script::Release

@@ -12,7 +12,8 @@ use crate::backend::redis::config::{RedisConfig, RedisConfigError};
 const AZURE_TLS_PORT: u16 = 6380;
 
 impl RedisConfig {
-    /// Fails if the text names a master behind sentinels, which no URL does here.
+    /// Fails if the text uses a URL-like notation for Redis Sentinel, which this library does not
+    /// accept.
     pub(crate) fn refuse_sentinel_format(text: &str) -> Result<(), RedisConfigError> {
         if !names_sentinels(text) {
             return Ok(());
@@ -22,8 +23,8 @@ impl RedisConfig {
         Err(RedisConfigError::ForeignFormat { format: "a notation for Redis Sentinel", url: url.to_owned() })
     }
 
-    /// Fails if the text is a `redis-cli` command, a connection string or a notation for Sentinel. The error has no
-    /// password.
+    /// Fails if the text is a `redis-cli` command, a connection string or a notation for Sentinel.
+    /// The error never includes the password.
     pub(crate) fn refuse_foreign_format(text: &str) -> Result<(), RedisConfigError> {
         Self::refuse_sentinel_format(text)?;
 
@@ -43,7 +44,8 @@ impl RedisConfig {
     }
 }
 
-/// Recognises schemes such as `redis+sentinel://`, options that name a master, and the address that this library prints.
+/// Whether the text describes a Sentinel setup: by a scheme such as `redis+sentinel://`, by an
+/// option that names a master, or in the `sentinel:NAME@...` form that this library prints.
 fn names_sentinels(text: &str) -> bool {
     let text = text.trim().to_ascii_lowercase();
     let has_scheme = match text.split_once("://") {
@@ -54,7 +56,7 @@ fn names_sentinels(text: &str) -> bool {
         return true;
     }
 
-    // A password may contain anything.
+    // Skip the login, because a password could look like an option.
     let after_login = if text.contains("://") { text.rsplit('@').next().unwrap_or_default() } else { &text };
     after_login.split(['?', '&', ',']).skip(1).any(is_sentinel_option)
 }
@@ -110,7 +112,8 @@ fn string_option<'a>(text: &'a str, name: &str) -> Option<&'a str> {
     Some(value.trim())
 }
 
-/// Parses `redis-cli -h host -p port ...`. Without an option, `redis-cli` is a host name.
+/// Parses `redis-cli -h host -p port ...`. Returns `None` if there is no option, because
+/// `redis-cli` alone could be a host name.
 fn command_line(text: &str) -> Option<Suggestion> {
     let words: Vec<&str> = shell_words(text).skip_while(|word| !is_cli_program(word)).collect();
     if !words.iter().any(|word| word.starts_with('-')) {
@@ -163,11 +166,12 @@ fn cli_endpoint(words: &[&str]) -> Option<Endpoint> {
 
 /// Parses the argument of `redis-cli -u`.
 fn from_url(text: &str) -> Suggestion {
-    // In an invalid URL, a part of the password may look like the host.
+    // Suggest nothing from an invalid URL, because part of its password could be mistaken for the
+    // host.
     let Ok(url) = ServerUrl::parse(text) else { return Suggestion::default() };
     let Ok(config) = super::parse(text) else { return Suggestion::default() };
 
-    // A login without a colon is a password to redis-cli.
+    // redis-cli treats a login without a colon as a password rather than a user.
     let user = url.login.and_then(|(user, password)| password.and(Some(user)));
     Suggestion {
         tls: config.has_tls(),

@@ -1,10 +1,12 @@
-//! Polls a key on the connection for votes, while the one for wake-ups opens. That takes six round trips or more.
+//! Polls a key on the main connection while the wake-up connection is opening, which takes six
+//! round trips or more.
 //!
-//! A waiter reads its key once in each round trip, so it has the lock two to three round trips after a release. Behind
-//! Sentinel, the check of each grant adds one.
+//! A waiter reads its key once per round trip, so it gets the lock two to three round trips after a
+//! release. Behind Sentinel, confirming the grant adds one more.
 //!
-//! These reads are limited, so a client with many waiters or a slow handshake may still wait for the new connection.
-//! A reader also does if another reader has followed the writer between two reads.
+//! The number of these reads is limited, so a client with many waiters or a slow handshake may
+//! still have to wait for the new connection. So does a reader, if another reader took over from
+//! the writer between two polls.
 
 use std::future::pending;
 
@@ -13,9 +15,11 @@ use fred::interfaces::Resp3Frame;
 use super::key_watch::KeyState;
 use super::{Until, WakeupConnection, WakeupState};
 
-/// The most watches of a node that poll at a time. Flow control does not count their reads, and renewals queue behind them.
+/// The maximum number of watches per node that poll at the same time. Their reads bypass flow
+/// control, and renewals queue behind them.
 pub(super) const MAX_POLLING_WATCHES: usize = 32;
-/// The most reads of one watch. They outlast a TLS handshake, a login and a `SELECT`, but not a connect that hangs.
+/// The maximum number of reads per watch. This is enough to cover a TLS handshake, a login and a
+/// `SELECT`, but not a connect that hangs.
 const MAX_READS: usize = 16;
 
 impl WakeupConnection {
@@ -34,7 +38,7 @@ impl WakeupConnection {
                 return false;
             }
 
-            // A failed read proves nothing. The watch itself reports a lasting error.
+            // Stop polling if a read fails. If the error persists, the regular watch reports it.
             let Some(seen) = self.read_untracked(key).await else { return false };
             let is_reached = match until {
                 Until::Gone | Until::GoneOrChanged => seen == KeyState::Free,

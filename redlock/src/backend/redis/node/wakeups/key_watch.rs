@@ -1,4 +1,4 @@
-//! Reads keys. Each read requests a notification of the key's next change.
+//! Watches a key by reading it. Each read subscribes to a notification of the key's next change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,8 +19,8 @@ use crate::backend::redis::transport::fred_client::Client;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
 
-/// A watched key is read at least this often, or up to half as much later. This finds what no notification
-/// reports: a late expiry, a `FLUSHALL`, and the like.
+/// How often a watched key is read even without a notification, plus up to 50 % jitter. This
+/// catches changes that notifications miss, such as a late expiry or a `FLUSHALL`.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The number of reads that a waiter may make without a pause.
 const MAX_BURST_READS: u32 = 10;
@@ -52,10 +52,11 @@ impl KeyState {
     }
 }
 
-/// Limits the rate of reads in the long run.
+/// Limits the sustained rate of reads, while allowing short bursts.
 #[derive(Default)]
 struct RateLimiter {
-    /// The reads have used up their share of time up to here.
+    /// The time at which the latest read is allowed. Each read advances it by at least
+    /// `READ_SPACING`.
     spent: Instant,
 }
 
@@ -86,7 +87,8 @@ impl KeyWatch {
 
     /// Reads the key, which requests a notification of its next change.
     pub(super) async fn read(&mut self) -> Result<KeyState, NodeError> {
-        // This comes before the request is sent, so that later notifications are not mistaken for earlier ones.
+        // Discard old notifications before sending the read. Doing so afterwards could discard a
+        // new one too.
         self.watcher.skip_earlier();
 
         let state = &self.user.0.node_state;
@@ -111,7 +113,7 @@ impl KeyWatch {
         })
     }
 
-    /// Calls `echo.lua` with the key. A server that does not reply in time loses this connection.
+    /// Calls `echo.lua` with the key. Closes the connection if the server does not reply in time.
     async fn request_ttl(&self, echo_hash: &Str) -> Result<Resp3Frame, Failure> {
         let state = &self.user.0.node_state;
         let call = std::pin::pin!(self.client.call_echo(echo_hash, &self.key));
@@ -149,7 +151,7 @@ impl KeyWatch {
         let env = Arc::clone(&self.user.0.node_state.env);
         let half = u64::try_from(POLL_INTERVAL.as_nanos() / 2).unwrap_or(u64::MAX);
         let routine = POLL_INTERVAL.saturating_add(Duration::from_nanos(env.jitter() % half));
-        // A millisecond later, so that it has expired.
+        // Add a millisecond, so that the key has expired by the time it is read.
         let expired = left.map_or(Duration::MAX, |left| left.saturating_add(Duration::from_millis(1)));
         let timer = env.sleep_until(env.now().saturating_add(expired.min(routine)));
         matches!(select(std::pin::pin!(self.notified()), timer).await, Either::Left(_))

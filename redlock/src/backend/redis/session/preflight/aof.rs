@@ -1,4 +1,4 @@
-//! Compares a server with one that `trustAof` can trust, without any I/O.
+//! Checks whether a server meets the requirements of `trustAof`, without any I/O.
 
 use super::Readings;
 use crate::backend::redis::codec::server_info::{field, is_at_least, version};
@@ -10,7 +10,8 @@ use crate::protocol::safety::aof::AofVerdict;
 pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     let drops_locks = match readings.may_replay {
         Some(may_replay) => !may_replay,
-        // This is weaker evidence: the count of the last replay stays after the permissions were corrected.
+        // Fall back to the error count of the last replay. That is weaker evidence, because the
+        // count remains after the permissions are fixed.
         None => dropped_commands(&readings.info).is_some_and(|count| count > 0),
     };
     let replay_needs_permissions =
@@ -32,7 +33,7 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     }
 }
 
-/// The lines that the server's configuration file needs.
+/// The lines that must be added to the server's configuration file.
 fn missing_settings(readings: &Readings) -> Vec<&'static str> {
     let [fsync, ..] = &readings.settings;
     let policy = fsync.as_deref().unwrap_or_default();
@@ -48,14 +49,16 @@ fn missing_settings(readings: &Readings) -> Vec<&'static str> {
         lines.push("no-appendfsync-on-rewrite no");
     }
 
-    // Trust works without this line, but is safer with it. A server that needs no other line gets a note instead.
+    // `trustAof` works without this line, but is safer with it. So only list it along with required
+    // lines. Otherwise the server gets a separate note.
     if !lines.is_empty() && (readings.loads_truncated_aof || fsync.is_err()) {
         lines.push("aof-load-truncated no");
     }
     lines
 }
 
-/// The reason why the server can lose a confirmed write although it syncs each one.
+/// Returns the reason why the server can lose an acknowledged write even though it syncs every
+/// write, if there is one.
 pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
     if version(&readings.info).is_some_and(ignores_failed_sync) {
         return Some(AofDefect {
@@ -69,7 +72,7 @@ pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
     })
 }
 
-/// The finding for a restarted server that gets a quarantine.
+/// The finding that explains why a restarted server is quarantined despite `trustAof`.
 pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
     let cause = match verdict {
         AofVerdict::Trusted => return None,
@@ -86,13 +89,14 @@ pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
     Some(FindingKind::Other { severity: Severity::Note, what, advice: None })
 }
 
-/// Whether this `redis_version` checks the default user's permissions when it replays its AOF. Redis 7.0 to 8.4
-/// does. So does Valkey, which reports 7.2.
+/// Whether this `redis_version` applies the default user's permissions when it replays its AOF.
+/// That is true of Redis 7.0 to 8.4, and of Valkey, which reports 7.2.
 pub(super) fn replays_as_default_user(version: &str) -> bool {
     is_at_least(version, (7, 0)) && !is_at_least(version, (8, 6))
 }
 
-/// Whether a user with these rules may run what the AOF contains. `None` if the rules allow only some commands or keys.
+/// Whether a user with these ACL rules may run the commands in the AOF. `None` if the rules allow
+/// only some commands or keys.
 pub(super) fn may_replay(commands: &str, keys: &str) -> Option<bool> {
     match (commands, keys) {
         ("+@all", "~*") => Some(true),

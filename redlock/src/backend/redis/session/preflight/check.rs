@@ -1,8 +1,10 @@
-//! Asks a server, in one script, whether it takes writes and what it lets us do.
+//! Checks, with a single script, whether a server accepts writes and which commands the user may
+//! run.
 //!
-//! Nothing is tried that may be refused, since a server notes every refused command in its `ACL LOG`, where
-//! security alarms look. Since Redis 7.0 a script can ask what the ACL allows (`redis.acl_check_cmd`). A
-//! write that changes nothing, on a missing key, shows whether the server accepts writes.
+//! Commands are not simply tried, because the server records each denied command in its `ACL LOG`,
+//! which security monitoring may alert on. Instead, from Redis 7.0 on, the script asks what the ACL
+//! allows (`redis.acl_check_cmd`). To see whether the server accepts writes, it makes a no-op write
+//! to a missing key.
 
 use std::sync::Arc;
 
@@ -20,7 +22,8 @@ use crate::backend::redis::session::script_loading::load_and_call;
 use crate::backend::redis::transport::connection::Connection;
 use crate::node::{Cause, NodeErrorKind};
 
-/// The same on every server, so the handshake can call it before it knows the process. A call with a key [binds](Server::bind) it.
+/// The text of `check.lua`. It is the same for every server, so the handshake can call it before it
+/// knows the process. For a call with a key, it is first [bound](Server::bind) to the process.
 pub(crate) const SCRIPT: &str = include_str!("../../codec/scripts/check.lua");
 
 /// Whether we may run a command.
@@ -30,7 +33,7 @@ pub(super) enum May {
     Yes,
     /// The ACL denies it.
     No,
-    /// The server lacks the command, so trying it violates no ACL rule.
+    /// The server does not have this command, so trying it cannot violate the ACL.
     NoSuchCommand,
 }
 
@@ -39,7 +42,7 @@ pub(super) enum May {
 pub(crate) struct Checked {
     /// The error reply to a write that would have changed nothing.
     pub(super) refusal: Option<Failure>,
-    /// In the order of the commands; `None`: it cannot test them (Redis 6).
+    /// One answer per command, in order. `None` if the server cannot test permissions (Redis 6).
     pub(super) may: Option<Vec<May>>,
 }
 
@@ -55,7 +58,8 @@ pub(super) enum CheckResult {
 }
 
 impl CheckResult {
-    /// Fails if the lock's scripts would fail in the same way.
+    /// Classifies a failure of `command` during the check. Returns an error if the lock's scripts
+    /// would fail in the same way.
     fn of(failure: Failure, command: &'static str) -> Result<Self, Failure> {
         match failure.kind {
             NodeErrorKind::Denied => Ok(Self::Lacks(command)),
@@ -80,8 +84,8 @@ impl CheckResult {
     }
 }
 
-/// `key` should be one that nobody writes. Every command must have all its arguments: a server crashes when
-/// it looks for the keys of an incomplete one.
+/// Runs the check. `key` should be a key that nobody writes. Each command must include all its
+/// arguments, because the server crashes when it looks up the keys of an incomplete command.
 pub(super) fn check<'a>(
     connection: &'a Arc<Connection>,
     server: &'a Server,
@@ -102,7 +106,7 @@ pub(super) fn check<'a>(
             Err(failure) => failure,
         };
 
-        // A server whose memory is full does not even take the script.
+        // A server that is out of memory may refuse to even load the script.
         if let Some(refusal) = connection.script_refusal()
             && failure.kind == NodeErrorKind::NotReady
         {

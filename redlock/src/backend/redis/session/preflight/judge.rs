@@ -13,11 +13,12 @@ use crate::node::{
     Cause, Examination, FindingKind, Forecast, Level, NodeErrorKind, Persistence, Severity, is_this_machine,
 };
 
-/// Why something could not be read, in the server's words.
+/// Why a value could not be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Unread {
     reason: String,
-    /// Whether the user lacks a permission, or may lack it. Otherwise the server has refused for another reason.
+    /// Whether the user lacks, or may lack, a permission. If not, the read failed for another
+    /// reason.
     pub(super) is_about_permissions: bool,
 }
 
@@ -31,7 +32,8 @@ impl Unread {
     }
 }
 
-/// The reason without the arguments that a server repeats, so that equal reasons are reported once.
+/// Converts a failure into an [`Unread`]. Strips the arguments that the server echoes, so that
+/// identical reasons are only reported once.
 pub(super) fn unread(failure: &Failure) -> Unread {
     let reason = failure.detail.split(", with args").next().unwrap_or_default();
     if failure.cause == Cause::NoPermission { Unread::denied(reason) } else { Unread::new(reason) }
@@ -51,9 +53,10 @@ pub(super) fn eviction_policy(info: &str) -> Option<&str> {
     field(info, "maxmemory_policy")
 }
 
-/// Whether the default user must be examined. It does not matter on a server that only this machine can
-/// reach. A client that logs in as the default user without a password knows this already. One with a password
-/// does not: the server may accept any.
+/// Whether to check if the default user needs a password. A client that logs in as the default user
+/// without a password already knows the answer. One that sends a password does not, because the
+/// server may accept any password. For other users, the check is skipped if the server is on this
+/// machine.
 pub(super) fn must_examine_default_user(host: &str, username: Option<&str>, has_password: bool) -> bool {
     match username {
         None | Some("default") => has_password,
@@ -132,7 +135,7 @@ impl Judgement<'_> {
         }
     }
 
-    /// Reports a server that takes no writes. `refusal` is its error reply to one.
+    /// Reports a server that does not accept writes. `refusal` is its error reply to a test write.
     fn writes(&mut self, refusal: Option<&Failure>) {
         if let Some(refusal) = refusal
             && refuses_all_writes(refusal)
@@ -142,8 +145,8 @@ impl Judgement<'_> {
             return;
         }
 
-        // INFO has this line only while the setting is in force. Early releases of Redis 6 let scripts
-        // write all the same.
+        // INFO only has this field while `min-replicas-to-write` is enabled. Early Redis 6 releases
+        // let scripts write regardless, so the test write may have succeeded.
         if self.number("min_slaves_good_slaves") == Some(0) {
             self.found.push(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
         }
@@ -154,7 +157,7 @@ impl Judgement<'_> {
         let maxmemory = self.number("maxmemory");
         match (policy, maxmemory) {
             ("noeviction", _) => self.found.push(FindingKind::NeverEvicts),
-            // Every policy but that one may evict keys with a TTL, which all locks have.
+            // All other policies can evict keys with a TTL, which every lock has.
             (_, Some(maxmemory)) => {
                 self.found.push(FindingKind::Evicts { policy: policy.to_owned(), maxmemory });
             }
@@ -194,7 +197,8 @@ impl Judgement<'_> {
 
     /// Reports a failed write to disk, if it makes the server refuse locks.
     fn disk_failures(&mut self, readings: &Readings) {
-        // The status outlasts `appendonly no`, but the server then ignores it.
+        // The failed status is still reported after `appendonly no`, but the server ignores it
+        // then.
         if field(self.info, "aof_enabled") != Some("0") && self.has_failed("aof_last_write_status") {
             self.found.push(FindingKind::DiskFails { file: "append only file" });
         }
@@ -202,7 +206,7 @@ impl Judgement<'_> {
             return;
         }
 
-        // With either of these values, the server goes on without snapshots.
+        // With either of these settings, the server keeps accepting writes after a failed snapshot.
         let [_, save, _, _, stops_writes] = &readings.settings;
         if stops_writes.as_deref() == Ok("no") || save.as_deref() == Ok("") {
             return;
@@ -254,8 +258,9 @@ impl Judgement<'_> {
         }
     }
 
-    /// Redis 6 does not count what it received as a replica. Only a setting shows there whether a replica
-    /// was attached.
+    /// Reports if `repl-backlog-ttl` cannot be read on Redis 6. That version does not count the
+    /// bytes that it received as a replica, so the restart guard needs the setting to tell a
+    /// harmless backup from replaced data.
     fn replicas(&mut self, readings: &Readings, client: &Client<'_>) {
         if client.has_guard
             && field(self.info, "total_net_repl_input_bytes").is_none()
@@ -285,7 +290,7 @@ impl Judgement<'_> {
     }
 
     fn connection_limit(&mut self, readings: &Readings) {
-        // INFO has the limit in newer versions only.
+        // Only newer versions report the limit in INFO.
         let [_, _, _, maxclients, _] = &readings.settings;
         let limit = match (self.number("maxclients"), maxclients) {
             (Some(limit), _) => Some(limit),
@@ -303,7 +308,8 @@ impl Judgement<'_> {
         let connected = clients.saturating_add(replicas).saturating_add(links);
         let forecast = Forecast::of_connections(connected, limit);
 
-        // Those must not stop a strict client, so the report has only a note if they tip the balance.
+        // Those extra connections must not stop a strict client, so only add a note if the clients
+        // alone are below the threshold.
         let has_many_clients = Level::of_usage(clients, limit).is_above();
         if let Some(finding) = forecast.finding.clone() {
             self.found.push(if has_many_clients { finding } else { as_note(&finding) });
@@ -360,7 +366,7 @@ impl Judgement<'_> {
         }
     }
 
-    /// The unreadable settings, by reason.
+    /// Reports everything that could not be read, grouped by reason.
     fn unreadable(&mut self) {
         for (what, Unread { reason, .. }) in std::mem::take(&mut self.unread) {
             let known = self.found.iter_mut().find_map(|kind| match kind {
@@ -383,7 +389,8 @@ impl Judgement<'_> {
     }
 }
 
-/// A missing permission is no such error. It has its own finding.
+/// Whether the error means that the server rejects all writes. A missing permission does not count,
+/// because it has its own finding.
 fn refuses_all_writes(refusal: &Failure) -> bool {
     refusal.kind == NodeErrorKind::ReadOnly || refusal.cause == Cause::ClusterDown
 }

@@ -1,12 +1,14 @@
-//! Reads from INFO how full a server is, and whether it can make room. Pure code without I/O.
+//! Works out from `INFO` how full a server is, and whether it can free memory by evicting keys. No
+//! I/O.
 
 use crate::backend::redis::codec::server_info::field;
 use crate::node::{FindingKind, Forecast, Hazard, Level};
 
-/// Locks and fencing counters have a TTL too, so this many such keys do not show that there is a
-/// cache.
+/// Up to this many keys with a TTL do not indicate a cache, because locks and fencing counters have
+/// a TTL too.
 const FEW_KEYS: u64 = 16;
-/// Until a server has evicted keys, it counts as a cache if one key in this many has a TTL.
+/// A server that has not evicted anything yet counts as a cache if at least one key in this many
+/// has a TTL.
 const MAX_KEYS_PER_EXPIRING: u64 = 10;
 
 const NO_CACHE_ADVICE: &str = "its policy evicts only keys with a TTL, and few of its keys have one, \
@@ -24,7 +26,7 @@ pub(super) struct Memory<'a> {
     keys: Option<KeyCounts>,
 }
 
-/// The keys of all databases.
+/// Key counts, summed over all databases.
 #[derive(Default, Clone, Copy)]
 struct KeyCounts {
     all: u64,
@@ -32,11 +34,13 @@ struct KeyCounts {
 }
 
 impl<'a> Memory<'a> {
-    /// `None` if the server does not report its policy, its usage or its limit.
+    /// Parses the output of `INFO`. Returns `None` if it lacks the eviction policy, the memory
+    /// usage or the limit.
     pub(super) fn from_info(info: &'a str) -> Option<Self> {
         let number = |name| field(info, name)?.parse::<u64>().ok();
 
-        // The server does not count the buffers for its replicas and its AOF, which can be large.
+        // Subtract the buffers for replicas and the AOF. They can be large, and do not count
+        // towards the limit.
         let buffers = number("mem_not_counted_for_evict").unwrap_or(0);
         Some(Self {
             policy: field(info, "maxmemory_policy")?,
@@ -47,7 +51,7 @@ impl<'a> Memory<'a> {
         })
     }
 
-    /// The warning of a report, which a cache gets too, because it can evict locks.
+    /// The finding for nearly full memory, if any. A cache gets it too, because it can evict locks.
     pub(super) fn finding(&self) -> Option<FindingKind> {
         self.usage().finding
     }
@@ -77,8 +81,8 @@ impl<'a> Memory<'a> {
     }
 
     fn usage(&self) -> Forecast {
-        // A usage that reaches the limit means that the node grants no locks. A cache exceeds it
-        // only until it has evicted, so its excess is left out.
+        // Usage at the limit is reported as a node that cannot grant locks. A cache only exceeds
+        // its limit until it has evicted keys, so cap its usage just below the limit.
         let used = if self.can_evict() { self.used.min(self.limit.saturating_sub(1)) } else { self.used };
 
         let finding = FindingKind::MemoryNearlyFull { used, maxmemory: self.limit };
@@ -89,8 +93,9 @@ impl<'a> Memory<'a> {
         self.policy.starts_with("volatile-")
     }
 
-    /// Whether evicting keys with a TTL is likely to make room. INFO has only their number, not
-    /// their size, so doubtful cases count as a cache: a false alert is worse than a missing one.
+    /// Whether evicting keys with a TTL is likely to free enough memory. `INFO` only gives the
+    /// number of such keys, not their size. If in doubt, this returns `true`, because a false alert
+    /// is worse than a missing one.
     fn has_expiring_data(&self) -> bool {
         let Some(keys) = self.keys else { return true };
         if keys.expiring <= FEW_KEYS {

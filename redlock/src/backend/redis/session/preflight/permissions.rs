@@ -1,4 +1,4 @@
-//! The user's permissions on a server, and the missing ones.
+//! Checks the user's permissions on a server, and lists the missing ones.
 
 use fred::types::Value;
 
@@ -9,7 +9,7 @@ use crate::backend::redis::config::{RedisConfig, acl};
 use crate::id::LockName;
 use crate::node::ON_KEYS;
 
-/// The optional permission to read settings, as a rule spells it.
+/// The optional permission to read settings, in ACL rule syntax.
 pub(super) const CONFIG_GET: &str = "+config|get";
 /// The optional permission to read the default user.
 pub(super) const ACL_GETUSER: &str = "+acl|getuser";
@@ -17,7 +17,7 @@ pub(super) const ACL_GETUSER: &str = "+acl|getuser";
 /// A command that the scripts run.
 pub(super) struct Need {
     name: &'static str,
-    /// The key pattern, as an ACL rule spells it.
+    /// The key pattern, in ACL rule syntax.
     keys: String,
     /// The whole command.
     pub(super) words: Vec<Value>,
@@ -29,7 +29,7 @@ pub(super) fn main_key(config: &RedisConfig) -> Value {
 }
 
 fn plain_main_key(config: &RedisConfig) -> Vec<u8> {
-    // The name is valid.
+    // This cannot fail, because the name is valid.
     LockName::new("preflight").map(|name| keys::main(&config.prefix, &name)).unwrap_or_default()
 }
 
@@ -38,7 +38,7 @@ pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
     let main = plain_main_key(config);
     let main_pattern = acl::main_keys(&config.prefix);
 
-    // One key stands for each pattern of the ACL rule.
+    // Test one sample key for each pattern of the ACL rule.
     let mut samples =
         vec![(main_pattern.clone(), main.clone()), (acl::auxiliary_keys(), keys::auxiliary(&main))];
     if config.restart_guard {
@@ -55,7 +55,7 @@ pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
     all
 }
 
-/// The command with all its arguments, which the check requires.
+/// Builds a command with all its arguments, because the check cannot handle incomplete commands.
 fn need(name: &'static str, pattern: &str, key: &[u8]) -> Need {
     let mut words = vec![name.into(), Value::from(Box::<[u8]>::from(key))];
     if matches!(name, "SET" | "PEXPIRE") {
@@ -75,7 +75,8 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
 
     let mut missing = Vec::new();
     for (need, _) in denied {
-        // The server does not report whether the command or the key is forbidden. The allowed combinations show it.
+        // The server does not report whether the command or the key is forbidden, so infer that
+        // from the combinations that are allowed.
         let is_command_allowed = allowed.iter().any(|(other, _)| other.name == need.name);
         let is_key_allowed = allowed.iter().any(|(other, _)| other.keys == need.keys);
 
@@ -90,8 +91,9 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
     Ok(missing)
 }
 
-/// Whether a command may be tried. A refused one would leave an entry in the server's `ACL LOG`. `index` is
-/// the place of its reply, and `permission` how a rule spells it.
+/// Checks whether a command is safe to send, because a denied one would leave an entry in the
+/// server's `ACL LOG`. `index` is the command's position in `checked`, and `permission` is its name
+/// in ACL rule syntax.
 pub(super) fn may_send(
     config: &RedisConfig,
     checked: &CheckResult,
@@ -128,7 +130,8 @@ mod tests {
         RedisConfig::new("h").restart_guard(true).username("locker")
     }
 
-    /// The missing permissions on a server that allows only these.
+    /// Returns the missing permissions on a server that only allows the commands and key patterns
+    /// that `allows` accepts.
     fn missing_where(allows: impl Fn(&str, &str) -> bool) -> Vec<String> {
         let needed = needed(&config());
         let may = needed.iter().map(|need| match allows(need.name, &need.keys) {

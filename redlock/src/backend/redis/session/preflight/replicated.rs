@@ -1,7 +1,9 @@
-//! Adapts an examination to a master that a replica can replace, behind Sentinel or in a Cluster.
+//! Adapts the preflight advice for a master that can fail over to a replica, behind Sentinel or in
+//! a Cluster.
 //!
-//! The general advice assumes independent masters. Here it would remove the replicas, or the setting that stops an
-//! isolated master from granting locks alongside its successor.
+//! The general advice assumes independent masters. Here it would tell operators to remove the
+//! replicas, or the setting that stops an isolated master from granting locks alongside its
+//! successor.
 
 use crate::backend::redis::codec::failure::has_reason;
 use crate::node::{Examination, FindingKind};
@@ -12,7 +14,8 @@ const RESTORE_REPLICAS: &str = "bring its replicas back, and keep min-replicas-t
 pub(crate) fn adapt_to_replication(examination: &mut Examination) {
     examination.advise = Some(advice);
 
-    // Missing replicas are an outage and not a wrong setting, so clients must keep waiting.
+    // Missing replicas are an outage rather than a misconfiguration, so clear the setting to make
+    // clients keep waiting.
     for finding in &mut examination.findings {
         if let FindingKind::RefusesWrites { setting, .. } = finding {
             *setting = None;
@@ -33,7 +36,8 @@ fn advice(finding: &FindingKind) -> Option<&'static str> {
         FindingKind::Evicts { maxmemory: 0, .. } | FindingKind::EvictionAllowed { .. } => {
             "set maxmemory-policy to noeviction on every master and replica"
         }
-        // Emptying the server would drop held locks, and no other node has a copy of them.
+        // Do not advise emptying the server. That would drop held locks, and no other node has a
+        // copy of them.
         FindingKind::Evicts { .. } | FindingKind::MayEvict { .. } => {
             "set maxmemory-policy to noeviction on every master and replica; \
              or accept lost locks: allowEviction = true (allow_eviction(true), --allow-eviction)"

@@ -8,8 +8,9 @@
 //! | releases | the owner | One `DEL` for the run |
 //! | entries | packed: the operation's number, the number of its keys, and its arguments | |
 //!
-//! Two packed values follow. The *details* have the deadline, token and ticket of each row, and are read only if a row
-//! needs `acquire.lua`. The *summary* has the call id, the runs, and the [`Settings`] and the extremes of the rows.
+//! Two packed values follow. The *details* hold each row's deadline, token and ticket, and are only
+//! read if a row falls back to `acquire.lua`. The *summary* holds the call id, the runs, the rows'
+//! shared [`Settings`], their earliest deadline, and their range of tokens.
 
 use fred::bytes_utils::Str;
 
@@ -22,7 +23,7 @@ use crate::backend::redis::codec::packed::Packed;
 use crate::backend::redis::codec::scripts::{Hashes, Run, Script};
 use crate::id::OwnerToken;
 
-/// The most operations in one call. The server does nothing else meanwhile.
+/// The maximum number of operations per batch. The server is blocked while it runs one.
 const MAX_OPERATIONS: usize = 128;
 
 /// Operations that are sent together.
@@ -34,7 +35,8 @@ pub(super) struct Batch {
     size: usize,
     /// The kind and the length of each run.
     runs: Vec<(Run, u64)>,
-    /// The first bytes of each owner of the last run, if it has releases. They are quick to search.
+    /// If the last run consists of releases, the first four bytes of each owner token in it. Used
+    /// to detect a repeated release cheaply.
     releasing: Vec<u32>,
     rows: Option<Rows>,
     details: Vec<u8>,
@@ -99,13 +101,14 @@ impl Batch {
         self.size
     }
 
-    /// Whether another operation fits. Another hash means another marker, which needs a batch of its own.
+    /// Whether another operation can be added. A different script hash means a different marker,
+    /// which needs a separate batch.
     pub(super) fn accepts(&self, hashes: &Hashes) -> bool {
         if self.size >= MAX_OPERATIONS {
             return false;
         }
 
-        // Equal hashes usually share their bytes, which saves the comparison.
+        // Equal hashes usually point to the same memory, so compare the pointers first.
         let ours: &str = &self.hash;
         let theirs: &str = hashes.of(Script::Batch);
         std::ptr::eq(ours, theirs) || ours == theirs
@@ -153,7 +156,8 @@ impl Batch {
         let &[a, b, c, d, ..] = owner.as_bytes();
         let owner_start = u32::from_ne_bytes([a, b, c, d]);
 
-        // A run reads all keys before it deletes any, but a repeated release must find its key gone.
+        // Start a new run if this owner may already be in the current one. A run reads all its keys
+        // before deleting any, but a repeated release must see that its key is gone.
         if self.releasing.contains(&owner_start) {
             self.begin_run(Run::Releases);
         } else {
@@ -190,7 +194,7 @@ impl Batch {
             summary.text(settings.keep);
             summary.number(settings.span);
             summary.boolean(settings.has_tickets);
-            // Equal settings give details of equal length.
+            // All rows have the same settings, so their details have the same length.
             summary.number((self.details.len() / count) as u64);
             summary.number(earliest_deadline);
             summary.number(first_token);

@@ -1,7 +1,8 @@
 //! Encodes an operation once for all nodes.
 //!
-//! A round passes its request to one node after the other, in one thread. Only the deadline differs, because it is in
-//! each server's own time. So each thread keeps its last encoding, and reuses it if all other inputs are equal.
+//! A round sends its request to each node in turn, from one thread. Only the deadline differs
+//! between nodes, because it is on each server's own clock. So each thread caches its last
+//! encoding, and reuses it if all other inputs are equal.
 
 use std::cell::RefCell;
 
@@ -19,11 +20,11 @@ thread_local! {
 /// The way in which an operation is passed to a script.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
-    /// The packed argument of a call of its own.
+    /// As the packed argument of a separate script call.
     Alone,
-    /// One value of a batch.
+    /// As one packed value in a batch.
     Entry,
-    /// Two plain values of a batch, and packed details.
+    /// As two plain values in a batch, plus packed details.
     Row,
 }
 
@@ -42,7 +43,7 @@ pub(super) struct Encoded {
 impl Encoded {
     /// Calls `read` once with the encoding of `request`. `read` must not encode another request.
     pub(super) fn with(request: Request<'_>, form: Form, mut read: impl FnMut(&Self)) {
-        // A guard may be dropped while its thread ends, after `LAST` is gone.
+        // A lock guard may be dropped during thread shutdown, after `LAST` has been destroyed.
         let cached = LAST.try_with(|last| read(last.borrow_mut().update(request, form)));
         if cached.is_err() {
             read(Self::default().update(request, form));
@@ -157,7 +158,8 @@ mod tests {
         }
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
-            // On Linux, the variable that was used first is dropped last.
+            // On Linux, thread-locals are dropped in reverse order of first use, so `GUARD`
+            // outlives `LAST`.
             GUARD.set(Some(EncodesOnDrop(sender.clone())));
             drop(EncodesOnDrop(sender));
         });

@@ -1,8 +1,10 @@
-//! Sends commands, collected operations, and the bytes that the socket did not take at once.
+//! Flushes commands, collected operations, and any bytes that the socket could not accept
+//! immediately.
 //!
-//! On a busy connection, a task on the caller's runtime sends the batch when the other tasks add no more to it.
-//! The I/O thread would come too early, and send many small batches. That costs four tasks 23 % of their
-//! throughput, and sixteen 9 % (benchmark `throughput`, current-thread runtime).
+//! On a busy connection, a task on the caller's runtime sends the batch once the other tasks have
+//! stopped adding to it. The I/O thread would flush too early and send many small batches, which
+//! reduces throughput by 23 % with four tasks and by 9 % with sixteen (benchmark `throughput`,
+//! current-thread runtime).
 
 use std::convert::Infallible;
 use std::sync::{Arc, Weak};
@@ -14,21 +16,23 @@ use super::Connection;
 use crate::env::{Process, callers_runtime, lock};
 use crate::id::Instant;
 
-/// The longest time for which a batch waits for a caller's runtime. That runtime may be blocked or gone.
+/// The longest time that a batch waits for the caller's runtime to flush it. That runtime may be
+/// blocked or shut down.
 const MAX_DEFERRAL: Duration = Duration::from_millis(2);
 
-/// The most tasks that a connection leaves on callers' runtimes. They would pile up on a blocked one.
+/// The maximum number of flush tasks that a connection spawns on callers' runtimes. Without a
+/// limit, they would pile up on a blocked runtime.
 pub(super) const MAX_TASKS: usize = 64;
 
-/// The work that is left after a request has been queued.
+/// Who must flush the output after a request has been queued.
 #[derive(Debug, PartialEq, Eq)]
 #[must_use]
 pub(super) enum Flush {
     /// Everything is written, or an earlier flush will send it.
     NotNeeded,
-    /// By the reader's task on the I/O thread, at once.
+    /// The reader's task on the I/O thread flushes immediately.
     ByReader,
-    /// By a task on the caller's runtime. The reader takes over after [`MAX_DEFERRAL`].
+    /// A task on the caller's runtime flushes. The reader takes over after [`MAX_DEFERRAL`].
     ByCaller,
 }
 
@@ -62,7 +66,8 @@ impl Flusher {
         }
     }
 
-    /// Leaves the flush to a task on the caller's runtime, if there is one with capacity.
+    /// Spawns a task on the caller's runtime to flush. Falls back to the reader if there is no
+    /// runtime, or if there are too many such tasks.
     fn defer(&self) {
         let Ok(permit) = Arc::clone(&self.tasks).try_acquire_owned() else {
             return self.arrange(Flush::ByReader);
@@ -90,25 +95,28 @@ impl Connection {
         self.flusher.arrange(flush);
     }
 
-    /// Does the reader's flushes.
+    /// Flushes whenever the reader is asked to.
     pub(super) async fn flush_on_demand(&self) -> Infallible {
         loop {
             self.flusher.needed.notified().await;
             self.send_collected();
             let written = std::future::poll_fn(|context| lock(&self.output).write(context)).await;
             if written.is_err() {
-                // The read reports the cause, such as a certificate that the server does not accept.
+                // Leave it to the reading side to report the cause, such as a client certificate
+                // that the server rejected.
                 return std::future::pending().await;
             }
         }
     }
 
-    /// Does a caller's flush if its runtime is blocked. Renewals may wait behind that batch.
+    /// Flushes deferred batches after a short delay, in case the caller's runtime is blocked.
+    /// Renewals may be queued behind such a batch.
     pub(super) async fn flush_overdue(&self) -> Infallible {
         const STEP: u64 = MAX_DEFERRAL.as_nanos() as u64;
         loop {
             self.flusher.deferred.notified().await;
-            // All connections use the same instants, so that the thread wakes up once.
+            // Round up to a multiple of `STEP`, so that the I/O thread wakes up only once for all
+            // connections.
             self.env.sleep_until(Instant::from_nanos(self.env.now().as_nanos().next_multiple_of(STEP))).await;
             self.send_collected();
         }
@@ -119,11 +127,12 @@ impl Connection {
 async fn flush_when_complete(connection: Weak<Connection>, process: Process) {
     let mut size = 0;
     loop {
-        // A runtime may come back here before all ready tasks have run. That affects only the size of the batch.
+        // The runtime may resume this task before all other ready tasks have run. That only makes
+        // the batch smaller.
         tokio::task::yield_now().await;
 
         let Some(connection) = connection.upgrade() else { return };
-        // In a forked child the socket is the parent's.
+        // A forked child shares its parent's socket, so it must not write to it.
         if process.is_forked() {
             return;
         }

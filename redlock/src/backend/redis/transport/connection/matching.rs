@@ -6,9 +6,10 @@
 //! | any other command | An *echo* follows it, whose reply has an id. The reply is held until then |
 //! | a script or echo that is refused | An error has no id, so it is held until a later reply with one |
 //!
-//! So a reply without an id counts only between two replies with the right ids, at the right distance from both.
-//! That detects any single fault, except for two errors that swap places. Several faults in a row can misplace such a
-//! reply. So votes, releases, inspections and periods are all scripts.
+//! So a reply without an id is only accepted if it lies between two replies with the correct ids,
+//! at the expected distance from both. That detects any single fault, except for two errors
+//! swapping places. Several consecutive faults can still misattribute such a reply, which is why
+//! votes, releases, inspections and period requests all use scripts.
 
 use std::collections::VecDeque;
 
@@ -19,21 +20,22 @@ use super::Outcome;
 use crate::backend::redis::codec::call_id::CallId;
 use crate::id::Instant;
 
-/// A request without a delivered reply so far.
+/// A request that was sent, and whose reply has not been delivered yet.
 pub(super) struct Sent {
     pub(super) at: Instant,
     pub(super) proof: Proof,
     pub(super) awaited: Awaited,
 }
 
-/// The way in which a reply shows that it answers its request.
+/// How a reply proves that it answers its request.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Proof {
-    /// The reply has this id. A clock in it counts from `base`.
+    /// The reply contains this id. A clock reading in it is relative to `base`.
     Id { id: CallId, base: u64 },
-    /// The next request is an echo.
+    /// The next request is an echo, whose reply proves the position of this one.
     Echo,
-    /// The command opens the connection, and its reply is a status that counts for nothing.
+    /// The command is one of the first on the connection, and its reply is only a status that
+    /// safety does not rely on.
     NotNeeded,
 }
 
@@ -47,39 +49,41 @@ pub(super) enum Awaited {
     Batch(usize),
     /// A call of `echo.lua`.
     ScriptEcho,
-    /// An [unknown command](CallId::unknown_command). Servers count it as an error, so it is sent only if
-    /// `echo.lua` cannot be called.
+    /// An [unknown command](CallId::unknown_command) that serves as an echo. Servers count it as an
+    /// error, so it is only sent if `echo.lua` cannot be called, or after a script has failed.
     ErrorEcho,
 }
 
-/// The reply does not answer the request whose turn it is. No later reply can be trusted.
+/// A reply does not belong to the request that was next in line. No later reply can be trusted.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Mismatch {
-    /// Whether any reply of this connection had an id. Otherwise the server may be no Redis.
+    /// Whether any reply on this connection had an id. If none did, the server may not be Redis.
     pub(super) has_seen_id: bool,
 }
 
 /// The state of a reply that has arrived.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Arrival {
-    /// It and all held replies can be delivered.
+    /// This reply and all held replies can be delivered.
     Proven,
-    /// The reply has no id, so it waits for a later one that has.
+    /// The reply has no id, so it is held until a reply with an id arrives.
     Held,
-    /// A script was refused. An [`Awaited::ErrorEcho`] must be sent, because no later reply with an id is certain.
+    /// A script failed with an error, which has no id. There may be no later reply with an id, so
+    /// an [`Awaited::ErrorEcho`] must be sent.
     NeedsEcho,
 }
 
-/// The requests of a connection that were sent, in order.
+/// Tracks a connection's sent requests in order, and matches replies to them.
 #[derive(Default)]
 pub(super) struct Matcher {
     sent: VecDeque<Sent>,
-    /// The replies to the first of `sent`.
+    /// The replies that have arrived but are not yet delivered. They belong to the first entries of
+    /// `sent`.
     arrived: VecDeque<Resp3Frame>,
-    /// The number of ids so far.
+    /// The number of ids issued so far.
     calls: u64,
     has_seen_id: bool,
-    /// The safeguard `reply_id` is switched off.
+    /// Whether the safeguard `reply_id` is disabled.
     pub(super) trusts_order: bool,
 }
 
@@ -98,7 +102,7 @@ impl Matcher {
         self.sent.get(self.arrived.len())
     }
 
-    /// Takes the next reply, and removes its id.
+    /// Accepts the next reply, checks it against the expected request, and strips its id.
     #[inline]
     pub(super) fn receive(&mut self, mut frame: Resp3Frame) -> Result<Arrival, Mismatch> {
         let named = CallId::of(&frame);
@@ -115,7 +119,7 @@ impl Matcher {
                 Arrival::Proven
             }
             _ if self.trusts_order => Arrival::Proven,
-            // The reply names another call.
+            // The reply has the id of a different call.
             (_, Some(_)) => return Err(mismatch),
             (proof, None) => self.arrival_without_id(proof, &frame).ok_or(mismatch)?,
         };
@@ -128,7 +132,7 @@ impl Matcher {
     fn arrival_without_id(&self, proof: Proof, frame: &Resp3Frame) -> Option<Arrival> {
         match proof {
             Proof::Echo => Some(Arrival::Held),
-            // Such a status proves nothing, so it must not release a held reply.
+            // A status proves nothing, so only accept it while no other reply is held.
             Proof::NotNeeded if self.arrived.is_empty() && is_status(frame) => Some(Arrival::Proven),
             Proof::Id { .. } if is_error(frame) => self.on_refusal(),
             Proof::NotNeeded | Proof::Id { .. } => None,
@@ -147,8 +151,8 @@ impl Matcher {
             return Some(Arrival::Held);
         }
 
-        // Even the echo has come back without its id. A proxy without its server refuses every command alike. Its
-        // errors are all that can be delivered.
+        // Even the echo came back without its id. A proxy whose backend is down rejects every
+        // command with the same error, so deliver the held replies if all of them are errors.
         if !self.arrived.iter().all(is_error) {
             return None;
         }
@@ -195,7 +199,7 @@ mod tests {
         Resp3Frame::SimpleError { data: text.into(), attributes: None }
     }
 
-    /// Sends a request, and returns its true reply. `at` is the number of the request.
+    /// Records a request, and returns the correct reply to it. `at` is the number of the request.
     fn send(matcher: &mut Matcher, at: u64, awaited: Awaited, is_refused: bool) -> Resp3Frame {
         let id = matcher.next_id();
         let (proof, reply) = match awaited {
@@ -209,7 +213,8 @@ mod tests {
         if is_refused { error(at.to_string()) } else { reply }
     }
 
-    /// Returns the number of each request that got a reply, the number in that reply, and whether it is an error.
+    /// Runs the requests with faults applied to their replies. For each delivered reply, returns
+    /// the number of the request that got it, the number in the reply, and whether it is an error.
     fn deliveries(requests: &[(bool, bool)], has_echo: bool, faults: &[Fault]) -> Vec<(u64, u64, bool)> {
         let (mut matcher, mut replies, mut delivered) = (Matcher::default(), Vec::new(), Vec::new());
         for (&(is_script, is_refused), at) in requests.iter().zip(0..) {
@@ -263,7 +268,8 @@ mod tests {
         }
     }
 
-    /// The arrival of the last reply, or `None` for a mismatch.
+    /// Feeds the replies to a matcher, and returns how it classifies the last one. `None` means a
+    /// mismatch.
     fn last_arrival(exchanges: Vec<(Proof, Awaited, Resp3Frame)>) -> Option<Arrival> {
         let mut matcher = Matcher::default();
         let mut replies = Vec::new();

@@ -1,8 +1,8 @@
-//! The writing side of a connection. Its methods run under the connection's mutex, so they wake no task. They
-//! return the [`Flush`] that is needed.
+//! The writing side of a connection. Its methods run under the connection's mutex, so they must not
+//! wake any task. Instead, they return the [`Flush`] that the caller has to arrange.
 //!
-//! Only operations are written at once. Commands and other scripts are appended for the reader to write, so the dozens
-//! that a set-up sends together share one system call.
+//! Only lock operations are written immediately. Commands and other scripts are buffered for the
+//! reader task to write, so that the dozens sent during a session setup share one system call.
 
 use std::io;
 use std::pin::Pin;
@@ -20,7 +20,7 @@ use crate::backend::common::dial::WriteHalf;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::id::Instant;
 
-/// After the server has refused `echo.lua`, echoes are unknown commands for this long.
+/// After the server has refused `echo.lua`, unknown commands are used as echoes for this long.
 const ECHO_RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 pub(super) struct Output {
@@ -29,12 +29,13 @@ pub(super) struct Output {
     pub(super) queue: SendQueue,
     /// The hash of `echo.lua`, while the server is expected to run it.
     echo_script: Option<Str>,
-    /// The script is not called before this time.
+    /// `echo.lua` is not called before this time.
     echo_paused_until: Instant,
     unsent: Vec<u8>,
     /// The number of bytes of `unsent` that were written.
     written: usize,
-    /// The socket takes nothing now. The reader writes the rest as soon as it can.
+    /// Whether the socket cannot accept more data right now. The reader writes the rest as soon as
+    /// it can.
     is_blocked: bool,
 }
 
@@ -57,7 +58,8 @@ impl Output {
         self.echo_paused_until = Instant::default();
     }
 
-    /// Avoids `echo.lua` for a while. An operator may correct the permissions, or another client may load it again.
+    /// Stops using `echo.lua` for a while. It is retried later, because an operator may fix the
+    /// permissions, or another client may reload it.
     pub(super) fn pause_echo_script(&mut self, now: Instant) {
         self.echo_paused_until = now.saturating_add(ECHO_RETRY_PAUSE);
     }
@@ -136,19 +138,20 @@ impl Output {
         self.try_write()
     }
 
-    /// Writes as much as the socket takes now.
+    /// Writes as much as the socket accepts without blocking.
     fn try_write(&mut self) -> Flush {
         if self.is_blocked || self.unsent.is_empty() {
             return Flush::NotNeeded;
         }
         match self.write(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(Ok(())) => Flush::NotNeeded,
-            // The reader tries again with a waker of its own, and finds an error again, too.
+            // Let the reader retry with a real waker. If the write failed, it will hit the same
+            // error.
             Poll::Ready(Err(_)) | Poll::Pending => Flush::ByReader,
         }
     }
 
-    /// Writes all that is unsent. The output stays blocked until this has succeeded.
+    /// Writes all unsent bytes. `is_blocked` stays set until that has succeeded.
     pub(super) fn write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Some(stream) = &mut self.stream else { return Poll::Ready(Ok(())) };
         self.is_blocked = true;

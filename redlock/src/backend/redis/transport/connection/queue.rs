@@ -1,7 +1,8 @@
 //! The requests that wait for a reply, and those that wait to be sent.
 //!
-//! An operation is sent alone on a quiet connection. Otherwise it is collected, and all collected operations are
-//! sent as one call (group commit). [`SendQueue::route`] decides. Operations always keep their order.
+//! On a quiet connection, each operation is sent on its own. On a busy one, operations are
+//! *collected* and then sent together as one call (group commit). [`SendQueue::route`] chooses
+//! between the two. Operations are never reordered.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -19,16 +20,17 @@ use crate::backend::redis::codec::reply::ScriptReply;
 use crate::backend::redis::codec::scripts::Script;
 use crate::id::Instant;
 
-/// Bounds the memory of requests that have timed out on a silent server. The flow control stays below it.
+/// The maximum number of pending requests. This bounds the memory used by timed-out requests to a
+/// silent server. Flow control keeps normal traffic below it.
 pub(crate) const MAX_PENDING: usize = 8_192;
 
-/// The time for which more operations are expected after a batch of several.
+/// How long the connection counts as busy after it has sent a batch of several operations.
 const BUSY_WINDOW: Duration = Duration::from_millis(20);
 
 /// The way in which an operation is sent.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Route {
-    /// At once, in a call of its own.
+    /// Immediately, as a separate script call.
     Alone,
     /// In a batch, which needs this flush.
     Batch(Flush),
@@ -38,7 +40,7 @@ pub(super) enum Route {
 pub(super) struct SendQueue {
     /// The calls and commands without a delivered reply.
     pub(super) sent: Matcher,
-    /// In the order of their first operations; none is empty.
+    /// The batches that have not been sent yet, oldest first. None of them is empty.
     collected: VecDeque<Batch>,
     /// The operations of `sent` and then those of `collected`, in order, including those that have timed out.
     operations: VecDeque<Waiting>,
@@ -54,7 +56,7 @@ pub(super) struct SendQueue {
     last_batch: Instant,
     /// The time at which the reader next checks for timeouts.
     timer_at: Option<Instant>,
-    /// Empty buffers for the next single operation, and for the next batch.
+    /// Reusable empty buffers for the next single operation, and for the next batch.
     single: Call,
     spare: Batch,
 }
@@ -106,7 +108,8 @@ impl SendQueue {
     /// Chooses the route of the next operation.
     pub(super) fn route(&self, script: Script, now: Instant) -> Route {
         if !self.collected.is_empty() {
-            // No operation overtakes another. The first collected one has arranged the flush.
+            // Join the batch, so that this operation does not overtake the collected ones. The
+            // first of those has already arranged a flush.
             return Route::Batch(Flush::NotNeeded);
         }
         if !self.has_batches {
@@ -116,7 +119,7 @@ impl SendQueue {
             // The caller's other tasks are likely to add operations.
             return Route::Batch(Flush::ByCaller);
         }
-        // A leave wakes the next waiter, so it does not wait for a batch.
+        // Leaving the wait queue wakes the next waiter, so do not delay it for a batch.
         let is_leave = matches!(script, Script::Leave | Script::ReleaseAndLeave);
         if self.alone == 0 || is_leave { Route::Alone } else { Route::Batch(Flush::ByReader) }
     }
@@ -163,7 +166,7 @@ impl SendQueue {
         }
     }
 
-    /// Appends the call of a single operation to `out`. No operation may be collected.
+    /// Appends one operation to `out`, unbatched. `collected` must be empty.
     pub(super) fn send_alone(
         &mut self,
         request: Request<'_>,
@@ -184,7 +187,7 @@ impl SendQueue {
         self.operations.push_back(waiting);
     }
 
-    /// Puts an operation behind all that have been collected.
+    /// Adds an operation to the last batch, or starts a new batch if it does not fit.
     pub(super) fn collect(&mut self, request: Request<'_>, waiting: Waiting) {
         if !self.collected.back().is_some_and(|batch| batch.accepts(request.hashes)) {
             self.collected.push_back(std::mem::take(&mut self.spare));
@@ -195,7 +198,8 @@ impl SendQueue {
         }
     }
 
-    /// The size of the collected batch, if it is above `size`. `None` once a second batch has begun.
+    /// Returns the size of the collected batch if it has grown beyond `size`. Returns `None` if it
+    /// has not, or if a second batch has been started.
     pub(super) fn grown_from(&self, size: usize) -> Option<usize> {
         if self.collected.len() != 1 {
             return None;
@@ -218,7 +222,8 @@ impl SendQueue {
         }
     }
 
-    /// Ends all requests without a reply. This runs their callbacks, so the output must be unlocked.
+    /// Fails all requests that have not had a reply. This runs their callbacks, so the output must
+    /// be unlocked.
     pub(super) fn fail_all(mut self, why: &Failure) {
         let mut lost = Vec::new();
         while let Some(sent) = self.sent.abandon_oldest() {
@@ -242,7 +247,7 @@ impl SendQueue {
         self.operations.iter_mut().filter_map(|waiting| waiting.take_late(now)).collect()
     }
 
-    /// Sets the timer to a new operation's timeout if that is earlier. Returns whether it is.
+    /// Moves the timer to `give_up_at` if that is earlier. Returns whether the timer changed.
     pub(super) fn advance_timer(&mut self, give_up_at: Option<Instant>) -> bool {
         let Some(give_up_at) = give_up_at else { return false };
         if self.timer_at.is_some_and(|timer| timer <= give_up_at) {

@@ -27,14 +27,15 @@ use crate::node::NodeErrorKind;
 /// The initial capacity of the input buffer. It grows for a longer reply, up to [`resp::MAX_REPLY_BYTES`].
 const READ_BUFFER_BYTES: usize = 16 * 1_024;
 
-/// The reading side of a connection, which works for as long as [`run`](Self::run) does.
+/// The reading side of a connection. Replies are only processed while [`run`](Self::run) is being
+/// polled.
 pub(crate) struct Reader {
     connection: Arc<Connection>,
     input: ReadHalf,
     has_tls: bool,
 }
 
-/// Why nothing more is read.
+/// Why the reader stopped.
 enum End {
     /// The server has closed the connection.
     Closed,
@@ -44,7 +45,7 @@ enum End {
     Broken(io::Error),
     /// The input is not valid RESP, for this reason.
     Malformed(&'static str),
-    /// A reply does not answer the request whose turn it is.
+    /// A reply does not belong to the request that was next in line.
     Mismatch(Mismatch),
 }
 
@@ -53,8 +54,8 @@ impl Reader {
         Self { connection, input, has_tls }
     }
 
-    /// Reads until the connection ends, and closes it then. `on_clock` gets the server's clock, in microseconds,
-    /// with the time at which the request was sent.
+    /// Reads replies until the connection ends, and then closes it. `on_clock` is called with each
+    /// reading of the server's clock, in microseconds, and the time at which its request was sent.
     pub(crate) async fn run(mut self, on_clock: impl Fn(u64, Instant)) {
         let connection = Arc::clone(&self.connection);
         let duties = pin!(join3(
@@ -64,7 +65,8 @@ impl Reader {
         ));
 
         let end = match select(pin!(self.deliver(on_clock)), duties).await {
-            // After a first reply, a reset is an ordinary close and no sign of another protocol.
+            // Once the server has replied, treat a reset as an ordinary close rather than a sign of
+            // the wrong protocol.
             Either::Left((Err(End::Broken(error)), _)) if is_closed(&error) && connection.replies() > 0 => {
                 End::Closed
             }
@@ -117,7 +119,8 @@ impl Reader {
                     return Err(End::LoginExpired);
                 }
 
-                // These are two steps, because no callback may run while `receive` locks the output.
+                // Match and dispatch in separate steps, because callbacks must not run while
+                // `receive` has the output locked.
                 self.connection.receive(frame, &mut proven, &mut operations).map_err(End::Mismatch)?;
                 let mut operations = operations.drain(..);
                 for (sent, frame) in proven.drain(..) {
@@ -126,7 +129,8 @@ impl Reader {
             }
             input.drain(..decoded);
 
-            // A long reply is decoded again after each read, which must not hold up the other nodes.
+            // A long, incomplete reply is decoded from the start after each read, so yield to avoid
+            // starving the other nodes.
             if input.len() >= READ_BUFFER_BYTES {
                 tokio::task::yield_now().await;
             }
@@ -135,7 +139,8 @@ impl Reader {
 }
 
 impl Connection {
-    /// Takes a reply. Moves the calls that it proves to `proven`, and their operations to `operations`.
+    /// Matches a reply. Moves all calls whose replies are now proven to `proven`, and their
+    /// operations to `operations`.
     fn receive(
         &self,
         frame: Resp3Frame,
@@ -145,7 +150,7 @@ impl Connection {
         self.replies.fetch_add(1, Ordering::AcqRel);
         let mut output = lock(&self.output);
 
-        // While the server cannot run `echo.lua`, echoes are unknown commands.
+        // If the server cannot run `echo.lua`, use unknown commands as echoes for a while.
         let is_echo =
             output.queue.sent.expected().is_some_and(|sent| matches!(sent.awaited, Awaited::ScriptEcho));
         if is_echo && reply::error(&frame).is_some_and(|text| !ends_by_itself(&text)) {
@@ -164,7 +169,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Passes a proven reply to its recipients. A script call takes its own from the front of `operations`.
+    /// Passes a proven reply to its recipients. For lock operations, those are taken from the front
+    /// of `operations`.
     fn dispatch(
         &self,
         sent: Sent,
@@ -199,11 +205,12 @@ impl Connection {
         }
     }
 
-    /// Makes the clock of a reply the base of the next calls, and passes it on.
+    /// Stores a reply's clock reading as the base for later calls, and passes it to `on_clock`.
     fn record_clock(&self, clock: Option<u64>, sent_at: Instant, on_clock: impl Fn(u64, Instant)) {
         let Some(clock) = clock else { return };
 
-        // The base lies before the clock, because a distance of 0 means that a script has not read the clock.
+        // Subtract one, because an offset of 0 from the base means that the script did not read the
+        // clock.
         self.base.store(clock.saturating_sub(1), Ordering::Relaxed);
         on_clock(clock, sent_at);
     }
@@ -235,7 +242,8 @@ impl Connection {
     }
 }
 
-/// Whether the server will run a refused script again without a set-up, as after BUSY or LOADING.
+/// Whether the error is temporary, like `BUSY` or `LOADING`, so that the script will work again
+/// without a new session setup.
 fn ends_by_itself(refusal: &str) -> bool {
     server_error(refusal) == Some(NodeErrorKind::NotReady) && !has_reason(refusal, "NOSCRIPT")
 }

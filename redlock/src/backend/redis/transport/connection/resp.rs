@@ -1,11 +1,14 @@
-//! RESP2, the second version of Redis' protocol. Replies are bounded in size and depth.
+//! Encodes and decodes RESP2, the Redis wire protocol. Replies are limited in size and nesting
+//! depth.
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
-/// The longest reply that is read, in bytes. A full batch of inspections with descriptions stays far below.
+/// The maximum size of a reply, in bytes. Even a full batch of inspections with descriptions is far
+/// smaller.
 pub(super) const MAX_REPLY_BYTES: usize = 4 * 1_024 * 1_024;
-/// The most bytes that are kept of an error reply. Its text is searched many times on the I/O thread, and is logged.
+/// Error replies are truncated to this many bytes, because their text is searched repeatedly on the
+/// I/O thread, and is logged.
 const MAX_ERROR_BYTES: usize = 8 * 1_024;
 /// The deepest nesting of arrays.
 const MAX_DEPTH: usize = 8;
@@ -25,7 +28,7 @@ pub(super) fn encode(out: &mut Vec<u8>, command: &str, arguments: &[Value]) {
     }
 }
 
-/// Arguments of a command, encoded as they come.
+/// The arguments of a command, encoded as they are added.
 #[derive(Default)]
 #[cfg_attr(test, derive(Debug, PartialEq))]
 pub(super) struct Arguments {
@@ -82,7 +85,8 @@ fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, others: &Argum
 
 #[inline]
 fn length_line(out: &mut Vec<u8>, kind: u8, length: usize) {
-    // Most keys and owners have a length of two digits, and most entries one of three.
+    // Fast paths for short lengths. Most keys and owner tokens have a two-digit length, and most
+    // batch entries a three-digit one.
     if let Ok(length @ 10..100) = u8::try_from(length) {
         return out.extend_from_slice(&[kind, b'0' + length / 10, b'0' + length % 10, b'\r', b'\n']);
     }
@@ -105,7 +109,8 @@ fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Reads a reply from the beginning of `input`, with its length. `None`: the rest of it has not come yet.
+/// Decodes the reply at the start of `input`, and returns it with its length in bytes. Returns
+/// `None` if the reply is still incomplete.
 pub(super) fn decode(input: &[u8]) -> Result<Option<(Resp3Frame, usize)>, &'static str> {
     let mut reader = Reader { input, at: 0 };
     match reader.frame(MAX_DEPTH) {
@@ -125,7 +130,7 @@ struct Reader<'a> {
 enum Stop {
     /// The rest of the reply has not arrived.
     Incomplete,
-    /// The input is no RESP, for this reason.
+    /// The input is not valid RESP, for this reason.
     Invalid(&'static str),
 }
 
@@ -168,12 +173,14 @@ impl<'a> Reader<'a> {
     }
 
     fn elements(&mut self, count: usize, depth: usize) -> Result<Vec<Resp3Frame>, Stop> {
-        // Nothing is allocated for bytes that have not arrived.
+        // Do not trust `count` for the allocation. Each element takes at least three bytes of the
+        // input.
         let mut elements = Vec::with_capacity(count.min((self.input.len() - self.at) / 3));
         while elements.len() < count {
             let start = self.at;
             elements.push(self.frame(depth)?);
-            // Every success in a batch is the same number, which is parsed once.
+            // All successes in a batch are the same number, so copy identical lines instead of
+            // parsing them again.
             if let Some(&Resp3Frame::Number { data, .. }) = elements.last() {
                 let line = &self.input[start..self.at];
                 while elements.len() < count && self.input[self.at..].starts_with(line) {
@@ -185,7 +192,7 @@ impl<'a> Reader<'a> {
         Ok(elements)
     }
 
-    /// Reads a line, without its end.
+    /// Reads a line, without its CRLF terminator.
     fn line(&mut self) -> Result<&'a [u8], Stop> {
         let rest = &self.input[self.at..];
         let end = rest.iter().position(|&byte| byte == b'\r').ok_or(Stop::Incomplete)?;
@@ -207,7 +214,8 @@ impl<'a> Reader<'a> {
 }
 
 fn number(digits: &[u8]) -> Result<i64, Stop> {
-    // Each reply has a call id of 16 digits. Up to 18 cannot overflow, which saves half of the work.
+    // Fast path for the 16-digit call id in each reply. Up to 18 digits cannot overflow, and
+    // skipping the overflow checks halves the work.
     if let 1..=18 = digits.len()
         && let Some(number) = digits.iter().try_fold(0, append_digit)
     {

@@ -45,7 +45,7 @@ fn waiting() -> Waiting {
     Waiting::new(Instant::from_nanos(0), None, Callback::other(drop))
 }
 
-/// Gives the oldest script call its reply, and moves its operations to `operations`.
+/// Replies to the oldest script call, and moves its operations to `operations`.
 fn reply_to_oldest(queue: &mut SendQueue, operations: &mut Vec<Waiting>) -> Option<Awaited> {
     let Proof::Id { id, .. } = queue.sent.expected()?.proof else { panic!("no script") };
     let reply = Resp3Frame::Number { data: id.get(), attributes: None };
@@ -107,7 +107,7 @@ fn operations_time_out_on_every_route() {
     let (connection, _server) = silent();
     connection.allow_batches(true);
     let soon = connection.env.now().saturating_add(std::time::Duration::from_millis(20));
-    // Sent alone, in a batch, and collected behind it.
+    // Send enough operations to cover all routes: on their own, in a batch, and still collected.
     let all: Vec<_> = (0..6).map(|_| request(&connection, Some(soon))).collect();
     for receiver in all {
         assert!(matches!(receiver.recv().unwrap(), Outcome::GivenUp(_)));

@@ -250,7 +250,7 @@ fn unneeded_password_is_a_warning() {
 }
 
 proptest! {
-    /// A server may say anything.
+    /// Arbitrary server output must never produce a positive finding without evidence.
     #[test]
     fn durable_and_permitted_need_evidence(
         lines in vec(("[a-z_]{1,5}|aof_enabled|maxmemory|used_memory|maxmemory_policy|maxclients", "[01]|-?[0-9]{1,22}|noeviction|[ -~]{0,9}"), 0..12),
