@@ -355,6 +355,7 @@ mod tests {
             refused,
             Failure::new(NodeErrorKind::Unreachable, "connection refused").with_cause(Cause::Refused)
         );
+
         let handshake = "Custom { kind: InvalidData, error: InvalidCertificate(UnknownIssuer) }";
         let untrusted = io(handshake, true);
         assert_eq!(untrusted.kind, NodeErrorKind::Tls);
@@ -363,10 +364,12 @@ mod tests {
             "{}",
             untrusted.detail
         );
+
         let reset =
             io(r#"Os { code: 104, kind: ConnectionReset, message: "Connection reset by peer" }"#, false);
         assert_eq!(reset.kind, NodeErrorKind::Unreachable);
         assert!(reset.detail.contains("(connection reset by peer); is it"), "{}", reset.detail);
+
         assert_eq!(io("é", false).detail, "é");
     }
 

@@ -464,12 +464,14 @@ mod tests {
         let refused = |reason, remaining| Reply::Refused(Refusal::new(reason, remaining));
         assert_eq!(vote(&[0, NOW]), Reply::Granted(Grant::default()));
         assert_eq!(Returned::read(&int(NOW)), Returned::read(&ints(&[0, NOW])));
+
         let fenced = |numbers: &[i64]| Returned::read(&ints(numbers)).unwrap().fenced_vote();
         assert_eq!(fenced(&[0, NOW, 7]), Ok(Reply::Granted(Grant::with_counter(7))));
         assert!(Returned::read(&ints(&[0, NOW, 7])).unwrap().vote().is_err(), "nobody asked for a counter");
         for counter in [0, -1, 1 << 53, i64::MAX] {
             assert!(fenced(&[0, NOW, counter]).is_err(), "{counter}");
         }
+
         assert_eq!(vote(&[4, NOW]), refused(RefusalReason::Exhausted, None));
         assert_eq!(vote(&[1, NOW, 7]), refused(RefusalReason::Held, Some(Duration::from_millis(7))));
         assert_eq!(vote(&[1, NOW, -1]), refused(RefusalReason::Held, None));
@@ -481,6 +483,7 @@ mod tests {
         );
         assert_eq!(vote(&[2, NOW]), refused(RefusalReason::Missing, None));
         assert_eq!(vote(&[3, NOW]), refused(RefusalReason::Stale, None));
+
         let numbers = [1, NOW, i64::MAX, 9].map(int);
         let returned = |texts: [&[u8]; 2]| {
             let texts =
@@ -534,7 +537,9 @@ mod tests {
             parsed.each,
             [returned(&[0, NOW]), returned(&[0, NOW, 7]), returned(&[1, NOW, 5]), refused]
         );
+
         assert_eq!(of_batch(&ints(&[8, NOW, 2]), 2), read(vec![int(NOW), int(NOW)], 2));
+
         let summaries = [([8, NOW, 2], 3), ([8, -1, 2], 2), ([8, 1, 2], 2), ([0, NOW, 2], 2)];
         let summaries = summaries.map(|(summary, count)| (of_batch(&ints(&summary), count), count));
         let lists = [
@@ -556,6 +561,7 @@ mod tests {
                 "{parsed:?}"
             );
         }
+
         let error = Resp3Frame::SimpleError { data: "NOSCRIPT x".into(), attributes: None };
         assert_eq!(of_batch(&error, 2).each, vec![ScriptReply::Refused("NOSCRIPT x".into()); 2]);
     }

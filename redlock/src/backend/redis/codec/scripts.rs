@@ -518,9 +518,11 @@ mod tests {
             .flat_map(str::lines)
             .filter_map(|line| Some(line.split_once(assemble::SAFEGUARD)?.1))
             .collect();
+
         safeguards.sort_unstable();
         safeguards.dedup();
         assert_eq!(safeguards.len(), 12);
+
         for safeguard in safeguards {
             let without = Protections::without(safeguard).unwrap();
             let [all, fewer] = [Protections::default(), without].map(|protections| {

@@ -199,6 +199,7 @@ mod tests {
         ] {
             assert_eq!(bad(url), error, "{url}");
         }
+
         for url in [
             "",
             "h",

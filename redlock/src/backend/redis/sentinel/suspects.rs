@@ -251,6 +251,7 @@ mod tests {
                 silence: Duration::ZERO,
                 down_after: None,
             });
+
             let reply = SentinelReply { master: Some(local(named)), replicas: Some(replicas.into()) };
             assert_eq!(report(&reply, &local(1), &local(2)), expected, "{named} {promoted}");
         }

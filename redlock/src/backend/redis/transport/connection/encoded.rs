@@ -127,6 +127,7 @@ mod tests {
         let forms = [Form::Alone, Form::Entry, Form::Row];
         let all: Vec<_> = all.iter().flat_map(|operation| forms.map(|form| (operation, form))).collect();
         let pairs = all.iter().flat_map(|previous| all.iter().map(move |next| (previous, next)));
+
         for (&(previous, previous_form), &(next, form)) in pairs {
             for (prefix, name) in [("p", "a"), ("p", "b"), ("q", "a"), ("", "a")] {
                 with_request("p", "a", previous, |request| Encoded::with(request, previous_form, |_| ()));
@@ -153,9 +154,11 @@ mod tests {
                 });
             }
         }
+
         thread_local! {
             static GUARD: RefCell<Option<EncodesOnDrop>> = const { RefCell::new(None) };
         }
+
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             // On Linux, thread-locals are dropped in reverse order of first use, so `GUARD`
@@ -163,6 +166,7 @@ mod tests {
             GUARD.set(Some(EncodesOnDrop(sender.clone())));
             drop(EncodesOnDrop(sender));
         });
+
         assert_eq!(receiver.iter().collect::<Vec<_>>(), [b"a", b"a"]);
     }
 }

@@ -227,8 +227,10 @@ fn each_call_ends_its_own_operations() {
         let sender = sender.clone();
         Waiting::new(now, None, Callback::other(move |outcome| sender.send((number, outcome)).unwrap()))
     };
+
     let (mut queue, mut out) = (SendQueue::default(), Vec::new());
     inspect(|request| queue.send_alone(request, 0, numbered(0), &mut out));
+
     for batch in [1..3, 3..5] {
         batch.for_each(|number| inspect(|request| queue.collect(request, numbered(number))));
         // A command overtakes collected operations.
@@ -236,12 +238,14 @@ fn each_call_ends_its_own_operations() {
         queue.send_batches(now, &mut out);
     }
     inspect(|request| queue.collect(request, numbered(5)));
+
     for expected in [&[0][..], &[], &[1, 2]] {
         let mut operations = Vec::new();
         reply_to_oldest(&mut queue, &mut operations).unwrap();
         operations.into_iter().for_each(|waiting| waiting.end(Outcome::GivenUp(Duration::ZERO)));
         assert_eq!(receiver.try_iter().map(|(number, _)| number).collect::<Vec<_>>(), expected);
     }
+
     queue.fail_all(&Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
     let rest: Vec<_> = receiver.try_iter().collect();
     assert!(

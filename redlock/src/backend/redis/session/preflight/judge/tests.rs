@@ -91,8 +91,10 @@ fn empty_info_is_only_unknown() {
         open: None,
         may_replay: None,
     };
+
     let kinds = judge(&readings, &HERE).findings;
     assert!(kinds.iter().all(|kind| kind.severity() == Severity::Unknown), "{kinds:?}");
+
     let texts = kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
     for name in [
         "cluster_enabled",
@@ -198,12 +200,14 @@ fn only_this_machine_needs_neither_tls_nor_a_password() {
         let kinds = bad(&readings(info(&[])), &Client { host, ..HERE });
         assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::PlainText)), is_exposed, "{host}");
         assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::NoPassword)), is_exposed, "{host}");
+
         for default in [None, Some("default")] {
             assert!(!must_examine_default_user(host, default, false));
             assert!(must_examine_default_user(host, default, true), "it may have no password, and take any");
         }
         assert_eq!(must_examine_default_user(host, Some("locker"), true), is_exposed, "{host}");
     }
+
     let safe = Client { host: "redis", has_tls: true, has_password: true, ..HERE };
     assert!(bad(&readings(info(&[])), &safe).is_empty());
 }
