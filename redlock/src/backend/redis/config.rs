@@ -109,9 +109,9 @@ impl RedisConfig {
     /// the guard, a lock can have two holders for up to its TTL.
     ///
     /// In either case, a replaced master that is still running, but cut off from its replicas,
-    /// keeps granting locks to clients that can only reach it (split brain). If that must not
-    /// happen, use a quorum of independent masters ([`nodes`](crate::LocksBuilder::nodes)), or have
-    /// the protected resource check fencing tokens.
+    /// keeps granting locks to clients that can reach only that master (split brain). If that must
+    /// not happen, use a quorum of independent masters ([`nodes`](crate::LocksBuilder::nodes)), or
+    /// have the protected resource check fencing tokens.
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;

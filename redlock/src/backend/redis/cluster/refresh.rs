@@ -78,7 +78,7 @@ async fn until_next_query(state: &ClusterState, failures: u32) {
     let random = u32::try_from(state.env.jitter() % 1_000).unwrap_or(0);
     sleep(&*state.env, max_pause / 2 + max_pause / 2 * random / 1_000).await;
 
-    // Without a slot map, retry right away. With one, wait until a refresh is needed.
+    // Without a slot map, retry after that pause. With one, also wait until a refresh is needed.
     if !state.masters().is_empty() {
         until_refresh_is_due(state).await;
     }

@@ -237,7 +237,8 @@ impl Operation {
     }
 
     /// Appends the script's arguments: `owner, ttl, deadline, keep, token_text, token, span`, and
-    /// then `ticket` or `restore`. Each operation only appends the ones that it needs.
+    /// then `ticket` or `restore`. This is the order for an acquire, an extension and a raise,
+    /// which leave out unused values at the end. The other operations have their own arguments.
     pub(crate) fn pack(&self, packed: &mut Packed) {
         match self {
             Self::Acquire { terms, fence, queue } => {

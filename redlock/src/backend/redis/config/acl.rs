@@ -1,5 +1,4 @@
-//! The ACL permissions that a node's user needs. This is the only place in the code that lists
-//! them.
+//! The ACL permissions that a node's user needs. The complete rule is only built here.
 
 use super::RedisConfig;
 use crate::backend::common::failure::Failure;

@@ -123,8 +123,9 @@ async fn verify_process(state: &NodeState, session: &Session) -> Result<(), Fail
     state.dialer.verify_process(&session.config.endpoint(), peer, process).await
 }
 
-/// Adds advice about the URL scheme to a failed connect, but only if that scheme would change the
-/// port, as another store's scheme does.
+/// Suggests another URL scheme after a failed connect, but only if that would lead to a different
+/// port. This is the case if the node uses Redis's default port, and the likely scheme belongs to
+/// another kind of store.
 fn explain_failed_open(failure: Failure, config: &RedisConfig) -> Failure {
     if config.port != RedisConfig::DEFAULT_PORT || config.access.likely_scheme == Some("rediss") {
         return failure;

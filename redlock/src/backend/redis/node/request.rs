@@ -82,6 +82,8 @@ impl RedisNode {
     ) -> NodeFuture<T> {
         Box::pin(async move {
             // A forked child shares its parent's connection, so it must not send anything on it.
+            // The library itself never does, so this check is for code that calls the node
+            // directly.
             if self.process.is_forked() {
                 return Err(self.not_connected(
                     "the connection belongs to the parent process; build Locks after the fork",

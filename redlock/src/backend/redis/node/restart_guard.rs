@@ -18,8 +18,8 @@ use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind, NodeFuture};
 
-/// The minimum time between two reads of the server's ids. Every script checks the process and the
-/// marker anyway.
+/// While the marker is unchanged, probes read the server's ids at most this often. Every script
+/// checks the process and the marker anyway.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(10);
 
 impl RedisNode {

@@ -37,7 +37,8 @@ use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
 use crate::telemetry;
 use key_watch::{KeyState, KeyWatch};
 
-/// How long the connection stays open after the last waiter has left.
+/// The interval between checks for waiters. The connection is closed when two checks in a row find
+/// none.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait before retrying a server that refuses notifications. Jitter can double it. The
 /// pause is long because connecting and logging in cost as much as hundreds of rounds: with the

@@ -28,9 +28,9 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// that are less than a minute apart into one entry.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
 
-/// The arguments of `WAIT`: an unreachable number of replicas, and the shortest possible timeout.
-/// The number must be unreachable, because the master only asks its replicas if too few of them are
-/// up to date.
+/// The arguments of `WAIT`: a replica count that is never reached, and the shortest possible
+/// timeout. The count must be that high, because the master only asks its replicas if too few of
+/// them are up to date.
 pub(super) fn wait_arguments() -> Vec<Value> {
     vec![(MAX_REPLICAS + 1).to_string().into(), "1".into()]
 }

@@ -190,7 +190,8 @@ pub(super) async fn confirm_as_renewal(
 /// Confirms the releases and period records sent so far. Fails if a promoted replica may have
 /// missed them.
 pub(crate) async fn confirm_writes(state: &NodeState, session: &Session) -> Result<(), Failure> {
-    // Waits for a stopped replica are a fraction of the TTL, so a TTL of zero skips them.
+    // The time to wait for a stopped replica is a fraction of the TTL, so a TTL of zero skips that
+    // wait.
     confirm(state, session, Write::Release, Duration::ZERO).await
 }
 

@@ -122,8 +122,8 @@ impl FailoverTiming<'_> {
         let last_step =
             if lag > max_lag { format!(", and {}", self.delay_failover(lag)) } else { String::new() };
 
-        // With this setting, a new master cannot grant locks until a replica has synced. Redis
-        // delays that sync by 5 s by default, so advise turning the delay off.
+        // With `min-replicas-to-write`, a new master cannot grant locks until a replica has synced.
+        // Redis delays that sync by 5 s by default, so advise turning the delay off.
         let advice = format!(
             "{first_step}set `min-replicas-to-write 1`, `{LAG_SETTING} {}` and `repl-diskless-sync-delay 0` on the \
              master and every replica{last_step}; from then on, plan a failover only while two replicas are in sync",

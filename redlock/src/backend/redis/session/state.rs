@@ -41,8 +41,8 @@ pub(crate) struct NodeState {
     pub(crate) is_new: AtomicBool,
     /// Whether the latest connection attempt failed.
     pub(crate) has_failed: AtomicBool,
-    /// Held during each connection attempt. While the server is down, a Cluster's slot queries to
-    /// it also take this lock, so that they do not overlap with a reconnect.
+    /// Held during each connection attempt. While the server is down, a Cluster's queries to it as
+    /// a seed also take this lock, so that they do not overlap with a reconnect.
     pub(crate) turn: tokio::sync::Mutex<()>,
     pub(crate) connectivity: Connectivity<Session>,
     pub(crate) telemetry: telemetry::Link,

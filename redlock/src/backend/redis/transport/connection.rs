@@ -79,7 +79,8 @@ pub(crate) struct Connection {
     /// The server's clock in the latest script reply, minus one microsecond. Later scripts return
     /// their clock as an offset from this value.
     base: AtomicU64,
-    /// The error with which the server refused the latest `SCRIPT LOAD`, if it did.
+    /// The error with which the server refused the latest `SCRIPT LOAD`, if the reason was that it
+    /// does not accept writes.
     script_refusal: Mutex<Option<Failure>>,
     /// Why the connection ended, once it has.
     closed: OnceLock<Failure>,
@@ -397,8 +398,9 @@ impl Connection {
         *lock(&self.script_refusal) = refusal;
     }
 
-    /// Sends a command, and turns an error reply into a `Failure`. Failures do not say whether the
-    /// command took effect.
+    /// Sends a command, and turns an error reply into a `Failure`. Every failure has
+    /// `Effect::None`, even if the command may have run. A caller that depends on the effect must
+    /// correct it.
     pub(crate) fn command(
         &self,
         name: &'static str,
@@ -409,8 +411,9 @@ impl Connection {
 }
 
 impl Outcome {
-    /// Converts the outcome of the command `name` into a result, without tracking whether a failed
-    /// command took effect. `is_first` means that the server has never replied on this connection.
+    /// Converts the outcome of the command `name` into a result. Every failure has `Effect::None`,
+    /// even if the command may have run. `is_first` means that the server has never replied on this
+    /// connection.
     pub(crate) fn of_command(self, name: &str, is_first: bool) -> Result<Resp3Frame, Failure> {
         match self {
             Self::Replied(frame) => match reply::error(&frame) {

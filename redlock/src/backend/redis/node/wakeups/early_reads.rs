@@ -5,8 +5,8 @@
 //! release. Behind Sentinel, confirming the grant adds one more.
 //!
 //! The number of these reads is limited, so a client with many waiters or a slow handshake may
-//! still have to wait for the new connection. So does a reader, if another reader took over from
-//! the writer between two polls.
+//! still have to wait for the new connection. A reader also has to wait if another reader took over
+//! from the writer between two polls.
 
 use std::future::pending;
 

@@ -308,8 +308,8 @@ impl Judgement<'_> {
         let connected = clients.saturating_add(replicas).saturating_add(links);
         let forecast = Forecast::of_connections(connected, limit);
 
-        // Those extra connections must not stop a strict client, so only add a note if the clients
-        // alone are below the threshold.
+        // Those extra connections must not stop a strict client, so reduce the finding to a note
+        // unless the clients alone reach the threshold.
         let has_many_clients = Level::of_usage(clients, limit).is_above();
         if let Some(finding) = forecast.finding.clone() {
             self.found.push(if has_many_clients { finding } else { as_note(&finding) });

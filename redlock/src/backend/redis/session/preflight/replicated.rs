@@ -14,8 +14,8 @@ const RESTORE_REPLICAS: &str = "bring its replicas back, and keep min-replicas-t
 pub(crate) fn adapt_to_replication(examination: &mut Examination) {
     examination.advise = Some(advice);
 
-    // Missing replicas are an outage rather than a misconfiguration, so clear the setting to make
-    // clients keep waiting.
+    // Missing replicas are an outage rather than a misconfiguration, so remove the setting's name
+    // from the finding. Clients then keep waiting.
     for finding in &mut examination.findings {
         if let FindingKind::RefusesWrites { setting, .. } = finding {
             *setting = None;

@@ -50,10 +50,10 @@ local function queued(earlier, ahead, millis)
     return {QUEUED, now, millis, #earlier < MAX_ENTRIES * ENTRY_LENGTH and ahead or nil}
 end
 
--- Runs SET through `run` without propagating it to the AOF or the replicas, if the server supports
--- that. Only use this for keys that expire and do not grant anything. Delete such keys with a
--- normal DEL, because a replica may have a copy from a snapshot, and replicas never expire keys on
--- their own.
+-- Runs SET through `run` without propagating it to the AOF or the replicas, if the server can turn
+-- propagation both off and on again. Only use this for keys that expire and do not grant anything.
+-- Delete such keys with a normal DEL, because a replica may have a copy from a snapshot, and
+-- replicas never expire keys on their own.
 local function set_in_memory(run, ...)
     local is_off = pcall(redis.set_repl, redis.REPL_ALL) and pcall(redis.set_repl, redis.REPL_NONE)
     local is_done, failure = pcall(run, 'SET', ...)

@@ -54,6 +54,7 @@ local function clock_shift(key, last)
 end
 
 -- Like `split_readers`, but first converts the entries' expiry times to this server's clock.
+-- Returns the same values except the first.
 local function read_readers(key, value, start, tombstone)
     local last, others, count, latest, own, own_ends, own_about = split_readers(value, start, tombstone)
     local shift = 0
