@@ -1,8 +1,9 @@
 //! The etcd backend, in which one ensemble is one node.
 //!
-//! A lock is a key with an owner token, on a lease. Every operation is one transaction; those that take time
-//! also need a lease. This backend decides which member is tried, and which leases are revoked. It does not
-//! use the lock and election calls of etcd-client, which can succeed after the lease has ended.
+//! A lock is a key that contains an owner token and is attached to a lease. Every operation is one
+//! transaction, and those that set a TTL need a lease as well. This backend decides which member to
+//! try and which leases to revoke. It does not use the lock and election calls of etcd-client,
+//! which can succeed after the lease has expired.
 
 mod address_check;
 mod admission;
@@ -62,69 +63,80 @@ use crate::protections::Protections;
 
 /// The minimum timeout of a request, unless its own deadline comes first.
 const MIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// The minimum timeout of an examination, and of one page of a listing.
+/// The minimum timeout for examining the ensemble, and for fetching one page of a listing.
 const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One etcd ensemble (3.4 or later) as a node.
 ///
-/// The node connects at startup and stays connected. The member that replied last is tried first. If it does
-/// not reply within a few usual round trips (12 to 250 ms, and a fifth of the request's time at most), the
-/// other members are tried as well. A hung member therefore costs one request a fraction of its time. A
-/// member that fails, or reports that it cannot serve, is avoided with a randomised backoff of at most 2 s,
+/// The node connects at startup and stays connected. Each request first goes to the member that
+/// replied last. If that member does not reply within a few typical round trips (12 to 250 ms, and
+/// at most a fifth of the time until the deadline), the request is sent to the other members as
+/// well. A hung member therefore delays only one request, by a fraction of its timeout. A member
+/// that fails, or reports that it cannot serve, is avoided for a randomised backoff of at most 2 s,
 /// as long as there are others. All reads are linearizable.
 ///
-/// A connection that stays silent for about a second is replaced, as after the restart of a gateway. The node
-/// tests it with gRPC's health check while a request waits, and otherwise every 5 s. That does not require a
-/// login.
+/// A connection that stays silent for about a second, for example after a gateway has restarted, is
+/// replaced. The node tests its connections with gRPC's health check, which does not require a
+/// login. It does so while a request is waiting for its reply, and otherwise every 5 s.
 ///
 /// # One cluster
-/// All addresses must lead to one cluster, and the node compares them. It ignores a stray address if a
-/// majority agrees. After any other contradiction, requests fail as
-/// [`Foreign`](crate::node::NodeErrorKind::Foreign). Independent servers can have identical ids, so addresses
-/// that do not show different members of one list are compared by a lease without keys, which expires after
-/// about 80 s.
+/// All addresses must lead to the same cluster, and the node verifies this. If a majority of the
+/// addresses agree, it ignores a stray one. After any other disagreement, requests fail as
+/// [`Foreign`](crate::node::NodeErrorKind::Foreign).
+///
+/// Independent servers can have identical cluster ids. Unless two addresses are different members
+/// that list each other, the node therefore creates a test lease and checks that both can see it.
+/// That lease has no keys, and expires after about 80 s.
 ///
 /// # Lost data
-/// A node that finds another cluster, or a lower revision than before, refuses new locks for `maxExpiration`. One that
-/// was started without a builder does so for 30 s. It misses a cluster with the old id that has passed the last
-/// revision which the node has seen.
+/// A node that finds a different cluster, or a lower revision than before, refuses new locks for
+/// `maxExpiration` (30 s if the node was started without a builder). The loss goes unnoticed if the
+/// new cluster has the old id and has already passed the last revision that the node saw.
 ///
 /// # What it promises
-/// * Each lock has a lease of its own. Its TTL is rounded up to whole seconds, and etcd may raise it to one
-///   and a half election time-outs. Every extension moves the lock to a new lease. Keep-alives are never
-///   used, since a leader that was replaced without knowing it still confirms them.
+/// * Each lock has a lease of its own. Its TTL is rounded up to whole seconds, and etcd may raise
+///   it to one and a half election timeouts. Every extension moves the lock to a new lease.
+///   Keep-alives are never used, because a deposed leader still confirms them until it learns that
+///   it was replaced.
 /// * The remaining time of a lock includes 2 s for etcd's rounding and for its deletion of the key. It is an upper
 ///   bound, except that an election restarts the whole TTL.
 /// * A granted lock survives what etcd survives: the loss of any minority of the members, and restarts of
 ///   all.
 /// * Without a majority or a leader, nothing is granted, extended or released. A holder keeps its lock within
 ///   the TTL. An election takes etcd 1 to 2 s by default, so a TTL below 5 s may not outlast one.
-/// * A request that the ensemble runs late ends with the lease that it was made for. The lease of an
-///   acquisition that failed or was abandoned is revoked in the background, for up to half a minute. A lease
-///   that cannot be revoked ends with its TTL.
-/// * Every request times out at its deadline, or after the node timeout and at least 2 s.
-/// * A request that nobody waits for any more still takes effect, until its release or the end of its TTL.
+/// * If the ensemble runs a request late, the resulting lock still expires with the lease that was
+///   created for that request. When an acquisition fails or is abandoned, the node tries to revoke
+///   its lease in the background for up to half a minute. A lease that cannot be revoked expires
+///   with its TTL.
+/// * Every request times out at its deadline or after the node timeout, whichever comes first. That
+///   timeout is at least 2 s, and for an extension at least a third of the TTL.
+/// * A request still takes effect if its caller stops waiting. The lock then lasts until it is
+///   released or its TTL expires.
 ///
 /// # Fencing
-/// The counter of a name is a second key, which the granting transaction raises. etcd does not report the
-/// time, so counters follow the **clients' wall clocks**. A counter is kept for `fencingRetention` beyond the
-/// lock's TTL and its own lead. Counters share leases: each client makes a new one after a minute or 256
-/// uses. Their ids have bit 62 set. While a counter is kept, tokens increase whatever the clocks show. After
-/// that a token may be smaller than an earlier one, unless the wall clocks of all clients are within
+/// Each name has its fencing counter in a second key, which is raised by the transaction that
+/// grants the lock. etcd does not report its time, so counters follow the **clients' wall clocks**.
+/// A counter is kept until the wall clock has overtaken it, plus the lock's TTL, plus
+/// `fencingRetention`. Counters share leases, whose ids have bit 62 set. Each client creates a new
+/// shared lease after a minute or 256 uses.
+///
+/// While a counter is kept, tokens increase whatever the clocks show. Once it has expired, a token
+/// may be smaller than an earlier one, unless the wall clocks of all clients are within
 /// `fencingRetention` (10 minutes) of each other.
 ///
 /// # Costs
 /// | operation | sequential requests | in the background |
 /// |---|---|---|
 /// | acquire | lease, transaction | now and then a lease that counters share |
-/// | acquire, held by another | read, TTL of the holder's lease; the first time lease and transaction instead of the read | revoke, the first time |
+/// | acquire, held by another | first attempt: lease, transaction, TTL of the holder's lease; later attempts: read, TTL of the holder's lease | revoke, after the first attempt |
 /// | extend | lease, transaction | revoke |
 /// | release | transaction | revoke |
 /// | raise | transaction | |
 ///
-/// All requests except reads write to the disks of a majority. Each lock leaves a few hundred bytes in the
-/// history until it is compacted, and a held lock about 10 MB a day. etcd does not compact by default, so set
-/// `auto-compaction-retention`, to minutes in busy stores.
+/// All requests except reads write to the disks of a majority. Each lock leaves a few hundred bytes
+/// in etcd's history until that is compacted, and a lock that stays held adds about 10 MB a day.
+/// etcd does not compact by default, so set `auto-compaction-retention`. In a busy store, set it to
+/// minutes.
 ///
 /// # Rights
 /// With authentication, the user needs read and write access to two prefixes, and nothing else:
@@ -137,20 +149,22 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// etcdctl user grant-role locker locker
 /// ```
 ///
-/// Another prefix takes the place of `redlock:`. With an empty one the user needs access to all names that
-/// are locked. The node logs in again when its token has expired, or when a restored ensemble ignores it.
-/// etcd refuses a login before `etcdctl auth enable`.
+/// If you have configured another prefix, use it in place of `redlock:`. With an empty prefix, the
+/// user needs access to all names that are locked. The node logs in again when its auth token has
+/// expired, or when a restored ensemble ignores the token. etcd refuses logins until you have run
+/// `etcdctl auth enable`.
 ///
 /// # Wake-ups
-/// Waiters are notified when the key of the lock is deleted, including when its lease expires. All of them
-/// share one watch stream. It is opened for the first waiter and closed a few seconds after the last. It also
-/// works through `etcd grpc-proxy`, but holders can lose their locks if a member behind that proxy freezes.
+/// Waiters are notified when the key of the lock is deleted, including when its lease expires. All
+/// of them share one watch stream, which is opened for the first waiter and closed a few seconds
+/// after the last one has left. Wake-ups also work through `etcd grpc-proxy`, but holders can lose
+/// their locks if a member behind that proxy freezes.
 pub struct EtcdNode {
     address: Arc<str>,
     shared: Arc<EtcdState>,
     dispatch: Arc<Dispatch>,
     wakeups: Arc<Wakeups>,
-    /// Whether the next examination delays the start of a client.
+    /// Whether the next call of `examine` is part of a client's startup, and so should be quick.
     is_starting: AtomicBool,
     _upkeep: Option<Task>,
 }
@@ -159,7 +173,8 @@ impl EtcdNode {
     /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome.
     ///
     /// # Errors
-    /// [`EtcdConfigError`] if the configuration cannot work whatever the servers do: TLS files, limits, features.
+    /// [`EtcdConfigError`] if the configuration is invalid, for example because a TLS file is
+    /// unusable, a limit is exceeded or a cargo feature is missing.
     pub fn start(
         config: EtcdConfig,
         env: Arc<dyn Env>,
@@ -181,20 +196,21 @@ impl EtcdNode {
         let upkeep = config.takes_locks.then(|| upkeep::start(&shared, &address));
         let node = Arc::new(Self { address, shared, dispatch, wakeups, is_starting, _upkeep: upkeep });
 
-        // This only opens a connection for the first request.
+        // Probe in the background, only so that the first request finds an open connection.
         let probe = Arc::clone(&node).probe();
         node.shared.env.spawn(Box::pin(async move { drop(probe.await) }));
         Ok(node)
     }
 
-    /// When a request is given up.
+    /// The time at which to give up on a request: its deadline or the timeout, whichever is
+    /// earlier.
     fn until(&self, deadline: Option<Instant>) -> Instant {
         let limit = self.shared.env.now().saturating_add(self.shared.timeout);
         deadline.map_or(limit, |deadline| deadline.min(limit))
     }
 
-    /// Runs a request until `until`. It runs behind earlier requests about its name, or beside all others if
-    /// it is about the ensemble.
+    /// Runs a request, and gives up at `until`. Requests for the same lock name run in order. A
+    /// request without a name runs concurrently with all others.
     fn run<T, F>(
         self: Arc<Self>,
         name: Option<LockName>,
@@ -252,7 +268,7 @@ impl Node for EtcdNode {
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
         self.shared.ensemble.transport.ttls.note(request.ttl);
 
-        // A holder with a long TTL can wait for a slow ensemble.
+        // A holder with a long TTL can afford to wait longer for a slow ensemble.
         let timeout = self.shared.timeout.max(request.ttl.get() / 3);
         let until = request.deadline.min(self.shared.env.now().saturating_add(timeout));
 

@@ -1,4 +1,4 @@
-//! Checks for an operator that all connections to all addresses lead to one cluster.
+//! The operator's check that every connection to every address leads to the same cluster.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,10 +14,11 @@ use crate::backend::common::task::within;
 use crate::node::{FindingKind, Severity};
 use crate::protocol::safety::addresses::StoreIdentity;
 
-/// The evidence from one connection.
+/// The identity of the cluster that one connection has reached.
 struct Sample {
     cluster_id: u64,
-    /// The result of the lease test. `None` if it has failed, as in a full cluster.
+    /// The result of the [`LeaseTest`]. `None` if the test failed, for example because the
+    /// cluster's storage is full.
     twin: Option<i64>,
 }
 
@@ -36,7 +37,7 @@ impl EtcdState {
         let identify = |server, resolved| self.sample(server, resolved, test.as_ref()).boxed();
         let mut findings = compare_all(dialer, &WORDING, &admission.endpoints, &identify).await;
 
-        // The examination has warned of strays already.
+        // `examine` has already warned about stray addresses, so drop the warnings here.
         if (0..admission.endpoints.len()).any(|index| admission.stray_reason(index).is_some()) {
             findings.retain(|finding| finding.severity() > Severity::Warning);
         }

@@ -1,7 +1,8 @@
-//! Lets requests reach only the cluster on which the addresses agree.
+//! Ensures that requests go only to the cluster that the configured addresses agree on.
 //!
-//! All addresses are queried at the start, and each new socket before its first request. A proxy can change servers
-//! on an open socket, so each reply must name the cluster too. A single address needs none of this.
+//! Every address is asked for its cluster at startup, and again before the first request on each
+//! new socket. A proxy can switch servers while a socket stays open, so the cluster id of each
+//! reply is checked too. None of this is needed if there is only one address.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -23,9 +24,10 @@ use crate::node::NodeErrorKind;
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::Agreement;
 
-/// While the node gets requests, absent and refused addresses are queried at this interval.
+/// How often unreachable and rejected addresses are queried again, while the node is in use.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// A request fails after this many queries whose sockets have ended at once.
+/// How many times one request queries an address whose socket keeps closing right after the reply,
+/// before the request fails.
 const MAX_QUERIES: usize = 3;
 
 pub(super) struct Admission {
@@ -37,7 +39,7 @@ pub(super) struct Admission {
     members: Vec<Arc<Member>>,
     pub(super) endpoints: Vec<Endpoint>,
     survey: watch::Sender<Survey>,
-    /// Each reply must be compared with all earlier ones, so comparisons take turns.
+    /// Serialises the comparisons, because each reply must be compared with all earlier ones.
     comparing: tokio::sync::Mutex<()>,
     next_refresh: Mutex<Instant>,
     stray_log: StrayLog,
@@ -58,7 +60,7 @@ impl Admitted {
 }
 
 impl Admission {
-    /// Begins to query all addresses.
+    /// Creates the admission, and starts querying the addresses if there are several.
     pub(super) fn start(
         node: &Arc<str>,
         members: &[Arc<Member>],
@@ -86,17 +88,18 @@ impl Admission {
         admission
     }
 
-    /// Waits while the agreement depends on an outstanding reply.
+    /// Waits until no outstanding reply can change which cluster the addresses agree on.
     pub(super) async fn until_decided(&self) {
         self.until(Survey::is_decided).await;
     }
 
-    /// The number that tells the agreed cluster from others with its id.
+    /// The [twin number](super::identity::Cluster::twin) of the agreed cluster, which distinguishes
+    /// it from other clusters with the same id.
     pub(super) fn agreed_twin(&self) -> i64 {
         self.survey.borrow().agreed_twin
     }
 
-    /// The reason why an address is left out. `None` if it is no stray.
+    /// Explains why an address is ignored as a stray. Returns `None` if it is not a stray.
     pub(super) fn stray_reason(&self, index: usize) -> Option<String> {
         let survey = self.survey.borrow();
         let Agreement::Agreed { members, strays } = &survey.agreement else { return None };
@@ -116,7 +119,7 @@ impl Admission {
         Ok(admitted)
     }
 
-    /// Fails unless a reply with this header has come from the cluster for which its request was admitted.
+    /// Checks that a reply came from the cluster for which its request was admitted.
     pub(super) async fn validate_reply(
         self: &Arc<Self>,
         index: usize,
@@ -161,7 +164,7 @@ impl Admission {
         Err(Failure::unreachable(NodeErrorKind::Disconnected, "each connection ends after its first reply"))
     }
 
-    /// `None`: the address needs another query.
+    /// Decides whether the address may be used. Returns `None` if it must be queried again.
     fn verdict(&self, index: usize) -> Option<Result<Route>> {
         let survey = self.survey.borrow();
         if let Agreement::Conflict { first, second } = survey.agreement {
@@ -174,7 +177,8 @@ impl Admission {
         match (address.route(), &address.query) {
             (Some(route), _) if survey.members().contains(&index) => Some(Ok(route)),
             (Some(_), _) => Some(Err(self.left_out(index, *other_member?))),
-            // A stray has other users, so its refusal of the login says nothing about the cluster.
+            // Another address works, and this one may be a stray with different user accounts. Even
+            // a rejected login here says nothing about the agreed cluster.
             (None, Query::Failed(failure, _)) if other_member.is_some() => {
                 Some(Err(failure.clone().try_elsewhere()))
             }
@@ -193,7 +197,8 @@ impl Admission {
         Failure::unreachable(NodeErrorKind::NotReady, detail)
     }
 
-    /// Queries the addresses that cannot be used. Otherwise a client that has only reached a stray would stay there.
+    /// Periodically queries the addresses that cannot be used. Otherwise a client that has only
+    /// reached a stray address would keep using it forever.
     fn refresh_if_due(self: &Arc<Self>) {
         let now = self.env.now();
         let mut next_refresh = lock(&self.next_refresh);
@@ -212,7 +217,8 @@ impl Admission {
         });
     }
 
-    /// Queries the addresses whose evidence is older than this time, and suspends that evidence.
+    /// Queries each address that may have changed its cluster before `time`. Its earlier reply does
+    /// not count until the query has finished.
     fn await_outdated(self: &Arc<Self>, survey: &mut Survey, time: Instant) {
         for index in 0..self.members.len() {
             if survey.addresses[index].is_outdated_at(time) {
@@ -222,7 +228,8 @@ impl Admission {
         }
     }
 
-    /// Starts a query unless one runs. It goes on when nobody waits for it any more.
+    /// Starts a background query of an address, unless one is already running. The query continues
+    /// even if the caller stops waiting.
     fn query(self: &Arc<Self>, survey: &mut Survey, index: usize) {
         let query = &mut survey.addresses[index].query;
         if query.is_running() {
@@ -246,7 +253,7 @@ impl Admission {
         let open_socket = session.socket().filter(|socket| socket.is_open());
         let membership = reply_within(&*self.env, self.timeout, session.call(Membership::read)).await?;
 
-        // Without an open socket, the request itself has opened one.
+        // If no socket was open before the request, the request itself has opened one.
         let socket = open_socket.or_else(|| session.socket());
 
         let _turn = self.comparing.lock().await;
@@ -273,7 +280,7 @@ impl Admission {
         Ok(())
     }
 
-    /// Changes the evidence and the agreement in one step.
+    /// Applies `change` to the survey and recomputes the agreement, in one atomic step.
     fn update(&self, change: impl FnOnce(&mut Survey)) {
         self.survey.send_modify(|survey| {
             change(survey);
@@ -285,7 +292,7 @@ impl Admission {
     }
 
     async fn until(&self, is_reached: impl FnMut(&Survey) -> bool) {
-        // The sender lives in `self`, so that this cannot fail.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.survey.subscribe().wait_for(is_reached).await;
     }
 }

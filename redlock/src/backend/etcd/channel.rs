@@ -1,4 +1,4 @@
-//! Builds an etcd client on connections of the common [`Dialer`].
+//! Builds an etcd client that opens its connections through the common [`Dialer`].
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,13 +17,14 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure as DialFailure;
 use crate::node::NodeErrorKind;
 
-/// The interval of HTTP/2 pings. They end a dead socket that was replaced, but still carries the watch stream. etcd
-/// closes connections that get them more often than every 5 s, so they are too slow for requests.
+/// The interval of HTTP/2 pings. They close a dead socket that has been replaced but still carries
+/// the watch stream. Requests need faster detection than these pings can give, because etcd closes
+/// connections that ping more often than every 5 s.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// The minimum time that a member gets to reply to such a ping.
+/// The minimum timeout for the reply to an HTTP/2 ping.
 const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The latest socket of a channel. The sender ends when the channel is dropped.
+/// Tracks the latest socket of a gRPC channel. The sender is dropped with the channel.
 pub(super) type Sockets = watch::Receiver<Option<Arc<Socket>>>;
 
 /// A client that has logged in, and its channel.
@@ -33,7 +34,8 @@ pub(super) struct Login {
     pub(super) sockets: Sockets,
 }
 
-/// Connects and logs in. The client reconnects by itself, with the certificates of that moment.
+/// Connects and logs in. The client reconnects automatically, each time with the certificates that
+/// are current then.
 pub(super) async fn connect(
     dialer: &Arc<Dialer>,
     server: &Endpoint,
@@ -48,14 +50,15 @@ pub(super) async fn connect(
     Ok(Login { client, channel, sockets })
 }
 
-/// Returns a client on this channel, with a new token if there are credentials.
+/// Creates a client on `channel`. With credentials, it logs in to get a new auth token.
 pub(super) async fn log_in(
     dialer: &Dialer,
     channel: &Channel,
     credentials: Option<&Credentials>,
     may_need_tls: bool,
 ) -> Result<Client> {
-    // A member that is cut off from its leader then reports that at once, and ends its watches.
+    // With `require_leader`, a member that has lost its leader fails requests immediately and ends
+    // its watches.
     let mut options = ConnectOptions::new().with_require_leader(true).with_auto_token_refresh(true);
     if let Some(credentials) = credentials {
         options = options.with_user(credentials.user(), &credentials.password);
@@ -81,13 +84,15 @@ pub(super) async fn log_in(
     Err(Failure { try_elsewhere: failure.try_elsewhere, ..dialer.on_failure(refusal).into() })
 }
 
-/// Opens a gRPC channel that makes each of its connections through the dialer. `resolved` replaces the lookup of the name.
+/// Opens a gRPC channel that makes all its connections through the dialer. If `resolved` is set,
+/// that address is used without a DNS lookup.
 pub(super) async fn open(
     dialer: &Arc<Dialer>,
     server: &Endpoint,
     resolved: Option<SocketAddr>,
 ) -> Result<(Channel, Sockets), Error> {
-    // The dialer does the handshake. With `https` in the first URI tonic would do another one.
+    // The dialer performs the TLS handshake. The builder's URI must use `http`, or tonic would
+    // perform a second one.
     let scheme = if dialer.access.tls.is_some() { "https" } else { "http" };
     let endpoint = tonic::transport::Channel::builder(format!("http://{server}").parse()?)
         .origin(format!("{scheme}://{server}").parse()?)
@@ -95,7 +100,7 @@ pub(super) async fn open(
         .keep_alive_timeout(dialer.access.reply_timeout(MIN_KEEP_ALIVE_TIMEOUT))
         .keep_alive_while_idle(false);
 
-    // Each new socket is published, because it may lead to another server.
+    // Publish each new socket, because it may lead to a different server.
     let (sender, sockets) = watch::channel(None);
     let target = Arc::new((Arc::clone(dialer), server.clone(), sender));
     let connector = tower::service_fn(move |_: Uri| {

@@ -1,4 +1,4 @@
-//! How to reach an ensemble: plain data.
+//! The connection settings of an etcd ensemble.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -63,18 +63,20 @@ impl EtcdConfig {
         })
     }
 
-    /// Parses `etcd://[user:password@]host[:port],host2[:port]...`; `etcds://` for TLS, with the platform's
-    /// roots unless [`tls`](Self::tls) says otherwise. User and password are percent-decoded.
+    /// Parses `etcd://[user:password@]host[:port],host2[:port]...`. The scheme `etcds://` enables
+    /// TLS, and trusts the platform's root certificates unless [`tls`](Self::tls) says otherwise.
+    /// The user and password are percent-decoded.
     ///
     /// # Errors
-    /// [`EtcdConfigError`]; it never repeats the URL, which may hold a password.
+    /// [`EtcdConfigError`] if the URL is invalid. The error never quotes the URL, which may contain
+    /// a password.
     pub fn from_url(url: &str) -> Result<Self, EtcdConfigError> {
         url::parse(url)
     }
 
-    /// The keys of locks are `prefix:name`, or `name` if the prefix is empty. At most
-    /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes. Prefix `a` with name `b:c` is the same key as prefix `a:b`
-    /// with name `c`.
+    /// Sets the key prefix, of at most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes. The key of a lock is
+    /// `prefix:name`, or `name` if the prefix is empty. Note that prefix `a` with name `b:c` gives
+    /// the same key as prefix `a:b` with name `c`.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
@@ -136,7 +138,7 @@ impl EtcdConfig {
 }
 
 impl fmt::Debug for EtcdConfig {
-    /// Without the password.
+    /// Omits the password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("EtcdConfig")
             .field("address", &self.address())
@@ -165,7 +167,7 @@ pub enum EtcdConfigError {
     /// The URL contains an invalid character.
     #[error("the URL has a control character")]
     ControlCharacter,
-    /// Percent-encoding that is not UTF-8.
+    /// A part of the URL is not valid UTF-8 after percent-decoding.
     #[error("the {part} in the URL is not UTF-8 once it is percent-decoded")]
     Encoding {
         /// The invalid part.
@@ -180,13 +182,13 @@ pub enum EtcdConfigError {
          by commas"
     )]
     Endpoint {
-        /// Which one, from 1.
+        /// The endpoint's position in the list, starting at 1.
         number: usize,
     },
     /// An endpoint is listed twice.
     #[error("endpoint {number} is a duplicate; list each member once")]
     Duplicate {
-        /// Which one, from 1.
+        /// The endpoint's position in the list, starting at 1.
         number: usize,
     },
     /// A user without a password, or the other way round.
@@ -195,7 +197,7 @@ pub enum EtcdConfigError {
     /// The prefix is longer than [`EtcdConfig::MAX_PREFIX`].
     #[error("the prefix has {len} bytes; at most {} are allowed", EtcdConfig::MAX_PREFIX)]
     PrefixTooLong {
-        /// Its length in bytes.
+        /// The length of the prefix in bytes.
         len: usize,
     },
     /// The connect timeout is zero.
@@ -221,13 +223,13 @@ pub enum EtcdConfigError {
         path: PathBuf,
         /// The expected content.
         expected: &'static str,
-        /// Why not.
+        /// The reason why the file cannot be used.
         reason: String,
     },
     /// TLS cannot be set up.
     #[error("TLS cannot be set up: {reason}")]
     Tls {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
 }

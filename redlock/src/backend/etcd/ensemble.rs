@@ -1,10 +1,12 @@
-//! Decides which member is tried, and which one next if that one hangs, is gone or is cut off.
+//! Chooses the member for each request, and fails over if that member hangs, is down or is cut off.
 //!
-//! A member that has replied is tried first until another one replies sooner. If it does not reply within a
-//! few usual round trips, the next member is tried as well, and the first reply counts. So a member that
-//! hangs costs one request a fraction of its time, and later requests nothing. This is safe because a request
-//! that runs twice does nothing the second time: transactions compare first, and all leases but one are
-//! revoked.
+//! Requests go first to the member that replied last. If it does not reply within a few typical
+//! round trips, the request is *hedged*: a copy goes to the next member, and the first reply wins.
+//! A hung member therefore delays one request by a fraction of its timeout, and later requests not
+//! at all.
+//!
+//! Hedging is safe because running a request twice is harmless. Transactions check the current
+//! state before they write, and if several copies create a lease, all but one are revoked.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -33,9 +35,9 @@ use crate::telemetry;
 
 /// The shortest wait for a reply before the request also goes to the next member.
 const MIN_HEDGE_DELAY: Duration = Duration::from_millis(12);
-/// The longest such wait.
+/// The longest wait for a reply before the request also goes to the next member.
 const MAX_HEDGE_DELAY: Duration = Duration::from_millis(250);
-/// The assumed round trip of the first request.
+/// The round-trip time that is assumed before any has been measured.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(10);
 
 pub(super) struct Ensemble {
@@ -51,7 +53,7 @@ pub(super) struct Ensemble {
     health: watch::Sender<Health>,
 }
 
-/// The member that was tried, how long it took, and the result.
+/// The outcome of one attempt: the member's index, the time taken, and the result.
 type Attempt<T> = (usize, Duration, Result<T>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +67,7 @@ enum Health {
 }
 
 impl Ensemble {
-    /// There is at least one member.
+    /// Creates the ensemble. `endpoints` must not be empty.
     pub(super) fn new(
         node: &Arc<str>,
         endpoints: &[Endpoint],
@@ -116,7 +118,8 @@ impl Ensemble {
         (index, changes)
     }
 
-    /// The member does not reply, so others are tried first from now on.
+    /// Makes the next member the preferred one, if the unresponsive member at `index` is preferred
+    /// now.
     pub(super) fn avoid(&self, index: usize) {
         self.preferred.send_if_modified(|preferred| {
             if *preferred != index {
@@ -130,8 +133,10 @@ impl Ensemble {
         });
     }
 
-    /// Runs `request` on one member after the other. The request must be harmless when it runs twice. It ends
-    /// by `deadline` at the latest, unless no member has been tried by then.
+    /// Runs `request`, trying the members in turn until one replies. The request must be safe to
+    /// run twice.
+    ///
+    /// `deadline` determines how soon the next member is tried. The caller must enforce it.
     pub(super) async fn call<T, F>(
         &self,
         deadline: Instant,
@@ -144,8 +149,8 @@ impl Ensemble {
         self.call_counted(deadline, request).await.map(|(reply, _)| reply)
     }
 
-    /// As [`call`](Self::call), and returns how many members were tried. The reply may come from another copy
-    /// than the one that took effect.
+    /// Like [`call`](Self::call), but also returns how many members were tried. If several were,
+    /// the copy that replied may not be the one that took effect.
     pub(super) async fn call_counted<T, F>(
         &self,
         deadline: Instant,
@@ -155,7 +160,8 @@ impl Ensemble {
         T: Origin + Send,
         F: Future<Output = Result<T, Error>> + Send,
     {
-        // This wait is no reason to try a second member.
+        // Wait for the admission before starting the hedge timer, so that this wait does not cause
+        // a second member to be tried.
         let mut pending = Pending { ensemble: self, has_ended: false };
         self.admission.until_decided().await;
 
@@ -239,15 +245,15 @@ impl Ensemble {
         };
         let (mut sent, mut result) = self.send(index, request).await;
         if result.as_ref().is_err_and(|failure| failure.log_in_again) {
-            // Tokens expire, and become invalid when the permissions of any user change. That is no failure of the
-            // member.
+            // Auth tokens expire, and become invalid when the permissions of any user change.
+            // Neither counts as a failure of the member.
             member.log_in_again(sent);
             (sent, result) = self.send(index, request).await;
         }
         (index, self.env.now().saturating_since(sent), result)
     }
 
-    /// Runs a request on one member, and returns when it was sent.
+    /// Runs a request on one member. Returns the time at which it was sent, and the result.
     async fn send<T, F>(&self, index: usize, request: &(impl Fn(Client) -> F + Sync)) -> (Instant, Result<T>)
     where
         T: Origin,
@@ -259,7 +265,7 @@ impl Ensemble {
             let admitted = admitted?;
             let reply = admitted.session().call(request).await?;
 
-            // The request has run, so it must not be repeated as one that only needs a login.
+            // Do not log in and retry on this failure, because the request has already run.
             let validated = self.admission.validate_reply(index, &admitted, reply.origin()).await;
             validated.map_err(|failure| Failure { log_in_again: false, ..failure.with_unknown_effect() })?;
             Ok(reply)
@@ -267,8 +273,8 @@ impl Ensemble {
         (sent, exchange.await)
     }
 
-    /// The members to try, in order. Those that failed a moment ago are left out. If all have failed, those
-    /// whose problem may be over are tried again.
+    /// The members to try, in order, skipping those that are in backoff. If all are in backoff,
+    /// returns those that may have recovered.
     fn order(&self) -> Vec<usize> {
         let first = *self.preferred.borrow();
         let count = self.members.len();
@@ -279,13 +285,15 @@ impl Ensemble {
             return available;
         }
 
-        // A member's own reply explains a failure best, and the last failure is reported.
+        // Members that replied with an error go last. Their errors are the most informative, and
+        // the last failure is the one that is reported.
         let returned = all.clone().filter(|&index| self.members[index].may_have_returned());
         let replied = all.filter(|&index| self.members[index].has_replied());
         returned.chain(replied).collect()
     }
 
-    /// Makes one member's own failure transient while most members may recover.
+    /// Converts one member's failure into the failure of the ensemble. A permanent failure of that
+    /// member alone becomes transient, as long as most members may recover.
     fn ensemble_failure(&self, failure: Failure) -> Failure {
         if !failure.try_elsewhere || failure.kind.is_transient() {
             return failure;
@@ -308,7 +316,7 @@ impl Ensemble {
         Failure::unreachable(NodeErrorKind::Unreachable, "no member answers; the next attempt is due soon")
     }
 
-    /// Records a reply. Its member gets the next request first.
+    /// Records a reply, and makes its member the preferred one.
     fn record_reply(&self, index: usize, took: Duration) {
         if let Some(member) = self.members.get(index) {
             member.record_reply();
@@ -346,7 +354,7 @@ fn publish_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
     });
 }
 
-/// Reports that the ensemble does not work if a request is given up without a reply.
+/// A drop guard that marks the ensemble as failing if a request is abandoned without a reply.
 struct Pending<'a> {
     ensemble: &'a Ensemble,
     has_ended: bool,
@@ -372,7 +380,7 @@ async fn report_health(link: telemetry::Link, mut health: watch::Receiver<Health
                 if health.wait_for(|health| *health != Health::Healthy).await.is_err() {
                     return;
                 }
-                // This change has been seen, but not reported yet.
+                // `wait_for` has marked this change as seen, but the next iteration must report it.
                 health.mark_changed();
             }
         }

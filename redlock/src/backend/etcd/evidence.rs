@@ -1,4 +1,4 @@
-//! The latest evidence from each address, and the agreement that follows from it.
+//! Records which cluster each address last reported, and which cluster the addresses agree on.
 
 use std::sync::Arc;
 
@@ -24,7 +24,8 @@ pub(super) struct Survey {
 pub(super) struct Address {
     pub(super) member: Arc<Member>,
     pub(super) query: Query,
-    /// The latest reply. Later replies are compared with it, also after its server has failed.
+    /// The latest reply. It is kept even if the server fails, so that later replies can be compared
+    /// with it.
     pub(super) reply: Option<Identified>,
     /// The socket for which the reply is valid.
     pub(super) socket: Option<Arc<Socket>>,
@@ -40,9 +41,9 @@ pub(super) struct Identified {
 #[derive(Clone)]
 pub(super) enum Query {
     Unsent,
-    /// It runs, and the earlier result counts meanwhile.
+    /// The query is running, and the earlier result still counts in the meantime.
     Running,
-    /// It runs, and the earlier result is in doubt.
+    /// The query is running, and the earlier result does not count because it may be outdated.
     Awaited,
     Replied,
     Failed(Failure, Instant),
@@ -62,7 +63,8 @@ pub(super) struct Route {
 }
 
 impl Address {
-    /// `None` unless the next request would use the socket that has given the reply.
+    /// The route for the next request. `None` unless that request would use the same socket on
+    /// which the cluster was identified.
     pub(super) fn route(&self) -> Option<Route> {
         let session = self.member.ready_session()?;
         let socket = self.socket.clone()?;
@@ -73,7 +75,8 @@ impl Address {
         Some(Route { session, socket, cluster: self.reply.as_ref()?.cluster })
     }
 
-    /// Whether it may have come to lead elsewhere before this time, without a query that shows it.
+    /// Whether the address may have switched clusters unnoticed before `time`. That is the case if
+    /// it has no identified socket, unless a query has failed since `time`.
     pub(super) fn is_outdated_at(&self, time: Instant) -> bool {
         let has_failed_since = matches!(self.query, Query::Failed(_, at) if at >= time);
         !has_failed_since && self.route().is_none()
@@ -112,8 +115,9 @@ impl Survey {
         }
     }
 
-    /// Whether a reply that counts names this address. The number of members would not suffice, because a stray
-    /// can belong to another cluster of the same size.
+    /// Whether this address appears in the member list of a reply that currently counts. Comparing
+    /// the number of members would not be enough, because a stray can belong to another cluster of
+    /// the same size.
     fn is_listed(&self, member: &Member) -> bool {
         let counting = self.addresses.iter().filter(|address| !matches!(address.query, Query::Awaited));
         counting.flat_map(|address| &address.reply).any(|reply| reply.membership.lists(&member.address))

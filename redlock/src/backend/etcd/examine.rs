@@ -25,11 +25,13 @@ use crate::node::{
 const MIN_VERSION: (u32, u32) = (3, 4);
 /// The newest major version that this library knows.
 const MAX_KNOWN_MAJOR: u32 = 3;
-/// etcd's default quota. Versions 3.4 and 3.5 do not report theirs.
+/// etcd's default storage quota. It is assumed for versions 3.4 and 3.5, which do not report their
+/// quota.
 const DEFAULT_QUOTA: u64 = 2 << 30;
 /// How many round trips are measured.
 const ROUND_TRIPS: usize = 3;
-/// How long a starting client waits for each member. The ensemble has replied by then, so locks do not need the others.
+/// How long a starting client waits for each member. It can be short, because one member has
+/// already replied, and locks do not need the others.
 const START_WAIT: Duration = Duration::from_millis(250);
 /// The interval at which a client checks whether the ensemble has lost its data.
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(15);
@@ -44,7 +46,8 @@ impl EtcdState {
         let top = top.map_err(Failure::harmless)?;
         self.record_position(at_request, top.origin(), false);
 
-        // The checks that follow apply to this incarnation. Without it, the first grant would look like a new cluster's.
+        // Record the incarnation now, so that the checks after this probe are tied to it. Otherwise
+        // the first grant would seem to come from a new cluster.
         self.record_cluster(top.origin());
 
         let counter_bound = match top.kvs().first() {
@@ -56,11 +59,13 @@ impl EtcdState {
         Ok(Identity { instance, version, ceiling: Some(counter_bound), ..Identity::default() })
     }
 
-    /// Keeps reading the revision, so that an idle client serves its quarantine before its next job. Never returns.
+    /// Polls the revision forever, to detect data loss. This lets an idle client get its quarantine
+    /// over with before it next needs a lock.
     pub(super) async fn check_for_loss(self: Arc<Self>) {
         let mut pause = LOSS_CHECK_INTERVAL;
         loop {
-            // An ignored token is a sign of a loss, and a read that still carries it would hang.
+            // If a member has ignored our auth token, it may have lost data, so read again
+            // immediately. A pending read with the old token would hang, and is dropped.
             pause = tokio::select! {
                 biased;
                 () = self.ensemble.transport.token_replaced.notified() => Duration::ZERO,
@@ -85,7 +90,8 @@ impl EtcdState {
         self.ensemble.call(until, read_status).await.map_err(Failure::harmless)
     }
 
-    /// `is_start`: a client waits for this examination before it takes its first lock.
+    /// Runs the preflight checks. `is_start` means that a client is waiting for them before it
+    /// takes its first lock.
     pub(super) async fn examine(self: Arc<Self>, until: Instant, is_start: bool) -> Result<Examination> {
         let status = self.status(until).await?;
         let version = match &status {
@@ -125,7 +131,7 @@ impl EtcdState {
             let sent = self.env.now();
             match self.status(until).await {
                 Ok(_) => examination.round_trips.push(self.env.now().saturating_since(sent)),
-                // A late member has contradicted the first one.
+                // A member that replied late has reported a different cluster than the first one.
                 Err(failure) if failure.kind == NodeErrorKind::Foreign => return Err(failure),
                 Err(_) => {}
             }
@@ -145,7 +151,8 @@ impl EtcdState {
         }
     }
 
-    /// Finds out how many members there are, and which of the configured ones reply. Returns the reasons of the others.
+    /// Reports the number of members, and checks each configured one. Returns a reason for each
+    /// member that is not serving.
     async fn check_members(
         &self,
         until: Instant,
@@ -154,7 +161,7 @@ impl EtcdState {
     ) -> Vec<String> {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {
-            // `etcd grpc-proxy` lists itself, and names no cluster.
+            // `etcd grpc-proxy` lists only itself as a member, and sends no cluster id.
             Ok(list) if list.origin().is_none() => findings.push(other(
                 Severity::Note,
                 "it is a gRPC proxy, which hides the members of its cluster".to_owned(),
@@ -173,7 +180,7 @@ impl EtcdState {
 
         let mut absent = Vec::new();
         for (member, checked) in members.iter().zip(join_all(checks).await) {
-            // The member may only be distant, so this is not a warning.
+            // The member may just be far away, so a missing reply is not a warning.
             let Some(problem) = checked else {
                 let what = format!("its member {} has not answered yet", member.address);
                 findings.push(other(Severity::Unknown, what.clone(), None));
@@ -184,17 +191,18 @@ impl EtcdState {
             let Some((what, advice)) = problem else { continue };
             findings.push(other(Severity::Warning, what.clone(), Some(advice.to_owned())));
 
-            // Waiting brings no stray back, so `redlock wait` must show the remedy.
+            // A stray address will not fix itself, so `redlock wait` must show the advice too.
             absent.push(if advice == STRAY_ADVICE { format!("{what}; {advice}") } else { what });
         }
         absent
     }
 
-    /// The reason why a member does not serve, with advice. `None`: it serves.
+    /// Explains why a member is not serving, with advice. Returns `None` if it is healthy.
     async fn member_problem(&self, index: usize, until: Instant) -> Option<(String, &'static str)> {
         let address = &self.ensemble.members()[index].address;
 
-        // A member that hangs must leave time for the other checks.
+        // Use only a quarter of the remaining time, so that a hung member leaves time for the other
+        // checks.
         let share = until.saturating_since(self.env.now()) / 4;
         let has_leader = reply_within(&*self.env, share, self.has_leader(index)).await;
         if let Some(reason) = self.ensemble.admission.stray_reason(index) {
@@ -222,12 +230,14 @@ impl EtcdState {
             return Ok(status.leader() != 0);
         }
 
-        // The user may not read the status. A linearizable read needs a leader too.
+        // This user may not read the status. Try a linearizable read instead, which succeeds only
+        // if the member has a leader.
         admitted.session().call(read_top).await?;
         Ok(true)
     }
 
-    /// Checks that the user may read our keys. Whether it may write them shows only with the first lock.
+    /// Checks that the user may read our keys. Missing write permission is not detected until the
+    /// first lock.
     async fn check_permissions(&self, until: Instant) -> FindingKind {
         let lock_prefix = match self.prefix.as_str() {
             "" => "redlock".to_owned(),
@@ -285,7 +295,7 @@ async fn read_top(client: Client) -> Result<GetResponse, Error> {
     client.kv_client().get(TOP, None).await
 }
 
-/// Whether a server of this version can be a node.
+/// Returns the version, or an error if it is too old or cannot be parsed.
 fn supported(version: &str) -> Result<String> {
     match version_numbers(version) {
         Some(numbers) if numbers >= MIN_VERSION => Ok(version.to_owned()),
@@ -296,7 +306,8 @@ fn supported(version: &str) -> Result<String> {
     }
 }
 
-/// Rates the number of members. The client's configuration names `given` of them.
+/// Assesses the size of the cluster. `given` is the number of members in the client's
+/// configuration.
 fn member_count_finding(members: usize, given: usize) -> FindingKind {
     let advice = if members == 1 {
         Some("no lock can be acquired while it is down; run three or five members")

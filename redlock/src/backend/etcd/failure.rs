@@ -1,4 +1,4 @@
-//! Converts etcd's errors to the kinds and messages of a node.
+//! Maps etcd's errors to node error kinds and messages.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,24 +16,24 @@ pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 pub(super) const NO_SPACE: &str =
     "its quota is used up: compact and defragment it, raise quota-backend-bytes, then `etcdctl alarm disarm`";
 
-/// Why a request failed, before its node is known.
+/// The reason why a request failed. It becomes a [`NodeError`] once the node's address is added.
 #[derive(Debug, Clone)]
 pub(super) struct Failure {
     pub(super) kind: NodeErrorKind,
-    /// The effect of the one request to etcd that failed.
+    /// Whether the etcd request that failed may have changed anything.
     pub(super) effect: Effect,
     pub(super) cause: Cause,
     pub(super) detail: String,
-    /// The lease that was named does not exist.
+    /// Whether the request referred to a lease that does not exist.
     pub(super) is_lease_gone: bool,
-    /// Another member may do better.
+    /// Whether the request may succeed on another member.
     pub(super) try_elsewhere: bool,
     /// The client must log in again.
     pub(super) log_in_again: bool,
 }
 
 impl Failure {
-    /// A failure that has changed nothing, and that other members would repeat.
+    /// Creates a failure that had no effect, and is not worth retrying on another member.
     pub(super) fn new(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self {
             kind,
@@ -54,17 +54,17 @@ impl Failure {
         Self { try_elsewhere: true, ..self }
     }
 
-    /// The request, or one before it, may have changed something.
+    /// Marks that this request, or an earlier one, may have changed something.
     pub(super) fn with_unknown_effect(self) -> Self {
         Self { effect: Effect::Unknown, ..self }
     }
 
-    /// No connection could be made, or it broke.
+    /// Creates a failure that another member may not have, such as a failed or broken connection.
     pub(super) fn unreachable(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self::new(kind, detail).try_elsewhere()
     }
 
-    /// A reply that makes no sense.
+    /// Creates the failure for a malformed reply.
     pub(super) fn unexpected(what: &str) -> Self {
         let detail = format!("the reply is malformed: {what}; is this etcd, 3.4 or later?");
         Self::new(NodeErrorKind::Protocol, detail).with_unknown_effect()
@@ -79,7 +79,8 @@ impl Failure {
         NodeError::new(node, self.kind, self.effect, self.detail).with_cause(self.cause)
     }
 
-    /// Classifies a member's error reply, or the lack of a reply. `may_need_tls`: whether a lack of TLS can be the cause.
+    /// Classifies an error from the etcd client. `may_need_tls` says whether the cause could be
+    /// that the server requires TLS.
     pub(super) fn of(error: &Error, may_need_tls: bool) -> Self {
         if let Some(failure) = dial_failure(error) {
             return failure.clone().into();
@@ -89,7 +90,7 @@ impl Failure {
                 let text = status.message();
                 match text.strip_prefix("etcdserver: ") {
                     Some(message) => of_server(message),
-                    // Errors of etcd's parts that have no code of their own.
+                    // Errors from etcd's auth and Raft modules lack the `etcdserver: ` prefix.
                     None if text.starts_with("auth: ") || text.starts_with("raft") => of_server(text),
                     None => of_transport(text, &causes(status), may_need_tls),
                 }
@@ -112,7 +113,8 @@ impl From<DialFailure> for Failure {
     }
 }
 
-/// Limits the time of a request to one member. The request must change no lock.
+/// Applies a timeout to a request to one member. The request must not change any lock, because a
+/// timeout is reported as having no effect.
 pub(super) async fn reply_within<T>(
     env: &dyn Env,
     limit: Duration,
@@ -123,7 +125,8 @@ pub(super) async fn reply_within<T>(
     })
 }
 
-/// The failure to connect among the causes of an error. The request was not sent then.
+/// Finds a failure to connect in the error's source chain. If there is one, the request was never
+/// sent.
 pub(super) fn dial_failure(error: &Error) -> Option<&DialFailure> {
     let outer: &(dyn std::error::Error + 'static) = match error {
         Error::GRpcStatus(status) => status,
@@ -135,9 +138,10 @@ pub(super) fn dial_failure(error: &Error) -> Option<&DialFailure> {
 
 /// Classifies an error message of etcd.
 ///
-/// A reply proves that nothing was done only if etcd gives it before it proposes the request to the other
-/// members, or instead of applying it. Time-outs, `leader changed` and `server stopped` come while etcd waits
-/// for its own proposal. `database space exceeded` may also come for a request that was just applied.
+/// An error proves that the request had no effect only if etcd returns it before proposing the
+/// request to the other members, or instead of applying it. Timeouts, `leader changed` and
+/// `server stopped` prove nothing, because they occur while etcd is waiting for its proposal.
+/// `database space exceeded` can also be returned for a request that was just applied.
 fn of_server(message: &str) -> Failure {
     use NodeErrorKind::{Denied, NotReady, ReadOnly, Unsupported};
 
@@ -167,7 +171,8 @@ fn of_server(message: &str) -> Failure {
         );
     }
     if message.contains("authentication failed") {
-        // The client renews its token with the password that it was built with. There may be a newer one.
+        // The client renews its auth token with the password that it was created with. Log in from
+        // scratch, in case the password has changed since.
         return Failure { log_in_again: true, ..refusal(Denied, message, "check user and password") };
     }
 
@@ -220,8 +225,8 @@ fn wrong_protocol(text: &str) -> Failure {
     Failure::unreachable(NodeErrorKind::Unsupported, detail)
 }
 
-/// A connection that broke during a request. With TLS 1.3 a refusal of the client's certificate comes only
-/// then.
+/// Classifies a connection that broke during a request. This includes TLS errors, because TLS 1.3
+/// reports a rejected client certificate only after the handshake.
 fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
     let all = format!("{text}: {causes}");
     if contains_any(&all, &["certificate", "BadCertificate", "HandshakeFailure", "corrupt message", "alert"])
@@ -236,7 +241,8 @@ fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
         return wrong_protocol(text);
     }
 
-    // A gateway may give the next replies although a member has the request already.
+    // A gateway can return these statuses after it has forwarded the request, so the effect is
+    // unknown.
     if contains_any(&all, &["HTTP status code 5", "HTTP status code 429"]) {
         let detail = format!("a gateway cannot reach the member: {text}");
         return Failure::unreachable(NodeErrorKind::Unreachable, detail).with_unknown_effect();
@@ -254,7 +260,7 @@ fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
     Failure::unreachable(NodeErrorKind::Disconnected, detail).with_cause(cause).with_unknown_effect()
 }
 
-/// The causes of an error, the deepest last, each once.
+/// Formats the source chain of an error, from outermost to innermost, without duplicates.
 fn causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut texts: Vec<String> = Vec::new();
     let mut cause = error.source();
@@ -276,6 +282,7 @@ mod tests {
     fn etcd_errors_map_to_kind_and_effect() {
         use Effect::{None, Unknown};
         use NodeErrorKind::{Denied, NotReady, Overloaded, ReadOnly};
+
         for (message, kind, effect, try_elsewhere) in [
             ("mvcc: database space exceeded", ReadOnly, Unknown, false),
             ("permission denied", Denied, None, false),
@@ -295,6 +302,7 @@ mod tests {
                 "{message}"
             );
         }
+
         assert!(of_server("requested lease not found").is_lease_gone);
     }
 }

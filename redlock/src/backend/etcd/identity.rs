@@ -1,8 +1,10 @@
-//! Reads the evidence of the cluster to which a connection leads.
+//! Identifies the cluster that a connection leads to.
 //!
-//! Different cluster ids prove different clusters. Equal ones prove little, because etcd derives its ids from the
-//! first configuration. Servers with the defaults of one package share them. So do a cluster that has grown from
-//! one member, and that member after a reinstall. A [`LeaseTest`] tells such clusters apart.
+//! Different cluster ids prove that the clusters are different. Equal ids prove little, because
+//! etcd derives them from the initial configuration. For example, all servers that use one
+//! package's default settings have the same id. A cluster that has grown from a single member also
+//! shares its id with a reinstall of that member. Such clusters are called *twins*, and a
+//! [`LeaseTest`] tells them apart.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
@@ -22,14 +24,15 @@ pub(super) const WORDING: Wording = Wording {
     remedy: "list only the members of one cluster, as `etcdctl member list` shows them",
 };
 
-/// The shortest TTL in a [`LeaseTest`], in seconds. It exceeds any minimum to which etcd raises a TTL.
+/// The shortest TTL in a [`LeaseTest`], in seconds. It is above any minimum TTL of etcd, so etcd
+/// grants it unchanged.
 const MIN_TEST_TTL: i64 = 80;
 
 /// Identifies a cluster among those that one client compares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Cluster {
     pub(super) id: u64,
-    /// Numbers the clusters that have the same id.
+    /// Distinguishes clusters that have the same id. The client assigns this number.
     pub(super) twin: i64,
 }
 
@@ -39,7 +42,7 @@ impl StoreIdentity for Cluster {
     }
 }
 
-/// A member's statement about itself and its cluster.
+/// A member's own id, and its view of the cluster.
 #[derive(Debug, Clone)]
 pub(super) struct Membership {
     pub(super) cluster_id: u64,
@@ -58,7 +61,8 @@ impl Membership {
             return Ok(Self::new(header, list.members()));
         }
 
-        // The list is denied, or comes from `etcd grpc-proxy` itself. A linearizable read comes from a member.
+        // We may not read the member list, or `etcd grpc-proxy` has answered in place of a member.
+        // Get the ids from a linearizable read, which a real member must answer.
         let reply = client.kv_client().get(TOP, None).await?;
         let header = reply.header().ok_or_else(|| Error::Internal("it has no header".to_owned()))?;
         Ok(Self::new(header, &[]))
@@ -81,14 +85,16 @@ impl Membership {
         self.cluster_id == other.cluster_id && self.member_ids == other.member_ids
     }
 
-    /// Whether these are two members that name each other.
+    /// Whether the two replies come from different members that list each other.
     pub(super) fn confirms(&self, other: &Self) -> bool {
         self.member_id != other.member_id
             && self.member_ids.contains(&other.member_id)
             && other.member_ids.contains(&self.member_id)
     }
 
-    /// Whether these are two members, although one claims to be alone. A cluster may have grown since its founder said so.
+    /// Whether the replies come from different members, although one of them claims to be the only
+    /// member. That is not a contradiction if this reply lists the earlier member, because the
+    /// cluster may have grown in between.
     pub(super) fn contradicts(&self, earlier: &Self) -> bool {
         if self.member_id == earlier.member_id || self.member_ids.contains(&earlier.member_id) {
             return false;
@@ -98,8 +104,11 @@ impl Membership {
     }
 }
 
-/// Shows which connections lead to one cluster. Each requests the same lease id with a TTL of its own. A cluster
-/// grants only the first, so the granted TTL identifies it. The lease gets no key, and expires.
+/// A test that shows which connections lead to the same cluster.
+///
+/// Each connection requests the same lease id, but with a different TTL. A cluster grants only the
+/// first request that it gets, so the lease's granted TTL identifies the cluster. No key is
+/// attached to the lease, and it is left to expire.
 pub(super) struct LeaseTest {
     id: i64,
     next_ttl: AtomicI64,
@@ -110,7 +119,8 @@ impl LeaseTest {
         Ok(Self { id: random_id(env)? | NO_LOCK_BIT, next_ttl: AtomicI64::new(MIN_TEST_TTL) })
     }
 
-    /// Returns a number that is equal exactly for the clients of one cluster.
+    /// Returns the lease's granted TTL. Two clients get the same number if and only if they are
+    /// connected to the same cluster.
     pub(super) async fn run(&self, client: Client) -> Result<i64, Error> {
         let ttl = self.next_ttl.fetch_add(1, Ordering::Relaxed);
         let options = LeaseGrantOptions::new().with_id(self.id);
@@ -119,7 +129,8 @@ impl LeaseTest {
             granted => return granted.map(|lease| lease.ttl()),
         };
 
-        // A leader that lags does not know the lease yet.
+        // Read the TTL of the existing lease. A lagging leader may not know the lease yet, in which
+        // case the test fails.
         let lease = client.lease_client().time_to_live(self.id, None).await?;
         if lease.granted_ttl() < MIN_TEST_TTL {
             return Err(Error::GRpcStatus(exists));
@@ -128,7 +139,7 @@ impl LeaseTest {
     }
 }
 
-/// Turns the refusal of a request that locks do not need into `None`.
+/// Turns a "permission denied" error into `None`, for requests that locking can do without.
 pub(super) fn unless_denied<T>(reply: Result<T, Error>) -> Result<Option<T>, Error> {
     match reply {
         Err(Error::GRpcStatus(status)) if status.message().contains("permission denied") => Ok(None),
@@ -136,9 +147,9 @@ pub(super) fn unless_denied<T>(reply: Result<T, Error>) -> Result<Option<T>, Err
     }
 }
 
-/// A reply that can name its cluster.
+/// A reply whose header may identify the cluster that it came from.
 pub(super) trait Origin {
-    /// The header, unless a proxy has made up the reply.
+    /// The header, or `None` if a proxy generated the reply itself.
     fn origin(&self) -> Option<&ResponseHeader>;
 }
 

@@ -1,29 +1,29 @@
 //! The names of our keys in etcd.
 //!
-//! The main key of a lock is `prefix:name`. All other keys begin with a lead of their own. A main key that
-//! would begin so is escaped.
+//! The main key of a lock is `prefix:name`. All other keys begin with a reserved prefix, and a main
+//! key that happens to begin the same way is escaped.
 
 use crate::backend::common::main_key;
 use crate::id::LockName;
 
-/// Begins the key of a fencing counter.
+/// The key prefix of fencing counters.
 const AUXILIARY: &[u8] = b"#redlock:aux:";
-/// Begins the key of a period record.
+/// The key prefix of period records.
 pub(super) const PERIOD: &[u8] = b"#redlock:period:";
-/// Begins the key of an owner's description.
+/// The key prefix of owner descriptions.
 const DESCRIPTION: &[u8] = b"#redlock:said:";
-/// The key of the common counter bound, which no fencing counter exceeds.
+/// The key that stores the counter bound, which no fencing counter exceeds.
 pub(super) const TOP: &str = "#redlock:top";
 
 /// The keys of one name.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Keys {
-    /// Holds the owner token, on a lease.
+    /// Holds the owner token. This key is attached to the lock's lease.
     pub(super) main: Vec<u8>,
     /// Holds the fencing counter.
     pub(super) counter: Vec<u8>,
-    /// Holds the owner's description, on the lease of its lock. A description on another lease belongs to
-    /// another owner.
+    /// Holds the owner's description, and is attached to the lock's lease too. A description on a
+    /// different lease belongs to another owner.
     pub(super) description: Vec<u8>,
 }
 
@@ -34,8 +34,8 @@ impl Keys {
     }
 }
 
-/// The prefix of the keys that show which names are in use. With an empty prefix every key could be that of a
-/// lock, so these are the keys of the counters.
+/// The key prefix to scan when listing lock names. If the configured prefix is empty, any key could
+/// be a lock, so the counter keys are scanned instead.
 pub(super) fn listed(prefix: &str) -> Vec<u8> {
     match prefix {
         "" => AUXILIARY.to_vec(),
@@ -43,7 +43,7 @@ pub(super) fn listed(prefix: &str) -> Vec<u8> {
     }
 }
 
-/// The name that such a key belongs to.
+/// Extracts the lock name from a key that begins with the [`listed`] prefix.
 pub(super) fn name_of(prefix: &str, key: &[u8]) -> Option<LockName> {
     let main = if prefix.is_empty() { key.strip_prefix(AUXILIARY)? } else { key };
     main_key::name_of(prefix, main)

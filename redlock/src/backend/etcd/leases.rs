@@ -1,8 +1,9 @@
-//! The leases that this process has requested on behalf of owners, until they are known to be gone.
+//! Tracks the leases that this process has created for each owner, until they are known to be gone.
 //!
-//! A lock is a key on a lease, and every extension moves it to another one. A request that was given up may
-//! still put the key on the lease that it was made for. So all leases of an owner are remembered. Those that
-//! cannot carry a lock any more are revoked, and a release can tell whether anything may still take effect.
+//! A lock is a key attached to a lease, and every extension moves the key to a new lease. An
+//! abandoned request may still run later and attach the key to the lease that was created for it,
+//! so all of an owner's leases are remembered. This lets us revoke those that can no longer carry
+//! the lock, and lets a release tell whether any request may still take effect.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -16,13 +17,13 @@ use crate::id::{Instant, LockName, OwnerToken};
 /// This bit is set only in the ids of leases that carry no lock, such as those of counters and period records.
 pub(super) const NO_LOCK_BIT: i64 = 1 << 62;
 
-/// Draws a lease id. It has enough random bits never to collide.
+/// Generates a random lease id. It has enough bits to make collisions negligible.
 pub(super) fn random_id(env: &dyn Env) -> Result<i64, Error> {
     let mut bytes = [0; 8];
     env.fill_random(&mut bytes).map_err(|error| Error::Internal(error.to_string()))?;
     let random = i64::from_be_bytes(bytes) & (NO_LOCK_BIT - 1);
 
-    // With 0, etcd would choose an id.
+    // Avoid 0, which tells etcd to choose the id itself.
     Ok(random.max(1))
 }
 
@@ -30,14 +31,15 @@ pub(super) fn random_id(env: &dyn Env) -> Result<i64, Error> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Lease {
     pub(super) id: i64,
-    /// The earliest end, counted from before the lease was requested.
+    /// The earliest time at which the lease can expire, counted from before it was requested.
     pub(super) ends: Instant,
-    /// The end that the owner has requested, without the rounding to whole seconds. The next lease must reach only
-    /// this end. Otherwise each renewal would round the remaining time up again.
+    /// The expiry that the owner asked for, before rounding up to whole seconds. The next lease
+    /// only has to last until this time. If it had to last until `ends`, each renewal would round
+    /// the remaining time up again.
     pub(super) promised_until: Instant,
 }
 
-/// The owner of a lock, which may not have it yet.
+/// A lock name, and an owner that holds or is requesting that lock.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct Holder {
     pub(super) name: LockName,
@@ -52,7 +54,7 @@ pub(super) struct Leases {
 #[derive(Debug, Default)]
 struct Table {
     owners: HashMap<Holder, Owned>,
-    /// At this number of owners, those whose leases have ended are removed.
+    /// The number of owners at which the table is next pruned of expired leases.
     sweep_at: usize,
 }
 
@@ -60,13 +62,14 @@ struct Table {
 struct Owned {
     /// The lease that the lock is on, as far as is known.
     current: Option<Lease>,
-    /// The lock may still move to one of these leases, or they are being revoked.
+    /// The owner's other leases. The lock may still move to one of them, or they are being revoked.
     others: Vec<Lease>,
 }
 
-/// Below this number of owners nothing is swept.
+/// The table is not pruned while it has fewer owners than this.
 const MIN_SWEEP_SIZE: usize = 256;
-/// Leases are remembered this long after their earliest end, since an election prolongs them.
+/// How long leases are remembered after their earliest expiry, since a leader election extends
+/// them.
 const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 impl Leases {
@@ -82,7 +85,8 @@ impl Leases {
         table.owners.entry(holder.clone()).or_default().others.push(lease);
     }
 
-    /// The lock is on this lease and cannot move to an earlier one. Returns the earlier ones, to be revoked.
+    /// Records that the lock is now on `lease`, and can no longer move to an earlier one. Returns
+    /// the earlier leases, which the caller should revoke.
     pub(super) fn attached(&self, holder: &Holder, lease: Lease) -> Vec<i64> {
         let mut table = lock(&self.table);
         let owned = table.owners.entry(holder.clone()).or_default();
@@ -90,21 +94,22 @@ impl Leases {
         owned.others.iter().map(|other| other.id).collect()
     }
 
-    /// The lock was found on this lease, which this process has not made.
+    /// Records that the lock was found on `lease`, which this process did not create.
     pub(super) fn found(&self, holder: &Holder, lease: Lease, now: Instant) {
         let mut table = lock(&self.table);
         table.prune(now);
         table.owners.entry(holder.clone()).or_default().put_on(lease);
     }
 
-    /// The lock is not on the lease that was current.
+    /// Records that the lock is no longer known to be on its current lease.
     pub(super) fn unset_current(&self, holder: &Holder) {
         if let Some(owned) = lock(&self.table).owners.get_mut(holder) {
             owned.others.extend(owned.current.take());
         }
     }
 
-    /// All leases of an owner that has released.
+    /// Records that the owner has given up the lock. Returns all its leases, which the caller
+    /// should revoke.
     pub(super) fn released(&self, holder: &Holder) -> Vec<i64> {
         self.unset_current(holder);
 
@@ -113,7 +118,7 @@ impl Leases {
         owned.others.iter().map(|other| other.id).collect()
     }
 
-    /// A lease is gone.
+    /// Forgets a lease that no longer exists.
     pub(super) fn ended(&self, holder: &Holder, id: i64) {
         let mut table = lock(&self.table);
         let Some(owned) = table.owners.get_mut(holder) else { return };
@@ -145,7 +150,8 @@ impl Owned {
 }
 
 impl Table {
-    /// Removes ended leases whenever the table has doubled, which is constant work per owner.
+    /// Removes the owners whose leases have all expired. This runs only when the table has doubled
+    /// in size, so the amortised cost per owner is constant.
     fn prune(&mut self, now: Instant) {
         if self.owners.len() < self.sweep_at.max(MIN_SWEEP_SIZE) {
             return;

@@ -10,7 +10,7 @@ use super::{EtcdNode, MIN_SCAN_TIMEOUT, keys};
 use crate::id::{Instant, LockName};
 use crate::node::{NamePage, NodeFuture};
 
-/// How many keys one reply may have. A reply has a limited size.
+/// The maximum number of keys per page, because etcd limits the size of a reply.
 const PAGE_SIZE: i64 = 2_000;
 
 #[derive(Clone, Copy)]
@@ -22,7 +22,8 @@ pub(super) enum Listed {
 }
 
 impl EtcdNode {
-    /// The page that begins with this key. Its timeout begins when it is requested.
+    /// Fetches the page that begins at the key `from`, or the first page. The timeout starts when
+    /// the future is first polled.
     pub(super) fn page(self: Arc<Self>, listed: Listed, from: Option<Vec<u8>>) -> NodeFuture<NamePage> {
         Box::pin(async move {
             let until = self.shared.env.now().saturating_add(self.shared.timeout.max(MIN_SCAN_TIMEOUT));
@@ -34,7 +35,7 @@ impl EtcdNode {
 }
 
 impl EtcdState {
-    /// The names of one page, and the first key of the next one.
+    /// Returns the names on one page, and the key at which the next page begins.
     async fn names(
         self: Arc<Self>,
         listed: Listed,
@@ -47,7 +48,8 @@ impl EtcdState {
         };
         let from = from.unwrap_or_else(|| end.clone());
 
-        // The lead ends with a colon, so this is the key behind all that begin with it.
+        // Increment the prefix's final colon, to get the first key after all those with this
+        // prefix.
         if let Some(last) = end.last_mut() {
             *last += 1;
         }

@@ -1,4 +1,5 @@
-//! One member of the ensemble. It is connected on demand, with growing pauses after failures.
+//! The connection to one member of the ensemble. It is opened on demand, with backoff after
+//! failures.
 
 use std::fmt;
 use std::sync::{Arc, Weak};
@@ -15,15 +16,15 @@ use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
-/// The pause before another attempt to connect, if no other member is left.
+/// How soon a member may be retried despite its backoff, if no other member is available.
 const EARLY_PAUSE: Duration = Duration::from_millis(200);
 
-/// How to reach one member.
+/// One member's address and connection state.
 pub(super) struct Member {
     pub(super) address: String,
     pub(super) server: Endpoint,
     pub(super) transport: Arc<Transport>,
-    /// Signals that the member's name has moved, so that open streams must end.
+    /// Signals that the member's host name resolves to a new address, so open streams must end.
     pub(super) moved: Notify,
     env: Arc<dyn Env>,
     state: watch::Sender<MemberState>,
@@ -32,10 +33,10 @@ pub(super) struct Member {
 #[derive(Clone)]
 struct MemberState {
     connection: Connection,
-    /// The latest failure. `None`: the member has served since.
+    /// The latest failure, or `None` if the member has served a request since.
     latest: Option<Failure>,
     failed_at: Instant,
-    /// The number of failures in a row, and the end of the pause after them.
+    /// The number of consecutive failures, which determines `backoff_until`.
     failures: u32,
     backoff_until: Instant,
 }
@@ -44,9 +45,9 @@ struct MemberState {
 enum Connection {
     /// Nobody has used the member yet, or it has failed.
     Idle,
-    /// A background task connects and logs in.
+    /// A background task is connecting and logging in.
     Connecting,
-    /// The session, and when it has logged in. It reconnects by itself.
+    /// The session, and the time of its login. The session reconnects automatically.
     Ready(Arc<Session>, Instant),
 }
 
@@ -70,7 +71,7 @@ impl Member {
         })
     }
 
-    /// Whether the member has just failed and is left alone for now.
+    /// Whether the member failed recently, and should not be tried yet.
     pub(super) fn is_in_backoff(&self) -> bool {
         self.env.now() < self.state.borrow().backoff_until
     }
@@ -80,7 +81,8 @@ impl Member {
         self.state.borrow().latest.clone()
     }
 
-    /// Whether the latest failure was a reply of the member.
+    /// Whether the latest failure was an error reply from the member, rather than a connection
+    /// problem.
     pub(super) fn has_replied(&self) -> bool {
         let latest = &self.state.borrow().latest;
         latest.as_ref().is_some_and(|failure| {
@@ -88,7 +90,8 @@ impl Member {
         })
     }
 
-    /// Whether the member or its gateway may have restarted since the latest failure.
+    /// Whether the member was unreachable or disconnected, and that was long enough ago for it or
+    /// its gateway to have restarted.
     pub(super) fn may_have_returned(&self) -> bool {
         let state = self.state.borrow();
         let Some(failure) = &state.latest else { return false };
@@ -105,12 +108,13 @@ impl Member {
         }
     }
 
-    /// Returns the session once it has logged in. The attempt goes on when nobody waits for it any more, since
-    /// some requests have less time than a login takes.
+    /// Returns the session, connecting and logging in first if necessary. The attempt continues
+    /// even if the caller stops waiting, because some requests time out sooner than a login
+    /// completes.
     pub(super) async fn session(self: &Arc<Self>) -> Result<Arc<Session>> {
         self.connect_if(|connection| matches!(connection, Connection::Idle));
         let mut state = self.state.subscribe();
-        // The sender lives in `self`, so that this cannot fail.
+        // This cannot fail, because `self` owns the sender.
         let known = state.wait_for(|state| !matches!(state.connection, Connection::Connecting)).await;
         match known.map(|state| state.clone()) {
             Ok(MemberState { connection: Connection::Ready(session, _), .. }) => Ok(session),
@@ -119,7 +123,8 @@ impl Member {
         }
     }
 
-    /// Waits for DNS if the session may lead to another ensemble, which has taken over a remembered address.
+    /// Confirms the session's IP address with DNS if it is a cached one that another ensemble may
+    /// have taken over.
     pub(super) async fn confirm_address(&self, session: &Session) -> Result<()> {
         let dialer = &self.transport.dialer;
         let Some(socket) = session.socket() else { return Ok(()) };
@@ -136,7 +141,8 @@ impl Member {
         self.connect_if(|connection| matches!(connection, Connection::Ready(_, at) if *at <= since));
     }
 
-    /// Starts to connect if `is_due`. The check and the change are atomic, so concurrent callers start one attempt.
+    /// Starts connecting if `is_due` returns true. The check and the state change are atomic, so
+    /// concurrent callers start only one attempt.
     fn connect_if(self: &Arc<Self>, is_due: impl Fn(&Connection) -> bool) {
         let is_begun = self.state.send_if_modified(|state| {
             if !is_due(&state.connection) {
@@ -152,8 +158,9 @@ impl Member {
         }
     }
 
-    /// Connects, and connects again whenever the name has moved. The old client serves until the attempt has
-    /// ended, so another address of the same member disturbs no request.
+    /// Connects, and reconnects whenever the host name resolves to a new address. The old session
+    /// stays in use until the new attempt has finished, so requests are not interrupted if the same
+    /// member merely has another address.
     async fn connect_and_follow(self: Arc<Self>) {
         let mut sockets = self.connect().await;
         let dialer = Arc::clone(&self.transport.dialer);
@@ -196,7 +203,7 @@ impl Member {
         }
     }
 
-    /// The member has replied.
+    /// Records a reply from the member, which ends its backoff.
     pub(super) fn record_reply(&self) {
         self.transport.record_reply();
         self.state.send_if_modified(|state| {
@@ -212,16 +219,17 @@ impl Member {
         });
     }
 
-    /// The member could not be reached, or reports that it cannot serve.
+    /// Records that the member is unreachable or cannot serve, and starts its backoff.
     pub(super) fn failed(&self, failure: &Failure) {
         let now = self.env.now();
         let random = self.env.jitter() % 1_000;
         self.state.send_modify(|state| {
-            // Requests that failed together count once.
+            // Concurrent requests that fail together increase the backoff only once.
             if now >= state.backoff_until {
                 let pause = max_pause(state.failures);
                 state.failures = state.failures.saturating_add(1);
-                // The pause is between half and all of its length, so that clients do not come back together.
+                // Randomise the pause to between 50 and 100 %, so that clients do not all retry at
+                // once.
                 let pause = pause / 2 + pause.mul_f64(random as f64 / 2_000.0);
                 state.backoff_until = now.saturating_add(pause);
             }

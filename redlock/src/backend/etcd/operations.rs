@@ -1,13 +1,15 @@
-//! The operations on a name. Each runs on the library's executor, behind the earlier ones about that name.
+//! The lock operations. Each runs on the library's executor, after all earlier operations on the
+//! same name.
 //!
-//! # Why the caller's validity lies inside the lease
-//! A lease is requested after the request has come. etcd lets it end by a vote of the members, at the
-//! earliest when its TTL has passed since the grant; a new leader only prolongs it. The transaction that puts
-//! the key on the lease fails if the lease has ended. So a granted lock lasts at least for the TTL, counted
-//! from before the request was sent, unless somebody revokes the lease.
+//! # Why the lease outlasts the caller's validity
+//! The lease is requested only after the caller's request has arrived. etcd expires a lease by
+//! consensus, no sooner than its TTL after the grant, and a change of leader only extends it. The
+//! transaction that attaches the key fails if the lease has expired. So unless somebody revokes the
+//! lease, a granted lock lasts for at least the TTL, counted from before the request was sent.
 //!
-//! This client revokes only leases that cannot carry a lock of which an owner was notified. It uses no
-//! keep-alives: a leader that was replaced without knowing it would still confirm them.
+//! This client never revokes a lease that may carry a lock which an owner still relies on. It does
+//! not use keep-alives, because a deposed leader would still confirm them until it learns that it
+//! was replaced.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,7 +30,7 @@ use crate::node::{
     Raise, RaiseRequest, RefusalReason, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 
-/// How often a step is repeated because something has changed meanwhile.
+/// The maximum number of attempts when the lock or its counter keeps changing concurrently.
 const MAX_ATTEMPTS: usize = 4;
 
 impl EtcdState {
@@ -40,7 +42,8 @@ impl EtcdState {
             return Ok(refused(RefusalReason::Stale));
         }
 
-        // A name that was held last time is probably still held. A read shows that without a lease.
+        // A lock that was held at the last attempt is probably still held. Check that with a read,
+        // to avoid creating a lease for nothing.
         if request.shared.was_held(&request.holder.name)
             && let Some(lock) = request.read().await?.lock
             && !lock.is_of(&owner)
@@ -92,12 +95,12 @@ impl EtcdState {
         let (reply, copies_sent) = self.txn_counted(txn::delete(&keys, &owner, check_owner), until).await?;
         let lease_of_deleted = txn::deleted(&reply);
 
-        // Another copy of the request may have deleted the key. The lease cannot have ended yet, so the owner
-        // had the lock.
+        // If the request was hedged, another copy may have deleted the key. In that case the owner
+        // did hold the lock, provided that its lease cannot have expired yet.
         let by_another_copy = copies_sent > 1 && held_until.is_some_and(|ends| self.env.now() < ends);
         let was_held = lease_of_deleted.is_some() || by_another_copy;
 
-        // The key may have been on a lease that another client has made.
+        // Also revoke the lease that the key was on, which another client may have created.
         let mut leases = self.leases.released(&holder);
         if let Some(lease) = lease_of_deleted
             && lease != NO_LEASE
@@ -111,8 +114,8 @@ impl EtcdState {
             return Ok(Released::new(was_held, true));
         }
 
-        // A pending transaction can take effect until its lease is gone. If the lease was never granted,
-        // the transaction was never sent.
+        // An unanswered transaction can take effect until its lease is gone, so revoke the leases
+        // before returning. If a lease was never granted, its transaction was never sent.
         let mut settled = true;
         for lease in leases {
             if self.revoke(&holder, lease, until).await.is_err() {
@@ -122,7 +125,7 @@ impl EtcdState {
         Ok(Released::new(was_held, settled))
     }
 
-    /// Puts the owner's tombstone in its place, or where nobody has the lock.
+    /// Writes a tombstone for the owner if it holds the lock, or if the lock is free.
     pub(super) async fn revoke_owner(
         self: Arc<Self>,
         request: RevokeRequest,
@@ -138,7 +141,7 @@ impl EtcdState {
                 return Ok(refused(RefusalReason::Stale));
             }
 
-            // A lock that has passed to another owner stays.
+            // Leave the lock alone if it has passed to another owner.
             let lock = request.read().await?.lock;
             if let Some(lock) = &lock
                 && !lock.is_of(&owner)
@@ -193,11 +196,12 @@ impl EtcdState {
 }
 
 impl LockRequest {
-    /// Takes the lock if it is free, or if its owner requests it again.
+    /// Acquires the lock if it is free, or if this owner already holds it.
     async fn create(&self, fence: Option<Fence>, description: Option<Description>) -> Result<Reply> {
         let owner = &self.holder.owner;
 
-        // The first attempt does not read the counter. Its transaction reports one that is too high.
+        // The first attempt assumes that there is no counter, to save a read. If the stored counter
+        // is too high, the transaction returns it for the next attempt.
         let mut known_counter = 0;
         let mut unused_lease = None;
 
@@ -212,7 +216,8 @@ impl LockRequest {
             let id = new_lease.lease.id;
             let reply = self.txn(txn::create(&self.keys, owner, id, count, description.as_ref())).await?;
 
-            // This reply may be the first of an emptied cluster. Dropping the lease removes the key again.
+            // This very reply may have revealed data loss and started the quarantine. If so,
+            // refuse. Dropping the lease then removes any key that we have just created.
             let created = txn::created(&reply)?;
             if !created.shows_rival(owner)
                 && let Some(refusal) = self.shared.quarantine.refusal()
@@ -246,14 +251,15 @@ impl LockRequest {
                 return self.confirm(new_lease, stored.counter.map(|counter| counter.value));
             }
 
-            // The owner has the lock already. The next step makes a lease of its own.
+            // The owner already holds the lock on another lease. `acquire_again` creates its own
+            // lease, so this one is not needed.
             drop(new_lease);
             let reply = self.acquire_again(fence, stored.counter, description.clone()).await?;
             if reply != refused(RefusalReason::Missing) {
                 return Ok(reply);
             }
 
-            // The lock has ended between the two steps, so the next try takes it anew.
+            // The lock disappeared between the two steps, so try to create it again.
             if self.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
@@ -269,7 +275,8 @@ impl LockRequest {
         }
     }
 
-    /// Grants the lock, which is on this lease.
+    /// Completes a grant once the lock is on `new_lease`. Fails if that lease may already have
+    /// expired.
     fn confirm(&self, mut new_lease: NewLease, counter: Option<u64>) -> Result<Reply> {
         let shared = &self.shared;
         if shared.env.now() >= new_lease.lease.ends {
@@ -286,7 +293,8 @@ impl LockRequest {
         Ok(granted(counter))
     }
 
-    /// Prolongs a lock that its owner requests again. Its counter stays.
+    /// Handles a repeated acquire by the current holder. Extends the lock without advancing its
+    /// counter.
     async fn acquire_again(
         &self,
         fence: Option<Fence>,
@@ -304,10 +312,11 @@ impl LockRequest {
         self.prolong(raise, false, description).await
     }
 
-    /// The counter for an owner that has the lock already. `None`: the counter is exhausted.
+    /// The counter value for a repeated acquire by the current holder. `None` if the counter is
+    /// exhausted.
     fn repeated_counter(&self, stored: Option<Counter>, fence: &Fence) -> Option<u64> {
         let Some(stored) = stored else {
-            // A counter that was lost under its lock is begun anew.
+            // The counter was lost while the lock was held, so start a new one.
             return self.next(0, fence);
         };
         if self.shared.protections.fence_once() {
@@ -317,8 +326,8 @@ impl LockRequest {
         self.next(stored.value, fence)
     }
 
-    /// Moves the owner's lock to a new lease that keeps every earlier promise. With `restore`, a missing
-    /// lock is created.
+    /// Moves the owner's lock to a new lease, which lasts at least as long as any earlier grant
+    /// promised. With `restore`, a missing lock is created.
     async fn prolong(
         &self,
         raise: Option<Raise>,
@@ -355,13 +364,15 @@ impl LockRequest {
             let check_owner = shared.protections.extend_owner_check();
             let txn = txn::change(keys, &holder.owner, change, minimum, description.as_ref(), check_owner);
 
-            // From here on the lock may move to the new lease while its owner still counts on the old one's
-            // end. So the new lease is revoked only when that can no longer happen.
+            // From here on, the lock may move to the new lease even if we get no reply. Revoking
+            // that lease would delete a lock that the owner still relies on, so keep it until we
+            // know that the move cannot happen.
             new_lease.keep = true;
             let changed = self.txn(txn).await.and_then(|reply| txn::changed(&reply, minimum));
             let lock = match changed {
                 Ok(Changed::Done(counter)) => {
-                    // The lock has moved to the new lease, whatever fails now.
+                    // The lock has moved to the new lease, so any later failure must report a
+                    // possible effect.
                     let counter = self.settle_counter(counter, raise).await;
                     return self.confirm(new_lease, counter.map_err(Failure::with_unknown_effect)?);
                 }
@@ -399,15 +410,16 @@ impl LockRequest {
         Err(too_many_conflicts())
     }
 
-    /// Revokes the leases of an owner that does not have the lock. None of them carries a lock that was reported as
-    /// granted.
+    /// Cleans up after an owner has turned out not to hold the lock, and passes `reply` through.
+    /// Revoking its leases is safe, because none of them carries a granted lock.
     fn lost(&self, reply: Reply) -> Reply {
         let leases = self.shared.leases.released(&self.holder);
         self.shared.revoke_later(&self.holder, leases);
         reply
     }
 
-    /// Finds the lease of the owner's lock. The store is read only if this client knows none.
+    /// Finds the lease of the owner's lock. Reads from the store only if this client has no record
+    /// of it.
     async fn find(&self) -> Result<Found> {
         let Self { shared, holder, .. } = self;
         if let Some(lease) = shared.leases.current(holder) {
@@ -419,7 +431,7 @@ impl LockRequest {
             return Ok(Found::Refused(self.held(&lock).await));
         }
 
-        // Without the remaining time, a new lease could shorten the lock.
+        // We need the remaining time, because otherwise a new lease could shorten the lock.
         let Some(left) = shared.max_time_left(&lock, self.until).await? else {
             return Ok(Found::UnknownLease);
         };
@@ -441,29 +453,30 @@ impl LockRequest {
         Ok(txn::description_on(&reply, lease))
     }
 
-    /// The next value of a counter that stands at `known`.
+    /// The next value of a counter whose current value is `known`.
     fn next(&self, known: u64, fence: &Fence) -> Option<u64> {
         next_counter(known, fence, self.shared.env.wall_micros(), &self.shared.protections)
     }
 
-    /// A lease for a counter that is raised to `value`.
+    /// Returns a lease that lasts long enough for a counter with this value.
     async fn counter_lease(&self, value: u64, retention: Duration) -> Result<i64> {
         let keep = keep_for(value, self.shared.env.wall_micros(), self.ttl, retention);
         self.shared.counter_lease(keep, self.until).await
     }
 
-    /// Prepares the counter's step to `next` for a new lock. `None`: the request has no fence.
+    /// Prepares to advance the counter to `next` for a new lock. Returns `None` if the request does
+    /// not use fencing.
     async fn count(&self, next: Option<u64>, fence: Option<Fence>) -> Result<Option<CounterStep>> {
         let Some(next) = next else { return Ok(None) };
         let Some(fence) = fence else { return Ok(None) };
         let lease = self.counter_lease(next, fence.retention).await?;
 
-        // The counter must rise by the whole span, and by one at least.
+        // The counter must advance by the whole token range, and by at least one.
         let max_stored = next.saturating_sub(fence.span.max(1));
         Ok(Some(CounterStep { next, max_stored, lease }))
     }
 
-    /// Prepares a raise of the counter: its target, and a lease that keeps it.
+    /// Prepares to raise the counter, by choosing the target value and a lease for it.
     async fn minimum(&self, raise: Option<Raise>) -> Result<Option<CounterMinimum>> {
         let Some(raise) = raise else { return Ok(None) };
 
@@ -472,7 +485,8 @@ impl LockRequest {
         Ok(Some(CounterMinimum { to, lease }))
     }
 
-    /// Makes sure that a counter above the requested value is kept for long enough, too.
+    /// Returns the counter's value after a raise. If the counter was already above the target, the
+    /// raise did not touch it, so this first moves it to a lease that lasts long enough.
     async fn settle_counter(
         &self,
         counter: Option<Result<u64, Counter>>,
@@ -493,11 +507,12 @@ impl LockRequest {
         Ok(Some(counter.value))
     }
 
-    /// Runs a transaction that puts the lock on a lease, or the counter.
+    /// Runs a transaction that attaches the lock or its counter to a lease.
     async fn txn(&self, txn: Txn) -> Result<TxnResponse> {
         match self.shared.txn(txn, self.until).await {
             Err(failure) if failure.is_lease_gone => {
-                // The missing lease may be that of the lock, or that of the counters.
+                // We cannot tell whether the lock's lease or the shared counter lease is missing,
+                // so stop using the shared one.
                 self.shared.forget_counter_lease();
 
                 let detail = "the lease ended before it was used; the lock was not taken";

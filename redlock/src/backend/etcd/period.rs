@@ -1,5 +1,5 @@
-//! Period records: one key for each name. Its lease only removes an obsolete record, because an election
-//! restarts the TTL of every lease.
+//! Period records, stored as one key per name. A record's lease only serves to clean it up. It
+//! cannot measure the period, because a leader election restarts the TTL of every lease.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ impl EtcdState {
             Some(write) => {
                 let lease = self.record_lease(write.retention(), until).await?;
                 let text = write.record.to_text();
-                // A record of the same version is longer than the header, and so greater.
+                // Compare with the header alone. A stored record of the same version continues
+                // after the header, so it compares as greater too.
                 let is_newer =
                     Compare::value(key.clone(), CompareOp::Greater, &text[..PeriodRecord::HEADER_BYTES]);
                 let put = TxnOp::put(key.clone(), text, Some(PutOptions::new().with_lease(lease)));

@@ -1,4 +1,5 @@
-//! A login on one member. It outlasts its sockets, and fails each one that becomes silent.
+//! A logged-in connection to one member. The session survives reconnects, and closes any socket
+//! that stops responding.
 
 mod token;
 
@@ -30,7 +31,7 @@ use crate::node::NodeErrorKind;
 pub(super) struct Transport {
     pub(super) dialer: Arc<Dialer>,
     pub(super) ttls: Ttls,
-    /// Signals that a member has ignored a [`token`], and has issued a new one.
+    /// Signals that a member ignored our auth token, and that we have replaced it. See [`token`].
     pub(super) token_replaced: Notify,
     /// Whether any member has ever replied.
     has_any_reply: AtomicBool,
@@ -50,7 +51,7 @@ impl Transport {
         self.has_any_reply.store(true, Ordering::Relaxed);
     }
 
-    /// Whether a lack of TLS can explain a closed connection.
+    /// Whether a closed connection could mean that the server requires TLS.
     pub(super) fn may_need_tls(&self) -> bool {
         self.dialer.access.tls.is_none() && !self.has_any_reply.load(Ordering::Relaxed)
     }
@@ -81,7 +82,7 @@ impl Session {
         Ok(Arc::new(Self { sockets, monitor, _monitoring: monitoring }))
     }
 
-    /// The latest socket. It may have ended.
+    /// The latest socket, which may already be closed.
     pub(super) fn socket(&self) -> Option<Arc<Socket>> {
         self.sockets.borrow().clone()
     }
@@ -114,7 +115,8 @@ impl Session {
     }
 }
 
-/// Applies the common detection of silence to the sockets of a session, and keeps its [`token`] usable.
+/// Watches a session's sockets for silence, and replaces its auth [`token`] if the server ignores
+/// it.
 struct Monitor {
     transport: Arc<Transport>,
     server: Endpoint,
@@ -124,7 +126,8 @@ struct Monitor {
     request_hung: Notify,
     /// The number of requests that wait for their replies.
     waiting: AtomicUsize,
-    /// Whether a request was given up since the last check. Short requests can begin and end between two checks.
+    /// Whether a request was abandoned since the last check. `waiting` alone would miss a request
+    /// that begins and ends between two checks.
     has_abandoned: AtomicBool,
 }
 
@@ -155,7 +158,7 @@ impl Monitor {
         }
     }
 
-    /// Completes when the socket has ended.
+    /// Fails the socket if it stays silent. Completes once the socket has failed or closed.
     async fn fail_when_silent(&self, socket: &Socket) {
         let Transport { dialer, ttls, .. } = &*self.transport;
         let pings = (|| ping(self.channel.clone()).map(Ok), || self.ping_anew());
@@ -169,13 +172,14 @@ impl Monitor {
         }
     }
 
-    /// Whether a request waits, or was given up since the last call.
+    /// Whether a request is waiting for its reply, or one was abandoned since the last call.
     fn take_demand(&self) -> bool {
         let has_abandoned = self.has_abandoned.swap(false, Ordering::Relaxed);
         has_abandoned || self.waiting.load(Ordering::Relaxed) > 0
     }
 
-    /// Whether a new connection gets a reply, or is refused or closed.
+    /// Pings the server on a new connection. Returns whether it reacted at all, even by refusing or
+    /// closing the connection.
     async fn ping_anew(&self) -> bool {
         match channel::open(&self.transport.dialer, &self.server, None).await {
             Ok((channel, _)) => {
@@ -187,8 +191,10 @@ impl Monitor {
     }
 }
 
-/// Completes at any reaction of the server, also a refusal. gRPC's health check needs no login, leader or database.
-/// A gRPC proxy replies itself, so one frozen member behind it does not end the requests to the others.
+/// Sends a gRPC health check, and completes on any response, including an error.
+///
+/// The check needs no login, leader or database. A gRPC proxy answers it itself, so one frozen
+/// member behind the proxy does not make us abort the requests to the other members.
 async fn ping(channel: Channel) {
     /// The frame of an empty message: no compression, and a length of 0.
     const EMPTY_MESSAGE: &str = "\0\0\0\0\0";
@@ -200,12 +206,13 @@ async fn ping(channel: Channel) {
     let Ok(request) = request else { return };
     let Ok(response) = channel.oneshot(request).await else { return };
 
-    // An unread reply would cancel the call, which the server counts as a failure.
+    // Drain the body. Dropping it unread would cancel the call, which the server counts as a
+    // failure.
     let mut body = response.into_body();
     while let Some(Ok(_)) = poll_fn(|context| Pin::new(&mut body).poll_frame(context)).await {}
 }
 
-/// Counts a request while it waits.
+/// A guard that counts a request as waiting, and records it as abandoned if dropped early.
 struct Waiting<'a> {
     monitor: &'a Monitor,
     since: Instant,

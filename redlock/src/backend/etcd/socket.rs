@@ -1,6 +1,7 @@
-//! A socket that can be observed and failed from outside of the gRPC channel that owns it.
+//! A socket that can be observed and aborted from outside the gRPC channel that owns it.
 //!
-//! Requests and the watch stream hold clones of the client, so dropping a client closes nothing.
+//! Dropping a client is not enough to close its socket, because requests and the watch stream hold
+//! clones of the client.
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,9 +27,9 @@ pub(super) struct Socket {
 
 enum State {
     Open,
-    /// This client has given it up, for this reason.
+    /// This client has aborted the socket for the given reason.
     Failed(DialFailure),
-    /// The channel has dropped it.
+    /// The channel has dropped the socket.
     Closed,
 }
 
@@ -40,7 +41,7 @@ impl Socket {
         (Arc::clone(&socket), SocketStream { stream, socket })
     }
 
-    /// The number of reads so far. It rises during a long reply too.
+    /// The number of reads so far. It shows progress even in the middle of a long reply.
     pub(super) fn reads(&self) -> u64 {
         self.reads.load(Ordering::Relaxed)
     }
@@ -50,7 +51,7 @@ impl Socket {
     }
 
     pub(super) async fn until_ended(&self) {
-        // The sender lives in `self`, so that this cannot fail.
+        // This cannot fail, because `self` owns the sender.
         let _ = self.state.subscribe().wait_for(|state| !matches!(state, State::Open)).await;
     }
 
@@ -79,7 +80,8 @@ impl<S: Unpin> SocketStream<S> {
     fn unless_failed(&mut self, context: &Context<'_>) -> io::Result<Pin<&mut S>> {
         self.socket.waker.register(context.waker());
         if !self.socket.is_open() {
-            // The error must not contain the reason. It would then pass for a failure to connect, which has no effect.
+            // Do not wrap the `DialFailure` in this error. It would be mistaken for a failure to
+            // connect, which implies that the request had no effect.
             return Err(io::ErrorKind::TimedOut.into());
         }
 

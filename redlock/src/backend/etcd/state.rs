@@ -1,4 +1,4 @@
-//! The state and steps that all requests use: the ensemble, our leases and transactions.
+//! The state that all requests share, and helpers for leases and transactions.
 
 use std::collections::HashSet;
 use std::sync::{Arc, Mutex};
@@ -22,22 +22,22 @@ use crate::protocol::safety::replacement::{Position, Timeline};
 
 /// The pauses before the attempts to revoke a lease, in milliseconds.
 const REVOKE_PAUSES: [u64; 7] = [0, 250, 1_000, 3_000, 5_000, 10_000, 10_000];
-/// The same pauses for leases that may never have been granted.
+/// Like [`REVOKE_PAUSES`], for leases that were requested but may never have been granted.
 const STRAY_PAUSES: [u64; 3] = [1_000, 9_000, 20_000];
-/// How long a counter lease is used for further counters.
+/// How long new counters keep sharing one lease.
 const COUNTER_SHARING_PERIOD: Duration = Duration::from_secs(60);
-/// How often a counter lease is used. At each put, current versions of etcd check the user's permission for
-/// every key on the lease, and apply nothing else meanwhile.
+/// The maximum number of writes that share one counter lease. On each put, current versions of etcd
+/// check the user's permission for every key on the lease, which blocks all other writes.
 const MAX_COUNTER_USES: u32 = 256;
 /// etcd rounds the remaining time of a lease down to whole seconds.
 const TTL_ROUNDING: Duration = Duration::from_secs(1);
-/// A key outlasts its lease by up to this time. The leader looks for expired leases twice a second, and then a
-/// majority must store the deletion.
+/// How long a key can outlive its lease. The leader looks for expired leases twice a second, and
+/// then a majority must store the deletion.
 const EXPIRY_DELAY: Duration = Duration::from_secs(1);
-/// How many names that were found held are remembered.
+/// The maximum size of `held_names`.
 const MAX_HELD_NAMES: usize = 1_024;
 
-/// The ensemble, and what this process knows of its own leases there.
+/// The state of one node: its ensemble, and the leases that this process has there.
 pub(super) struct EtcdState {
     pub(super) env: Arc<dyn Env>,
     pub(super) ensemble: Ensemble,
@@ -48,11 +48,12 @@ pub(super) struct EtcdState {
     pub(super) timeout: Duration,
     pub(super) protections: Protections,
     pub(super) leases: Leases,
-    /// The lease that keeps recent counters.
+    /// The lease that recently written counters share.
     counters: Mutex<Option<CounterLease>>,
     /// Lets only one request at a time make a new counter lease.
     granting: tokio::sync::Mutex<()>,
-    /// Names that were held at the last request. They are read first, so that no lease is made in vain.
+    /// Names that another owner held at our last attempt. Acquiring one starts with a read, to
+    /// avoid creating a lease for nothing.
     held_names: Mutex<HashSet<LockName>>,
     /// The id of the cluster that has run the latest transaction.
     cluster: Mutex<Option<Incarnation>>,
@@ -60,24 +61,25 @@ pub(super) struct EtcdState {
 
 struct CounterLease {
     id: i64,
-    /// The earliest end.
+    /// The earliest time at which the lease can expire.
     ends: Instant,
     uses: u32,
 }
 
-/// A request about a lock while it runs.
+/// The context of a lock request that is in progress.
 pub(super) struct LockRequest {
     pub(super) shared: Arc<EtcdState>,
     pub(super) holder: Holder,
     pub(super) keys: Keys,
     pub(super) ttl: Duration,
     pub(super) deadline: Instant,
-    /// When the request is given up.
+    /// The time at which to give up on the request.
     pub(super) until: Instant,
 }
 
 impl LockRequest {
-    /// A request that only reads. One that takes the lock also needs a TTL and a deadline.
+    /// Creates a request without a TTL or deadline. The caller must set both if the request takes
+    /// or extends the lock.
     pub(super) fn new(shared: Arc<EtcdState>, name: LockName, owner: OwnerToken, until: Instant) -> Self {
         let keys = Keys::of(&shared.prefix, &name);
         let holder = Holder { name, owner };
@@ -92,12 +94,13 @@ impl LockRequest {
         self.shared.read(&self.keys, self.until).await
     }
 
-    /// Makes a lease for the request. Its time counts from before it was requested.
+    /// Creates a lease for the request. Its expiry is counted from before it was requested.
     pub(super) async fn grant(&self, ttl: Duration) -> Result<NewLease> {
         self.grant_after(None, ttl).await
     }
 
-    /// As [`grant`](Self::grant), for a lease that also keeps the promise of the `previous` one.
+    /// Like [`grant`](Self::grant), but the lease also lasts until the expiry that was promised for
+    /// `previous`.
     pub(super) async fn grant_after(&self, previous: Option<Lease>, ttl: Duration) -> Result<NewLease> {
         let shared = Arc::clone(&self.shared);
         let holder = self.holder.clone();
@@ -114,13 +117,13 @@ impl LockRequest {
         Ok(NewLease { shared, holder, lease, keep: false })
     }
 
-    /// The refusal of a lock that another owner has.
+    /// Builds the refusal for a lock that another owner holds.
     pub(super) async fn held(&self, lock: &Lock) -> Reply {
         self.shared.note_held(&self.holder.name);
 
         let remaining = match lock.lease {
             NO_LEASE => None,
-            // The time is only a hint for the waiter, so the refusal stands without it.
+            // The remaining time is only a hint for the waiter, so ignore a failure to read it.
             lease => self.shared.time_to_live(lease, self.until).await.ok().flatten(),
         };
         let remaining = remaining.map(free_within);
@@ -130,7 +133,7 @@ impl LockRequest {
     }
 }
 
-/// A lease that was made for a request. It is revoked if the request fails or is given up.
+/// A lease that was created for a request. Dropping it revokes the lease, unless `keep` is set.
 pub(super) struct NewLease {
     shared: Arc<EtcdState>,
     holder: Holder,
@@ -147,14 +150,15 @@ impl Drop for NewLease {
     }
 }
 
-/// The lease ids that the copies of one request have requested. Those that are left at the end are revoked.
+/// The lease ids that the hedged copies of one request have asked for. Any that remain when this is
+/// dropped are revoked.
 struct RequestedIds {
     shared: Arc<EtcdState>,
     ids: Mutex<Vec<i64>>,
 }
 
 impl RequestedIds {
-    /// Draws a new id that has these bits set.
+    /// Generates and records a new id, with `bits` set.
     fn draw(&self, bits: i64) -> Result<i64, Error> {
         let id = random_id(&*self.shared.env)? | bits;
         lock(&self.ids).push(id);
@@ -208,7 +212,8 @@ impl EtcdState {
         *lock(&self.timeline)
     }
 
-    /// Begins the quarantine if a linearizable reply shows a loss of data.
+    /// Records the cluster and revision of a linearizable reply, and starts the quarantine if they
+    /// reveal data loss.
     pub(super) fn record_position(
         &self,
         at_request: Timeline<Cluster>,
@@ -224,7 +229,8 @@ impl EtcdState {
             self.ensemble.transport.dialer.distrust_fallback();
         }
 
-        // The quarantine comes first, because the new position hides the loss from other requests.
+        // Start the quarantine before storing the new position. Once that is stored, concurrent
+        // requests can no longer detect the loss.
         if has_lost_data {
             self.quarantine.begin();
             self.forget_counter_lease();
@@ -232,7 +238,7 @@ impl EtcdState {
         lock(&self.timeline).record(at_request, position, has_written);
     }
 
-    /// Runs a transaction, perhaps twice.
+    /// Runs a transaction. It may run more than once, because of hedging.
     pub(super) async fn txn(&self, txn: Txn, until: Instant) -> Result<TxnResponse> {
         self.txn_counted(txn, until).await.map(|(reply, _)| reply)
     }
@@ -251,14 +257,15 @@ impl EtcdState {
         Ok((reply, copies_sent))
     }
 
-    /// Reads a name.
+    /// Reads a name's lock, counter and description.
     pub(super) async fn read(&self, keys: &Keys, until: Instant) -> Result<NameState> {
         let reply = self.txn(txn::read(keys), until).await.map_err(Failure::harmless)?;
         txn::name_state(&reply)
     }
 
-    /// Makes a lease whose id has these bits set. Every copy of the request has an id of its own. An id
-    /// that etcd has confirmed is never granted again, so nothing can be put on it after it was revoked.
+    /// Creates a lease whose id has `bits` set. Each hedged copy of the request uses a different
+    /// id. A late copy therefore cannot recreate the confirmed lease after it was revoked, which
+    /// would allow keys to be attached to it again.
     async fn grant_lease(self: &Arc<Self>, seconds: u64, bits: i64, until: Instant) -> Result<i64> {
         let ttl = i64::try_from(seconds).unwrap_or(i64::MAX);
         let copies = RequestedIds { shared: Arc::clone(self), ids: Mutex::default() };
@@ -281,19 +288,19 @@ impl EtcdState {
                     lock(&copies.ids).clear();
                 }
 
-                // A lease without a key is no lock, even if it was granted.
+                // Even if the lease was granted, it has no key, so no lock was affected.
                 Err(failure.harmless())
             }
         }
     }
 
-    /// A lease that keeps a counter at least this long. Counters share leases.
+    /// Returns a shared counter lease that lasts for at least `keep`, and creates one if necessary.
     pub(super) async fn counter_lease(self: &Arc<Self>, keep: Duration, until: Instant) -> Result<i64> {
         if let Some(id) = self.use_counter_lease(keep) {
             return Ok(id);
         }
 
-        // Another request may make a lease while this one waits.
+        // Check again, because another request may create a lease while we wait for the mutex.
         let _granting = self.granting.lock().await;
         if let Some(id) = self.use_counter_lease(keep) {
             return Ok(id);
@@ -314,7 +321,7 @@ impl EtcdState {
         self.grant_lease(whole_seconds(keep), NO_LOCK_BIT, until).await
     }
 
-    /// Counts a use of the shared counter lease. `None`: a new lease is needed.
+    /// Takes one use of the shared counter lease. Returns `None` if a new lease is needed.
     fn use_counter_lease(&self, keep: Duration) -> Option<i64> {
         let needed = self.env.now().saturating_add(keep);
         let mut counters = lock(&self.counters);
@@ -327,12 +334,13 @@ impl EtcdState {
         Some(current.id)
     }
 
-    /// The lease of the counters may be gone.
+    /// Stops using the shared counter lease, because it may no longer exist.
     pub(super) fn forget_counter_lease(&self) {
         *lock(&self.counters) = None;
     }
 
-    /// Revokes a lease together with its key. Its id never belonged to anybody else.
+    /// Revokes a lease, which deletes its keys. This cannot affect other owners, because lease ids
+    /// are never reused.
     pub(super) async fn revoke(&self, holder: &Holder, id: i64, until: Instant) -> Result<()> {
         self.revoke_lease(id, until).await?;
         self.leases.ended(holder, id);
@@ -355,8 +363,10 @@ impl EtcdState {
         self.revoke_in_background(Some(holder.clone()), ids);
     }
 
-    /// Revokes leases in several attempts. Without a `holder` they may never have been granted, or a member that
-    /// hangs may still grant them. Nothing was ever on such leases.
+    /// Revokes leases in the background, with retries.
+    ///
+    /// `holder` is `None` for the leftover ids of a hedged grant. Those leases never had keys. They
+    /// may not exist, but a hung member may still grant them later.
     fn revoke_in_background(self: &Arc<Self>, holder: Option<Holder>, mut ids: Vec<i64>) {
         if ids.is_empty() {
             return;
@@ -392,14 +402,16 @@ impl EtcdState {
             if let Some(holder) = holder {
                 self.leases.ended(holder, id);
             } else if !existed {
-                // A member that hangs may still grant it.
+                // The lease does not exist, but a hung member may still grant it, so try again
+                // later.
                 left.push(id);
             }
         }
         left
     }
 
-    /// The least remaining time of a lease, or `None` if the leader does not know the lease.
+    /// A lower bound on the remaining time of a lease, or `None` if the leader does not know the
+    /// lease.
     pub(super) async fn time_to_live(&self, lease: i64, until: Instant) -> Result<Option<Duration>> {
         let request =
             move |client: Client| async move { client.lease_client().time_to_live(lease, None).await };
@@ -414,8 +426,9 @@ impl EtcdState {
 
     /// The longest time for which an owner may still rely on a lock that was just read.
     ///
-    /// `None`: the time is unknown, and the lock must be read again. Its lease may have ended meanwhile. But a
-    /// leader that lags, or was replaced without knowing it, also denies a new lease.
+    /// Returns `None` if the leader does not know the lease, in which case the caller must read the
+    /// lock again. The lease may have expired, but a lagging or deposed leader also reports a new
+    /// lease as missing.
     pub(super) async fn max_time_left(&self, lock: &Lock, until: Instant) -> Result<Option<Duration>> {
         if lock.lease == NO_LEASE {
             return Ok(Some(Duration::ZERO));
@@ -442,12 +455,13 @@ impl EtcdState {
     }
 }
 
-/// The time within which etcd deletes a key, if it reports that the lease has this time left.
+/// The longest time until etcd deletes a key, given the remaining time that it reports for the
+/// key's lease.
 pub(super) fn free_within(left: Duration) -> Duration {
     left.saturating_add(TTL_ROUNDING + EXPIRY_DELAY)
 }
 
-/// The result is rounded up, since a lease must last at least this long.
+/// Converts a TTL to seconds. Rounds up, because the lease must last at least as long as the TTL.
 fn whole_seconds(ttl: Duration) -> u64 {
     ttl.as_secs().saturating_add(u64::from(ttl.subsec_nanos() > 0)).max(1)
 }

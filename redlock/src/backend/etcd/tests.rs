@@ -1,4 +1,4 @@
-//! Tests late requests: the real transactions run when nobody waits for them any more.
+//! Tests late requests, by running real transactions after their callers have given up.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::sync::Arc;
@@ -45,7 +45,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
     let shared = Arc::clone(&node.shared);
     let work = Arc::clone(&shared);
     run(&shared, async move {
-        // The lease has ended between its grant and the transaction: no win.
+        // A transaction fails if its lease has ended since it was granted.
         let phantom = lock_request(&work, "phantom");
         let fresh = phantom.grant(MINUTE).await.unwrap();
         work.revoke(&phantom.holder, fresh.lease.id, soon()).await.unwrap();
@@ -54,7 +54,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         assert_eq!(failure.kind, NodeErrorKind::NotReady, "{failure:?}");
         assert_eq!(work.read(&phantom.keys, soon()).await.unwrap().lock, None);
 
-        // An acquisition that never got a reply: once its release says so, it can no longer take effect.
+        // An unanswered acquire can no longer take effect once its release is reported as settled.
         let given_up = lock_request(&work, "given-up");
         let fresh = given_up.grant(MINUTE).await.unwrap();
         let late = txn::create(&given_up.keys, &given_up.holder.owner, fresh.lease.id, None, None);
@@ -64,7 +64,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         work.txn(late, soon()).await.unwrap_err();
         assert_eq!(work.read(&given_up.keys, soon()).await.unwrap().lock, None);
 
-        // The second copy of a transaction that was carried out finds its own lock.
+        // If a transaction runs twice, the second copy finds the lock that the first one created.
         let twice = lock_request(&work, "twice");
         let mut fresh = twice.grant(MINUTE).await.unwrap();
         let copy = || txn::create(&twice.keys, &twice.holder.owner, fresh.lease.id, None, None);
@@ -78,7 +78,8 @@ fn late_transaction_leaves_no_orphaned_lock() {
         }
         fresh.keep = true;
 
-        // An extension that was given up does not take the lock from the lease of a later one, whose end counts.
+        // An abandoned extension that runs late cannot move the lock off the lease of a later
+        // extension, on which the owner relies.
         let first = fresh.lease;
         work.leases.attached(&twice.holder, first);
         let mut stray = twice.grant(MINUTE).await.unwrap();
@@ -97,7 +98,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         let current = work.leases.current(&twice.holder).unwrap();
         match work.txn(late, soon()).await {
             Ok(reply) => assert!(matches!(txn::changed(&reply, None), Ok(Changed::Not(Some(_))))),
-            // Its lease was revoked already.
+            // The late extension's lease has already been revoked.
             Err(failure) => assert_eq!(failure.kind, NodeErrorKind::NotReady),
         }
         assert_eq!(work.read(&twice.keys, soon()).await.unwrap().lock.unwrap().lease, current.id);

@@ -1,4 +1,4 @@
-//! Tells clusters apart that have the same id.
+//! Distinguishes *twins*: different clusters that have the same cluster id.
 
 #[cfg(all(test, feature = "testing"))]
 mod tests;
@@ -14,7 +14,7 @@ use super::identity::{Cluster, LeaseTest, Membership};
 use super::session::Session;
 use crate::env::Env;
 
-/// A new reply of the address at `index`, and the evidence before it.
+/// A new reply from the address at `index`, and the earlier replies to compare it with.
 pub(super) struct Comparison<'a> {
     pub(super) addresses: &'a [Address],
     pub(super) index: usize,
@@ -24,12 +24,13 @@ pub(super) struct Comparison<'a> {
 /// The result of a [`Comparison`].
 pub(super) struct Placement {
     pub(super) cluster: Cluster,
-    /// The addresses whose test has failed. They must be compared before their next use.
+    /// The addresses whose lease test failed. They must be compared again before their next use.
     pub(super) untested: Vec<usize>,
 }
 
 impl Comparison<'_> {
-    /// Finds the cluster of the new reply. Members that name each other need no request for that.
+    /// Determines which cluster the new reply came from. The lease test is skipped if the members
+    /// list each other.
     pub(super) async fn place(
         &self,
         session: &Session,
@@ -51,7 +52,7 @@ impl Comparison<'_> {
         for (index, other) in others {
             is_refuted |= other.cluster == assumed && self.membership.contradicts(&other.membership);
 
-            // An address without a connection is compared when it gets one.
+            // Skip a disconnected address. It is compared when it reconnects.
             let Some(route) = self.addresses[index].route() else { continue };
             tests.push(async move {
                 let result = reply_within(env, timeout, route.session.call(|client| test.run(client))).await;
@@ -75,7 +76,8 @@ impl Comparison<'_> {
         Ok(Placement { cluster, untested })
     }
 
-    /// The cluster unless a comparison shows another: that of the address's last reply, or the first with this id.
+    /// The cluster to assume unless a comparison refutes it. This is the address's previous cluster
+    /// if the id is unchanged, and otherwise twin 0 of the new id.
     fn assumed_cluster(&self) -> Cluster {
         let id = self.membership.cluster_id;
         match &self.addresses[self.index].reply {

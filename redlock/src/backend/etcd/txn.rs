@@ -1,8 +1,9 @@
-//! The transactions: what they compare, what they change, and what their replies mean.
+//! Builds the etcd transactions, and parses their replies.
 //!
-//! A counter is stored as 16 decimal digits, so that etcd can compare counters as bytes. Comparing the value
-//! of a missing key is always false. So transactions test whether a counter is too high, never whether it is
-//! low enough.
+//! A counter is stored as 16 decimal digits, so that etcd's bytewise comparison matches numeric
+//! order. Any comparison with the value of a missing key is false. Transactions therefore test
+//! whether a counter is too high, never whether it is low enough, so that a missing counter counts
+//! as low.
 
 use etcd_client::{
     Compare, CompareOp, GetResponse, KeyValue, PutOptions, Txn, TxnOp, TxnOpResponse, TxnResponse,
@@ -13,8 +14,8 @@ use super::keys::{Keys, TOP};
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::{Description, NodeErrorKind};
 
-/// The common counter bound is set this far above a counter, in microseconds, so that not every lock has to write
-/// it.
+/// How far above a counter the counter bound is set, in microseconds. The margin saves most locks
+/// from having to write the bound.
 const BOUND_LEAD_MICROS: u64 = 10_000_000;
 /// The lease id of a key that never expires.
 pub(super) const NO_LEASE: i64 = 0;
@@ -33,7 +34,7 @@ impl Lock {
     }
 }
 
-/// A counter, and the lease that keeps it.
+/// A fencing counter, and the lease that it is attached to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Counter {
     pub(super) value: u64,
@@ -47,21 +48,21 @@ pub(super) struct NameState {
     pub(super) counter: Option<Counter>,
     /// The description of the lock's owner.
     pub(super) description: Option<Description>,
-    /// The store's revision at that time.
+    /// The store's revision at the time of the read.
     pub(super) revision: i64,
 }
 
 /// How the transaction that creates a lock raises the counter.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CounterStep {
-    /// The new value, unless the counter is above `max_stored`.
+    /// The counter's new value. It is written only if the stored value is at most `max_stored`.
     pub(super) next: u64,
     pub(super) max_stored: u64,
-    /// The lease that keeps it.
+    /// The lease to attach the counter to.
     pub(super) lease: i64,
 }
 
-/// The counter's least value, and the lease that keeps it.
+/// The value to raise a counter to, and the lease to attach it to.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct CounterMinimum {
     pub(super) to: u64,
@@ -86,7 +87,7 @@ pub(super) enum Created {
     Done,
     /// The lock is free, but its counter is higher than expected. Nothing was done.
     TooHigh(u64),
-    /// Somebody has the lock. It may be the owner, by an earlier copy of this request.
+    /// The lock is held, possibly by this owner through an earlier copy of the request.
     Taken(NameState),
 }
 
@@ -99,8 +100,8 @@ impl Created {
 /// The result of a change to an owner's lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Changed {
-    /// The counter, if the change was to raise it. `Err`: it stands higher, and may have to be kept for
-    /// longer.
+    /// The change was applied. If it included a raise, this has the counter's value. `Err` means
+    /// that the counter was already above the target, and may need a longer lease.
     Done(Option<Result<u64, Counter>>),
     /// The key was not as expected. Nothing was done.
     Not(Option<Lock>),
@@ -130,14 +131,15 @@ fn is_on_lease(key: &[u8], lease: i64) -> Compare {
     Compare::lease(key, CompareOp::Equal, lease)
 }
 
-/// Keeps the common counter bound above every counter.
+/// Raises the counter bound if it is below `counter`.
 fn raise_top(counter: u64) -> TxnOp {
     let counter_bound = digits(counter.saturating_add(BOUND_LEAD_MICROS).min(FencingToken::MAX));
     let is_enough = is_above(TOP, counter.saturating_sub(1));
     TxnOp::txn(Txn::new().when([is_enough]).or_else([TxnOp::put(TOP, counter_bound, None)]))
 }
 
-/// Reads a name. The read is linearizable: a majority has agreed to what it shows.
+/// Reads a name's lock, counter and description. The read is linearizable, so a majority has agreed
+/// to the result.
 pub(super) fn read(keys: &Keys) -> Txn {
     Txn::new().and_then(get_all(keys))
 }
@@ -151,7 +153,7 @@ fn put_description(keys: &Keys, description: Option<&Description>, lease: i64) -
     description.map(|description| put(&keys.description, description.as_str(), lease))
 }
 
-/// Creates a lock that nobody has.
+/// Creates the lock if it is free. Otherwise reads the name's current state.
 pub(super) fn create(
     keys: &Keys,
     owner: &OwnerToken,
@@ -169,7 +171,8 @@ pub(super) fn create(
             let writes: Vec<_> =
                 [lock, counter, raise_top(count.next)].into_iter().chain(description).collect();
 
-            // A counter that is too high is only read, so that the next attempt can go above it.
+            // If the counter is too high, write nothing and return it, so that the next attempt can
+            // exceed it.
             let fenced = Txn::new()
                 .when([is_above(&keys.counter[..], count.max_stored)])
                 .and_then([TxnOp::get(&keys.counter[..], None)])
@@ -181,7 +184,7 @@ pub(super) fn create(
     Txn::new().when([is_free(keys)]).and_then(grant).or_else(get_all(keys))
 }
 
-/// Changes an owner's lock. Without `check_owner` it may be anybody's lock.
+/// Changes an owner's lock. Without `check_owner`, an extension does not verify who holds it.
 pub(super) fn change(
     keys: &Keys,
     owner: &OwnerToken,
@@ -193,8 +196,8 @@ pub(super) fn change(
     let owner = owner.to_hex();
     let compares = match change {
         Change::None => vec![has_owner(keys, owner.as_bytes())],
-        // The lease is compared too, so that an extension that was given up cannot take effect after a
-        // later one.
+        // Compare the lease too, so that an abandoned extension cannot take effect after a later
+        // one.
         Change::Attach { from, .. } if check_owner => {
             vec![is_on_lease(&keys.main, from), has_owner(keys, owner.as_bytes())]
         }
@@ -215,8 +218,8 @@ pub(super) fn change(
     Txn::new().when(compares).and_then(operations).or_else([TxnOp::get(&keys.main[..], None)])
 }
 
-/// Raises the counter to `minimum`. If it stands there already, it is put on the new lease. A higher counter is
-/// returned, since it may have to be kept for longer.
+/// Raises the counter to `minimum`. A counter that already has this value only moves to the new
+/// lease. A higher counter is returned unchanged, because it may need a longer lease.
 fn raise(keys: &Keys, minimum: CounterMinimum) -> TxnOp {
     let key = &keys.counter[..];
     let target = digits(minimum.to);
@@ -241,7 +244,8 @@ pub(super) fn keep(keys: &Keys, minimum: CounterMinimum) -> Txn {
     Txn::new().when([is_unchanged]).and_then([move_to_lease])
 }
 
-/// Replaces the owner that was read. `None` means that the name was free.
+/// Writes `owner` as the holder, provided that the lock is still as `seen`. `None` means that the
+/// lock was free.
 pub(super) fn replace(
     keys: &Keys,
     seen: Option<&Lock>,
@@ -250,7 +254,8 @@ pub(super) fn replace(
     description: Option<&Description>,
 ) -> Txn {
     let compares = match seen {
-        // An extension moves the lock to another lease, which may last longer.
+        // Compare the lease too, because an extension since the read may have made the lock last
+        // longer.
         Some(lock) => vec![is_on_lease(&keys.main, lock.lease), has_owner(keys, &lock.owner[..])],
         None => vec![is_free(keys)],
     };
@@ -260,7 +265,8 @@ pub(super) fn replace(
     Txn::new().when(compares).and_then(puts)
 }
 
-/// Takes a lock from its owner.
+/// Deletes the lock and its description. With `check_owner`, it does so only if `owner` holds the
+/// lock.
 pub(super) fn delete(keys: &Keys, owner: &OwnerToken, check_owner: bool) -> Txn {
     let may_delete = if check_owner {
         has_owner(keys, owner.to_hex())
@@ -268,7 +274,7 @@ pub(super) fn delete(keys: &Keys, owner: &OwnerToken, check_owner: bool) -> Txn 
         Compare::create_revision(&keys.main[..], CompareOp::Greater, 0)
     };
 
-    // The deleted key names its lease, which the caller revokes.
+    // Return the deleted key, so that the caller can revoke its lease.
     let options = etcd_client::DeleteOptions::new().with_prev_key();
     let deletions =
         [TxnOp::delete(&keys.main[..], Some(options)), TxnOp::delete(&keys.description[..], None)];
@@ -303,7 +309,7 @@ pub(super) fn name_state(reply: &TxnResponse) -> Result<NameState> {
     Ok(NameState { lock, counter: counter_of(counter)?, description, revision })
 }
 
-/// A description, if it belongs to the lock on this lease.
+/// Returns the description in `reply`, if it belongs to the lock on `lease`.
 pub(super) fn description_on(reply: &GetResponse, lease: i64) -> Option<Description> {
     let stored = reply.kvs().first()?;
     if lease == NO_LEASE || stored.lease() != lease {
@@ -321,7 +327,7 @@ pub(super) fn created(reply: &TxnResponse) -> Result<Created> {
 
     let results = reply.op_responses();
     let is_too_high = match &results[..] {
-        // A request without a fence compares no counter.
+        // Without fencing, there is no nested transaction for the counter.
         [TxnOpResponse::Put(_), ..] => return Ok(Created::Done),
         [TxnOpResponse::Txn(inner)] => inner,
         _ => return Err(Failure::unexpected("an acquire returned an unexpected result")),
@@ -354,7 +360,8 @@ pub(super) fn changed(reply: &TxnResponse, minimum: Option<CounterMinimum>) -> R
     Ok(Changed::Done(Some(counter)))
 }
 
-/// Parses the result of [`raise`]. `None`: the counter stands at its target.
+/// Parses the result of [`raise`]. Returns the counter if it was above the target, and otherwise
+/// `None`.
 fn higher_counter(result: Option<&TxnOpResponse>) -> Result<Option<Counter>> {
     let malformed = || Failure::unexpected("a counter update returned an unexpected result");
     let Some(TxnOpResponse::Txn(outer)) = result else { return Err(malformed()) };
@@ -373,7 +380,7 @@ fn higher_counter(result: Option<&TxnOpResponse>) -> Result<Option<Counter>> {
     }
 }
 
-/// The lease of the lock that [`delete`] has removed. `None`: it has removed nothing.
+/// The lease of the lock that [`delete`] removed, or `None` if it removed nothing.
 pub(super) fn deleted(reply: &TxnResponse) -> Option<i64> {
     if !reply.succeeded() {
         return None;
@@ -392,7 +399,7 @@ fn counter_of(reply: &GetResponse) -> Result<Option<Counter>> {
     Ok(Some(Counter { value: number(key.value())?, lease: key.lease() }))
 }
 
-/// A counter as it is stored.
+/// Parses the stored value of a counter.
 pub(super) fn number(text: &[u8]) -> Result<u64> {
     let is_ours = text.len() == 16 && text.iter().all(u8::is_ascii_digit);
     if is_ours

@@ -1,7 +1,7 @@
 //! The periodic checks of a client that takes locks.
 //!
-//! The engine does not repeat preflight on an ensemble, because that takes many requests. Certificates can be checked
-//! without any, so the node warns of them itself.
+//! The engine does not repeat preflight on an ensemble, because that takes many requests. Checking
+//! certificates takes no etcd requests, so the node does that itself and logs any warnings.
 
 use std::sync::Arc;
 
@@ -21,7 +21,8 @@ pub(super) fn start(
 
     #[cfg(feature = "_tls")]
     if state.ensemble.transport.dialer.tls.is_some() {
-        // They run concurrently, so that a slow handshake cannot delay the check for lost data.
+        // Run both checks concurrently, so that a slow TLS handshake cannot delay the check for
+        // lost data.
         let certificate_check = check_certificates(Arc::clone(state), NodeWarnings::new(address));
         return Task::start(&*state.env, async {
             futures::future::join(loss_check, certificate_check).await;

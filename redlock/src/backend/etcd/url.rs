@@ -1,9 +1,9 @@
-//! `etcd://` URLs, which name several hosts.
+//! Parses `etcd://` URLs, which can list several hosts.
 
 use super::config::{EtcdConfig, EtcdConfigError, TlsFiles};
 use crate::backend::common::url::{ServerUrl, UrlError, decode};
 
-/// No error repeats the input: whatever is misplaced in it may be a password.
+/// Parses a URL. Errors never quote the input, because any malformed part could be a password.
 pub(super) fn parse(text: &str) -> Result<EtcdConfig, EtcdConfigError> {
     let url = ServerUrl::parse(text).map_err(|error| match error {
         UrlError::ControlCharacter => EtcdConfigError::ControlCharacter,

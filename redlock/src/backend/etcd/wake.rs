@@ -1,14 +1,16 @@
 //! Notifies waiters when the key of their lock is deleted. All of them share one watch stream.
 //!
-//! The stream is opened for the first waiter, on the preferred member, and closed some time after the last.
-//! A member that stops replying or has no leader ends it. Waiters learn that, and request another watch.
+//! The stream is opened on the preferred member for the first waiter, and closed some time after
+//! the last waiter has left. If that member stops replying or loses its leader, the stream ends.
+//! The waiters then get an error, and request a new watch.
 //!
-//! A stream keeps the token that it was opened with. Once the token has expired, etcd refuses further
-//! watches, in some versions without saying which. The stream is then replaced by one with a fresh token and
-//! all watches, which no waiter notices.
+//! A stream keeps the auth token that it was opened with. Once that token has expired, etcd refuses
+//! new watches, and some versions do not say which watch they refused. All watches then move to a
+//! new stream with a fresh token, without the waiters noticing.
 //!
-//! `etcd grpc-proxy` ignores the id in a request, and numbers the watches of a stream from 0. It may confirm them
-//! in any order. So the client numbers them in the same way, and no watch waits for the confirmation of another.
+//! `etcd grpc-proxy` ignores the requested watch id, numbers the watches of a stream from 0, and
+//! may confirm them in any order. This client numbers its watches the same way, so it knows their
+//! ids without waiting for each confirmation.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -41,7 +43,7 @@ enum Command {
 /// A waiter for the deletion of a key.
 struct Waiter {
     key: Vec<u8>,
-    /// The first revision that may have a change.
+    /// The revision at which the watch starts.
     from: i64,
     wake_sender: WakeSender,
 }
@@ -60,7 +62,7 @@ impl Stream {
         Self { messages, next_watch: 0, waiter_by_watch: HashMap::new(), watch_by_waiter: HashMap::new() }
     }
 
-    /// Records that the next watch was requested for this waiter.
+    /// Assigns the next watch id to this waiter.
     fn record_watch(&mut self, waiter: i64) {
         self.waiter_by_watch.insert(self.next_watch, waiter);
         self.watch_by_waiter.insert(waiter, self.next_watch);
@@ -71,13 +73,13 @@ impl Stream {
 /// The watches of one node.
 pub(super) struct Wakeups {
     shared: Arc<EtcdState>,
-    /// Leads to the task that has the stream, if there is one.
+    /// The channel to the task that serves the stream, if one was started.
     stream: Mutex<Option<mpsc::UnboundedSender<Command>>>,
-    /// The id of the last waiter.
+    /// The id that was assigned to the most recent waiter.
     count: AtomicI64,
 }
 
-/// A running watch. Dropping it ends it.
+/// An active watch, which is cancelled on drop.
 pub(super) struct KeyWatch {
     id: i64,
     wake_receiver: oneshot::Receiver<Result<()>>,
@@ -103,8 +105,8 @@ impl Wakeups {
         Self { shared: Arc::clone(shared), stream: Mutex::default(), count: AtomicI64::new(0) }
     }
 
-    /// Watches a key that existed just before revision `from`. Everything since then is reported, even what
-    /// happens before the stream is open.
+    /// Watches a key that existed just before revision `from`. Any deletion since that revision is
+    /// reported, even if it happens before the stream is open.
     pub(super) fn watch(&self, key: Vec<u8>, from: i64) -> KeyWatch {
         let id = self.count.fetch_add(1, Ordering::Relaxed) + 1;
         let (wake_sender, wake_receiver) = oneshot::channel();
@@ -120,7 +122,7 @@ impl Wakeups {
 
         // No task serves a stream, so this watch starts one.
         let (commands, receiver) = mpsc::unbounded_channel();
-        // The receiver is here, so that this cannot fail.
+        // This cannot fail, because we still hold the receiver.
         let _ = commands.send(command);
         self.shared.env.spawn(Box::pin(serve(Arc::clone(&self.shared), receiver)));
         *stream = Some(commands.clone());
@@ -157,7 +159,7 @@ async fn serve_until_failure(
     let mut name_moved = std::pin::pin!(member.moved.notified());
     let mut stream: Option<Stream> = None;
     let mut opened = shared.env.now();
-    // Whether the stream has a fresh token that has not served yet.
+    // Whether the stream was just reopened with a new token, and has not accepted a watch yet.
     let mut is_fresh = false;
 
     loop {
@@ -229,7 +231,7 @@ async fn serve_until_failure(
     }
 }
 
-/// Ends the watch of a waiter, unless that was done before.
+/// Cancels a waiter's watch, unless it is already cancelled.
 async fn cancel(stream: &mut Option<Stream>, waiter: i64) -> Result<(), Error> {
     let Some(stream) = stream else { return Ok(()) };
     let Some(watch) = stream.watch_by_waiter.remove(&waiter) else { return Ok(()) };
@@ -246,7 +248,7 @@ enum Next {
     Message(Result<Option<WatchResponse>, Error>),
 }
 
-/// This is cancel safe: a message is taken whole or not at all.
+/// Receives the next message, or waits forever if there is no stream. This is cancel safe.
 async fn next_message(stream: &mut Option<Stream>) -> Result<Option<WatchResponse>, Error> {
     match stream {
         Some(stream) => stream.messages.message().await,
@@ -294,7 +296,7 @@ async fn open(
     })
 }
 
-/// Passes a message to its waiter. Returns the waiter if its watch is not needed any more.
+/// Passes a message to its waiter. Returns the waiter's id if its watch should now be cancelled.
 fn notify_waiter(
     message: &WatchResponse,
     stream: &Stream,

@@ -1,10 +1,11 @@
 //! Replaces an auth token that the server neither accepts nor refuses.
 //!
-//! etcd's default tokens contain a Raft index, and a member waits until it has reached that index. After a restore or
-//! a loss of data, every request with an earlier token therefore hangs, while health checks still get replies.
+//! etcd's default tokens contain a Raft index, and a member delays each request until it has
+//! reached that index. After a restore or data loss, every request with an older token therefore
+//! hangs, although health checks still get replies.
 //!
-//! A slow ensemble or a slow login looks similar, and further logins would make it worse. So the token is tested
-//! first, and it stays in use until a login has succeeded.
+//! A slow ensemble or a slow login has similar symptoms, and extra logins would make things worse.
+//! So we test the token first, and keep using it until a new login has succeeded.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -17,22 +18,25 @@ use crate::backend::etcd::keys::TOP;
 use crate::env::lock;
 use crate::id::Instant;
 
-/// How long a member gets to accept or refuse a token. It may be busy with the logins of all its clients.
+/// How long a member gets to accept or refuse a token. This is generous, because the member may be
+/// busy with the logins of all its clients.
 const TEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The pause after a test.
+/// The minimum time between two tests of the token.
 const TEST_PAUSE: Duration = Duration::from_secs(15);
-/// A request that is given up sooner has only lost against its copy on another member, or had a short deadline.
+/// How long an abandoned request must have waited to count as hung. One that is abandoned sooner
+/// was just overtaken by its copy on another member, or had a short deadline.
 const MIN_HANG: Duration = Duration::from_secs(1);
 
 impl Monitor {
-    /// Records that a request from this time was given up.
+    /// Triggers a test of the token if the abandoned request, sent at `sent`, has hung.
     pub(super) fn on_abandoned(&self, sent: Instant) {
         if self.transport.dialer.env.now().saturating_since(sent) >= MIN_HANG {
             self.request_hung.notify_one();
         }
     }
 
-    /// Runs for as long as one socket is open.
+    /// Tests the token whenever a request hangs, and replaces it if necessary. Runs for as long as
+    /// the current socket is open.
     pub(super) async fn keep_token_usable(&self) -> Infallible {
         let dialer = &self.transport.dialer;
         if !dialer.access.login.is_set() {
@@ -42,7 +46,7 @@ impl Monitor {
         loop {
             self.request_hung.notified().await;
 
-            // A frozen member would collect the logins.
+            // Wait until the member responds. Otherwise logins would pile up at a frozen member.
             ping(self.channel.clone()).await;
 
             if within(&*dialer.env, TEST_TIMEOUT, self.present_token()).await.is_none() {
@@ -53,10 +57,11 @@ impl Monitor {
         }
     }
 
-    /// Completes at any reply to a request with the token, including a refusal.
+    /// Sends a request with the token, and completes on any reply, including a refusal.
     ///
-    /// After a refused read, `etcd_client` would log in by itself, and a slow login would look like an ignored token.
-    /// A watch is refused within its stream, which causes no login.
+    /// The request is a watch, because its refusal arrives within the stream and does not trigger a
+    /// login. After a refused read, `etcd_client` would log in automatically, and a slow login
+    /// would look like an ignored token.
     async fn present_token(&self) {
         let mut client = self.client().watch_client();
         let Ok(mut stream) = client.watch(TOP, None).await else { return };

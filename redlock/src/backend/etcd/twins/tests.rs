@@ -10,7 +10,8 @@ use crate::backend::etcd::session::Transport;
 use crate::env::RealEnv;
 use crate::testing::servers::EtcdEnsemble;
 
-/// Starts a cluster of one member. Its ids are hashes of the advertised URL, to which it never connects.
+/// Starts a single-member cluster with a fixed cluster id. etcd derives its ids from the advertised
+/// peer URL, but never connects to that URL.
 fn start_twin() -> EtcdEnsemble {
     let options = EtcdEnsemble::options().args([
         "--unsafe-no-fsync",
@@ -20,7 +21,7 @@ fn start_twin() -> EtcdEnsemble {
     options.start(1).unwrap()
 }
 
-/// A connected address whose last reply was placed in the twin with this number.
+/// Connects to `server`, and returns an address that is recorded as belonging to `twin`.
 async fn known_as(twin: i64, server: &EtcdEnsemble) -> Address {
     let port = server.addresses()[0].rsplit(':').next().unwrap().parse().unwrap();
     let dialer = Dialer::new(&Default::default(), Default::default(), &(ManualEnv::new() as _)).unwrap();
@@ -48,7 +49,7 @@ fn with_other_id(address: &Address) -> Address {
     address
 }
 
-/// Places a new reply of the first address.
+/// Queries the first address again, and determines which cluster its reply belongs to.
 async fn place_first(addresses: &[Address]) -> Placement {
     // Each comparison needs a random lease id.
     let env = RealEnv::start(|_| ()).unwrap();
@@ -71,7 +72,7 @@ async fn address_stays_a_twin_while_no_other_can_be_compared() {
         assert_eq!(place_first(&[twin.clone(), other]).await.cluster.twin, 1);
     }
 
-    // The number of a twin means nothing under another id.
+    // A twin number does not carry over to a different cluster id.
     assert_eq!(place_first(&[with_other_id(&twin)]).await.cluster.twin, 0);
 }
 
@@ -94,7 +95,7 @@ async fn lease_test_tells_twins_apart() {
         assert!(placement.untested.is_empty(), "{rule}");
     }
 
-    // The runtime has no chance to notice the kill before the comparison begins.
+    // Nothing is awaited between the kill and the comparison, so the address still looks connected.
     let session = ours.member.session().await.unwrap();
     let membership = ours.reply.clone().unwrap().membership;
     other_server.member(0).kill();
