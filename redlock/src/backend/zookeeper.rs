@@ -1,5 +1,5 @@
-//! ZooKeeper as a node. One ensemble is a node, which keeps a session open and has an ephemeral znode for
-//! every lock.
+//! The ZooKeeper backend, in which one ensemble is one node. The node keeps a session open, and
+//! stores each lock as an ephemeral znode.
 
 mod attempts;
 mod candidate;
@@ -66,93 +66,104 @@ use state::ZooKeeperState;
 /// |---|---|---|
 /// | `NAME` | until it is swept | the name's fencing counter, and until when it is kept |
 /// | `NAME/lock` | with the session | the owner token, the TTL in milliseconds, the session |
-/// | `NAME/wait-NUMBER` | with the session | nothing: somebody waits |
+/// | `NAME/wait-NUMBER` | with the session | nothing: it is a waiter's place in the queue |
 /// | `NAME/#redlock:pin-NUMBER` | with one request | nothing: it keeps the counter from being removed |
 /// | `#redlock:periods/NAME` | until it is swept | the record of [`once_per`](crate::Lock::once_per) |
 /// | `#redlock:id` | forever | a random id that tells ensembles (and prefixes) apart |
-/// | `#redlock:top` | forever | a bound: no fencing counter is above it |
+/// | `#redlock:top` | forever | an upper bound on all fencing counters |
 /// | `#redlock:swept` | forever | the highest counter that was swept; its version changes with each sweep |
 /// | `#redlock:sessions/SESSION` | with the session | nothing; its version says whether the session may still write |
 ///
-/// Names are escaped byte by byte as `%XX` where they have `/`, `%`, control characters, characters from
-/// U+D800 on, or bytes that are not UTF-8. So is the first character of `.`, `..`, `zookeeper`, and of names
-/// that begin with `#redlock:`.
+/// In names, some characters are escaped byte by byte as `%XX`: `/`, `%`, control characters,
+/// characters from U+D800 upwards, and bytes that are not UTF-8. The first character is also
+/// escaped in the names `.`, `..` and `zookeeper`, and in names that begin with `#redlock:`.
 ///
-/// A prefix may consist of another prefix and one of its lock names: `app/jobs` alongside the name `jobs` of
-/// `app`. The names `lock` and `wait-NUMBER` of such a prefix are refused (`WrongType`), since their znodes
-/// would be the lock of `jobs` and its waiters.
+/// Prefixes may be nested. For example, you can use the prefix `app/jobs` even if the prefix `app`
+/// has a lock named `jobs`. The inner prefix then refuses the names `lock` and `wait-NUMBER`
+/// (`WrongType`), because their znodes would be mistaken for the lock `jobs` and its waiters.
 ///
 /// # Sessions
-/// A node has one session. An ephemeral znode lives as long as its session, and not for a TTL. So a lock is
-/// granted or extended only by a **write that succeeded**, and only while the session is certain to outlast
-/// the TTL.
+/// A node has one session. An ephemeral znode has no TTL, and lives as long as its session. A lock
+/// is therefore granted or extended only after a **successful write**, and only while the session
+/// is certain to outlast the TTL.
 ///
-/// The leader ends a session that has sent no heartbeat for the session timeout. A heartbeat that a follower
-/// has confirmed may not have reached the leader yet. Heartbeats therefore count only if they were sent at
-/// least [`touch_delay`](ZooKeeperConfig::touch_delay) before the write; the session lives for the granted
-/// timeout after the latest of them. A request waits for a fresher heartbeat where that helps. A TTL that
-/// does not fit is refused (`Unsupported`). All members must have the same bounds of session timeouts.
+/// The leader expires a session that has not sent a heartbeat within the session timeout. A
+/// heartbeat that a follower has confirmed may not have reached the leader yet, so it counts only
+/// if it was sent at least [`touch_delay`](ZooKeeperConfig::touch_delay) before the write. The
+/// session is certain to live for the granted timeout after the latest such heartbeat. If that is
+/// not long enough, the request waits for a newer heartbeat. A TTL that is too long for the session
+/// timeout is refused (`Unsupported`). All members must have the same minimum and maximum session
+/// timeout.
 ///
-/// While the connection is broken, requests fail. The holder's validity counts from before its request was
-/// sent, so it ends before the session can. A broken or silent connection leads to a new session, with
-/// attempts up to 2 s apart. The new session first **fences off** the old one: every transaction checks the
-/// version of its session's marker, and the new session changes that version. A lock that is left over from
-/// the old session moves to the new one with its next extension, in one transaction. The old session is not
-/// closed before its locks end.
+/// While the connection is broken, requests fail. The holder's validity counts from before its
+/// request was sent, so it ends before the session can expire. When a connection breaks or goes
+/// silent, the node opens a new session, retrying at intervals of up to 2 s. The new session first
+/// **fences off** the old one. Each session has a marker znode whose version every transaction
+/// checks, and the new session changes the version of the old marker. A lock that belongs to the
+/// old session moves to the new one atomically with its next extension. The old session is not
+/// closed until its locks have expired.
 ///
-/// The locks of a client that crashes are free when its session ends. That is after the session timeout and a
-/// tick, and so later than the TTL; see [`session_timeout`](ZooKeeperConfig::session_timeout). While the
-/// client lives, its node removes a lock whose TTL is over.
+/// If a client crashes, its locks are freed when its session expires. That takes the session
+/// timeout plus a tick, which is longer than the TTL; see
+/// [`session_timeout`](ZooKeeperConfig::session_timeout). While the client is running, its node
+/// removes each lock when its TTL expires.
 ///
 /// # Addresses
-/// The node opens a session at each address, and checks that they see each other's markers. It keeps the
-/// fastest one once a majority of the addresses agrees, or all that reply. An address of another ensemble is
-/// ignored. If no ensemble has a majority then, requests fail.
+/// The node opens a session at each address, and checks that the sessions can see each other's
+/// markers. It keeps the fastest session once a majority of the addresses agree, or once all that
+/// reply do. An address that leads to another ensemble is ignored. If the addresses disagree and no
+/// ensemble has a majority, requests fail.
 ///
 /// # A slow or full ensemble
 /// An acquire can wait for about five flushes of the servers' disks. Set the
 /// [node timeout](crate::LocksBuilder::node_timeout) to six times the slowest flush, if that is
 /// longer than the default.
 ///
-/// A session is a write to the servers' disks, so the node requests at most one at a time from each address. It tests
-/// a silent connection with the command `srvr`, and stays while its member is working on a backlog. It leaves after
-/// an eighth of the session timeout, and after 10 s at the latest, unless its timeouts are longer.
+/// Opening a session writes to the servers' disks, so the node requests at most one at a time from
+/// each address. It tests a silent connection with the `srvr` command, and stays connected while
+/// the member is working through a backlog. It gives up on the member after an eighth of the
+/// session timeout or 10 s, whichever is shorter, unless its own timeouts are longer.
 ///
-/// A member at its limit `maxClientCnxns` closes new connections. If no member grants the first session, the
-/// node keeps trying for [`connect_timeout`](ZooKeeperConfig::connect_timeout). Closed ports fail
-/// immediately. Allow two connections for each client. A replaced session stays open for the TTL of its
-/// locks, and can otherwise take the last connection after a second failure.
+/// A member that has reached `maxClientCnxns` closes new connections. If no member grants the first
+/// session, the node keeps trying for [`connect_timeout`](ZooKeeperConfig::connect_timeout), but a
+/// closed port fails immediately. Allow two connections per client, because a replaced session
+/// stays open for the TTL of its locks. Otherwise that session can occupy the last connection after
+/// a second failure.
 ///
 /// # Lost data
-/// A node that finds that `#redlock:id` has changed refuses new locks for the longest TTL. Holders can
-/// restore theirs meanwhile. A snapshot has the same id, so restoring one goes unnoticed.
+/// A node that finds that `#redlock:id` has changed refuses new locks for the longest TTL. Holders
+/// can restore their locks in the meantime. A snapshot contains the same id, so restoring one goes
+/// unnoticed.
 ///
 /// # Requests
-/// Each request takes two round trips: one read (a `sync` and reads, sent together), and one transaction that
-/// checks the versions that were seen. A late request ends in time ([`LateRequests::EndsInTime`]): the node
-/// that requested a lock removes it when its time is over, or it ends with the session. A confirmed release
-/// settles everything that was requested before.
+/// Each request takes two round trips. The first sends a `sync` and the reads together, and the
+/// second is a transaction that checks the versions that were read. A lock created by a late
+/// request does not stay forever ([`LateRequests::EndsInTime`]): the node that requested it removes
+/// it when its time is up, or it disappears with the session. Once a release is confirmed, none of
+/// that owner's earlier requests can take effect.
 ///
 /// Dropping a request's future leaves it running until its deadline.
 ///
 /// # Waiting
-/// Waiters of all processes form a queue below the name, so that a release wakes only one of them. A woken
-/// waiter keeps its place until its client's next acquire has got its reply, or for half a second. Clients that
-/// acquire without waiting may come first. If waiters die or hang, those behind them delete their znodes once the lock
-/// has been free for 1 to 1.5 s.
+/// Waiters of all processes form a queue of znodes below the name, so that a release wakes only one
+/// of them. A woken waiter keeps its place until its client's next acquire has been answered, for
+/// at most half a second. Clients that acquire without waiting can jump the queue. If waiters die
+/// or hang, the ones behind them delete their znodes once the lock has been free for 1 to 1.5 s.
 ///
 /// [Observers](crate::Election::observe) stay out of the queue. They only read, once in each
 /// [`poll_interval`](crate::Election::poll_interval).
 ///
 /// # Counters
-/// Counters follow the leader's clock, which is seen with every write. Clients remove the expired counters of
-/// names that they have used, a few hundred a second at most. About every ten minutes they look for what
-/// other clients have left (up to 10,000 names). One client in 16 also does so while it connects (up to
-/// 100,000 names), so short-lived clients clean up too. The highest removed value is kept, so that new counters
-/// begin above it whatever the clocks say. An acquire that overlaps a removal reads its counter again.
+/// Counters follow the leader's clock, which the reply to every write reveals. Each client removes
+/// ("sweeps") the expired counters of the names that it has used, at most a few hundred per second.
+/// About every ten minutes, it also looks for counters that other clients have left behind (if
+/// there are at most 10,000 names). One client in 16 does so while it connects as well (at most
+/// 100,000 names), so that short-lived clients clean up too. The highest removed value is kept, so
+/// new counters start above it whatever the clocks say. An acquire that races with a removal reads
+/// its counter again.
 ///
-/// A clean-up can delay a client's start. A prefix with too many names is not listed, so clients then remove only
-/// their own.
+/// This cleanup can delay a client's startup. If a prefix has too many names to list, clients
+/// remove only their own counters.
 ///
 /// # Drop
 /// Dropping the last handle closes the session, which frees its locks immediately. The process may exit
@@ -160,7 +171,7 @@ use state::ZooKeeperState;
 /// waits up to 250 ms for that.
 pub struct ZooKeeperNode {
     shared: Arc<ZooKeeperState>,
-    /// These keep the session open, and remove what is not needed any more.
+    /// The background tasks that keep the session open, and remove expired locks and counters.
     _tasks: [Task; 3],
 }
 
@@ -168,7 +179,7 @@ impl ZooKeeperNode {
     /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome.
     ///
     /// # Errors
-    /// [`ZooKeeperConfigError`] if the configuration cannot work whatever the servers do, or a TLS file is unusable.
+    /// [`ZooKeeperConfigError`] if the configuration is invalid, or a TLS file is unusable.
     pub fn start(
         config: ZooKeeperConfig,
         env: Arc<dyn Env>,
@@ -189,9 +200,10 @@ impl ZooKeeperNode {
         Ok(Arc::new(Self { shared, _tasks: tasks }))
     }
 
-    /// Runs a request until `deadline`, or for the default time. It runs behind earlier requests about its name,
-    /// or beside all others if it is about the ensemble. The node, and with it the session, lasts as long as
-    /// somebody waits for the reply.
+    /// Runs a request, and gives up at `deadline` or after the default timeout. Requests for the
+    /// same lock name run in order. A request without a name runs concurrently with all others.
+    ///
+    /// The returned future keeps the node, and therefore its session, alive.
     fn run<T: Send + 'static, F: Future<Output = Result<T, NodeError>> + Send + 'static>(
         self: Arc<Self>,
         name: Option<LockName>,
@@ -218,7 +230,8 @@ impl ZooKeeperNode {
             };
             let reply = request.run(&shared).await;
 
-            // Woken waiters have kept their places in the queue for this attempt.
+            // Woken waiters keep their places in the queue until this acquire has finished. Let
+            // them leave now.
             if let Some(name) = acquired_name {
                 shared.woken.replied(&name);
             }
@@ -290,7 +303,7 @@ impl Node for ZooKeeperNode {
         })
     }
 
-    /// Names without a lock whose counters are still kept are listed too.
+    /// The list also includes names that are not locked but still have a counter.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         self.run(None, None, |shared| async move {
             let session = shared.session().await?;

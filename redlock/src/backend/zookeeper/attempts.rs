@@ -1,6 +1,8 @@
-//! Limits the requests for sessions to one for each address, and abandons none that a server is working on.
+//! Limits session requests to one at a time per address, and avoids abandoning a request that the
+//! server is still working on.
 //!
-//! Each session is a write to the disks of the ensemble. One whose request was abandoned stays until its timeout.
+//! Opening a session writes to the ensemble's disks, and a session whose request was abandoned
+//! lingers until it times out.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -20,11 +22,12 @@ use crate::env::lock;
 #[derive(Default)]
 pub(super) struct Attempts {
     gates: Mutex<HashMap<String, Arc<Gate>>>,
-    /// Each attempt has a receiver, until it has failed or its session has ended.
+    /// Counts attempts and open sessions. Each attempt holds a receiver until it fails or its
+    /// session ends.
     open: watch::Sender<()>,
 }
 
-/// The state of one address.
+/// Serialises the attempts at one address, and remembers whether it has gone silent.
 #[derive(Default)]
 struct Gate {
     turn: Arc<tokio::sync::Mutex<()>>,
@@ -32,8 +35,11 @@ struct Gate {
 }
 
 impl Attempts {
-    /// Runs `attempt` after the earlier ones at its address. Once begun, it outlasts its caller. Its result is then
-    /// dropped, which closes the session. Each connection to the target gets `lookup_time` on top of its timeout.
+    /// Runs `attempt` once the earlier attempts at the same address have finished.
+    ///
+    /// A started attempt continues even if the caller stops waiting. Its result is then dropped,
+    /// which closes the session. `lookup_time` is added to the timeout of each connection to the
+    /// target, to allow for DNS.
     pub(super) async fn run(
         &self,
         dialer: &Arc<Dialer>,
@@ -44,7 +50,8 @@ impl Attempts {
         let gate = self.gate(target);
         let turn = Arc::clone(&gate.turn).lock_owned().await;
 
-        // A frozen server would collect the requests, and grant them all when it resumes.
+        // Do not send more requests to a frozen server. It would queue them, and grant them all
+        // when it resumes.
         if gate.is_silent.load(Ordering::Relaxed) && !reacts(dialer, target, lookup_time).await {
             return Err(ConnectError::TimedOut);
         }
@@ -76,13 +83,14 @@ impl Attempts {
         self.open.closed().await;
     }
 
-    /// Requests no session at this address until it reacts again.
+    /// Marks the address as silent, so that no session is requested there until it responds again.
     pub(super) fn note_silent(&self, target: &Target) {
         self.gate(target).is_silent.store(true, Ordering::Relaxed);
     }
 
     fn gate(&self, target: &Target) -> Arc<Gate> {
-        /// Host names can keep moving, so unused addresses are forgotten above this number.
+        /// Unused gates are dropped above this number, because host names can keep resolving to new
+        /// addresses.
         const MAX_GATES: usize = 64;
 
         let mut gates = lock(&self.gates);
@@ -99,7 +107,8 @@ pub(super) async fn until_closed(mut states: StateWatcher) {
     }
 }
 
-/// Whether the server reacts within the connect timeout. A test from an outage may hang beyond its end, so a second one follows.
+/// Whether the server responds within the connect timeout. Tries twice, because a connection that
+/// was started during an outage may still hang after the outage has ended.
 async fn reacts(dialer: &Dialer, target: &Target, lookup_time: Duration) -> bool {
     let third = dialer.access.connect_timeout / 3;
     for timeout in [2 * third, third] {
@@ -112,7 +121,8 @@ async fn reacts(dialer: &Dialer, target: &Target, lookup_time: Duration) -> bool
     false
 }
 
-/// Completes after the connect timeout, or later while the server may be working on the request.
+/// Completes when an attempt should be given up. That is after the connect timeout, or later as
+/// long as the server may still be working on the request.
 async fn until_hopeless(dialer: Arc<Dialer>, target: Target, lookup_time: Duration) {
     let env = &*dialer.env;
     let third = dialer.access.connect_timeout / 3;
@@ -123,7 +133,8 @@ async fn until_hopeless(dialer: Arc<Dialer>, target: Target, lookup_time: Durati
         let (load, ()) = join(within(env, third, load(&dialer, &target)), sleep(env, third)).await;
         match load {
             Some(Load::Busy(_) | Load::Unknown) => {}
-            // The request or its reply may be on its way.
+            // An idle server gets one more round, because the request or its reply may be in
+            // transit.
             Some(Load::Idle) if !was_idle => was_idle = true,
             _ => return,
         }

@@ -1,4 +1,5 @@
-//! A new session at one address, with the identity of its ensemble. It holds no lock until a survey chooses it.
+//! Opens a session at one address, and identifies its ensemble. This *candidate* session holds no
+//! locks until a [survey](super::survey) chooses it.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -18,9 +19,9 @@ use crate::env::lock;
 
 pub(super) struct Candidate {
     pub(super) session: Session,
-    /// The addresses of the member's name.
+    /// The IP addresses that the member's host name resolved to.
     pub(super) resolved: Vec<SocketAddr>,
-    /// `None` for a reader.
+    /// The session's marker. `None` for a read-only client, which does not create one.
     pub(super) marker: Option<Marker>,
     pub(super) identity: EnsembleIdentity,
 }
@@ -28,7 +29,7 @@ pub(super) struct Candidate {
 /// Opens the candidates of one survey.
 pub(super) struct Opener {
     pub(super) credentials: Option<Credentials>,
-    /// Their markers, in the order of the replies.
+    /// The markers of the candidates, in the order in which their creation was confirmed.
     markers: Mutex<Vec<Marker>>,
 }
 
@@ -84,8 +85,11 @@ impl Opener {
         Ok((Some(marker), EnsembleIdentity { markers, ..identity? }))
     }
 
-    /// Adds a marker, and looks for the earlier ones. So of any two candidates, one looks for the other's marker after
-    /// its creation.
+    /// Registers our marker, and returns the indexes of the markers that this session can see,
+    /// including its own.
+    ///
+    /// Only earlier markers are checked. For any two candidates, the later one therefore looks for
+    /// the other's marker after it was created.
     async fn visible_markers(&self, client: &Client, own: &Marker) -> Result<Vec<usize>, Error> {
         let earlier = self.add(own);
         let mut visible = vec![earlier.len()];
@@ -93,7 +97,8 @@ impl Opener {
             return Ok(visible);
         }
 
-        // All requests are sent at once. A follower must catch up with its leader first.
+        // Pipeline all requests. The `sync` comes first, so that a follower catches up with its
+        // leader.
         let synced = client.sync(&own.path);
         let replies: Vec<_> = earlier.iter().map(|marker| client.check_stat(&marker.path)).collect();
         synced.await?;
@@ -101,7 +106,8 @@ impl Opener {
         for (number, reply) in replies.into_iter().enumerate() {
             let Some(stat) = reply.await? else { continue };
 
-            // Servers that have started in the same millisecond give their sessions the same ids.
+            // The path alone is not proof, because servers that started in the same millisecond
+            // assign the same session ids.
             if earlier[number].path != own.path && earlier[number].created == stat.ctime {
                 visible.push(number);
             }
@@ -109,7 +115,7 @@ impl Opener {
         Ok(visible)
     }
 
-    /// Returns the earlier markers.
+    /// Registers a marker, and returns those that were registered before it.
     fn add(&self, marker: &Marker) -> Vec<Marker> {
         let mut markers = lock(&self.markers);
         let earlier = markers.clone();

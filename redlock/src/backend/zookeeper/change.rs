@@ -1,5 +1,5 @@
-//! Acquire, extend and raise. Each is a read of the name, and a transaction that takes effect only if nothing
-//! has changed since.
+//! Acquire, extend and raise. Each one reads the name's znodes, and then runs a transaction that
+//! takes effect only if they have not changed since.
 
 use std::time::Duration;
 
@@ -22,20 +22,21 @@ use crate::node::{
     Description, Fence, Grant, NodeError, NodeErrorKind, OwnerId, Raise, Refusal, RefusalReason, Reply,
 };
 
-/// How often a request is tried when others change the name in between.
+/// The maximum number of attempts when other clients keep changing the name concurrently.
 pub(super) const MAX_ATTEMPTS: usize = 8;
-/// Added to a TTL for the time that the reply takes.
+/// An allowance for the reply's latency, added to the time that the session must outlast.
 const REPLY_TIME: Duration = Duration::from_millis(200);
-/// The bound of all counters is set this far ahead, so that not every lock has to write it.
+/// How far above a counter the counter bound is set. The margin saves most locks from having to
+/// write the bound.
 const BOUND_LEAD_MICROS: u64 = 60_000_000;
 
-/// A request that wants a vote.
+/// An acquire, extend or raise request.
 pub(super) struct LockRequest {
     pub(super) name: LockName,
     pub(super) owner: OwnerToken,
     pub(super) ttl: Ttl,
     pub(super) deadline: Instant,
-    /// The owner's description of itself. `None`: the stored one stays.
+    /// The owner's description. `None` keeps the stored one.
     pub(super) description: Option<Description>,
     pub(super) kind: RequestKind,
 }
@@ -49,23 +50,23 @@ pub(super) enum RequestKind {
     Raise(Raise),
 }
 
-/// Where a fencing counter is to stand, and for how long it is kept from now on.
+/// The value to store in a fencing counter, and how long to keep it from now.
 #[derive(Clone, Copy)]
 struct Count {
     value: u64,
     keep: Duration,
 }
 
-/// One attempt to run a request, with what was seen just before.
+/// One attempt at a request, with the state that was read for it.
 struct Attempt<'a> {
     request: &'a LockRequest,
     shared: &'a ZooKeeperState,
     session: &'a Session,
     paths: &'a NamePaths,
     seen: NameState,
-    /// Read before `seen`.
+    /// The state of `#redlock:swept`, read before `seen`.
     swept: Swept,
-    /// Created before both reads.
+    /// The pin on the name's znode, if any. It was created before both reads.
     pin: Option<&'a Pin<'a>>,
 }
 
@@ -95,7 +96,8 @@ impl LockRequest {
         let mut pin = None;
 
         for _ in 0..MAX_ATTEMPTS {
-            // The version of the sweeps must be older than the counter, so that read is sent first.
+            // Send the read of `#redlock:swept` first, so that any sweep after the counter's read
+            // changes the version that we saw.
             let swept = Swept::read(shared, session);
             let seen = session.read(paths).await.map_err(|error| shared.failed(error))?;
             let swept = swept.await.map_err(|error| shared.failed(error))?;
@@ -106,7 +108,8 @@ impl LockRequest {
             let attempt = Attempt { request: &self, shared, session, paths, seen, swept, pin: pin.as_ref() };
             if let Some(refusal) = attempt.refusal() {
                 if !self.is_raise() {
-                    // Every earlier request of the owner has run by now, or never will.
+                    // The owner does not hold the lock, and none of its earlier requests can still
+                    // run, so stop tracking it.
                     shared.leases.forget(&self.name, self.owner);
                 }
                 return refusal;
@@ -151,7 +154,7 @@ impl LockRequest {
 }
 
 impl Attempt<'_> {
-    /// The refusal or error that the stored lock leads to. `None`: the request may go on.
+    /// The refusal or error that the stored state calls for, or `None` if the request may proceed.
     fn refusal(&self) -> Option<Result<Reply, NodeError>> {
         let Self { request, shared, paths, seen, .. } = self;
         let Some(lock) = &seen.lock else {
@@ -173,13 +176,14 @@ impl Attempt<'_> {
         Some(Ok(Reply::Refused(refusal.of_owner(owner))))
     }
 
-    /// Whether a sweep can outdate the value that the counter goes on from. A lock keeps its counter from being
-    /// removed, so sweeps do not disturb renewals.
+    /// Whether a concurrent sweep could invalidate the counter value that this attempt starts from.
+    /// A held lock prevents its counter from being swept, so renewals are not affected.
     fn depends_on_sweeps(&self) -> bool {
         self.seen.lock.is_none() || self.seen.counter_value().is_none()
     }
 
-    /// Whether an old client's unfinished sweep may remove the counter unnoticed. See [`Swept`].
+    /// Whether a 0.2.0 client's unfinished sweep could remove the counter without us noticing. See
+    /// [`Swept`].
     fn is_in_open_sweep(&self) -> bool {
         if !self.depends_on_sweeps() || self.pin.is_some() {
             return false;
@@ -198,9 +202,10 @@ impl Attempt<'_> {
         }
     }
 
-    /// The new state of the counter. `None`: it stays as it is. `Err`: there is no higher value.
+    /// Computes the counter to store. Returns `None` if the counter is not to be changed, and a
+    /// refusal if it is exhausted.
     fn count(&self) -> Result<Option<Count>, Reply> {
-        // A missing counter may have been swept, so it goes on from the highest swept value.
+        // A missing counter may have been swept, so continue from the highest swept value.
         let base = self.seen.counter_value().unwrap_or(self.swept.value);
         let now = self.shared.leader_micros();
 
@@ -238,18 +243,19 @@ impl Attempt<'_> {
         Pin::send(&*self.shared.env, session, writer, &self.paths.name)
     }
 
-    /// The end that this client has noted for the existing lock.
+    /// The expiry that this client has recorded for the existing lock.
     fn noted_end(&self) -> Option<Instant> {
         match self.seen.lock {
             Some(_) => self.shared.leases.end(&self.request.name, self.request.owner),
-            // For a lock that is created now, only an earlier try of this request can have noted an end.
+            // The lock is being created, so any recorded expiry comes from an earlier attempt at
+            // this same request, and was never granted.
             None => None,
         }
     }
 
     /// Runs the transaction. A lock is granted only if the session is certain to outlast its TTL.
     async fn write(&self, count: Option<Count>) -> Result<Written, NodeError> {
-        /// The index of the check for sweeps, which follows that of the session.
+        /// The index of the sweep check in the transaction. It follows the session check.
         const SWEEP_CHECK: usize = 1;
 
         let Self { request, shared, session, seen, .. } = self;
@@ -257,7 +263,7 @@ impl Attempt<'_> {
         let ttl = request.ttl.get();
         let earlier_end = self.noted_end();
 
-        // The end is noted before the request is sent, so that the lock ends even if no reply comes.
+        // Record an expiry before sending, so that the lock is removed even if no reply arrives.
         if seen.lock.is_none() {
             shared.leases.keep(name, *owner, request.deadline.saturating_add(ttl));
         }
@@ -267,7 +273,8 @@ impl Attempt<'_> {
             _ => None,
         };
 
-        // The lock may move to this session although no reply comes, and its owner relies on the earlier grant.
+        // Keep the session open before sending. The lock may move to this session even if no reply
+        // arrives, and its owner still relies on the earlier grant.
         let sent = shared.env.now();
         session.keep_open_until(earlier_end.unwrap_or_else(|| sent.saturating_add(ttl)));
 
@@ -308,13 +315,14 @@ impl Attempt<'_> {
         Ok(Written::Done(Reply::Granted(grant)))
     }
 
-    /// A new bound of all counters, with the version of the old one; `None`: it need not be moved.
+    /// Reads the counter bound. If it is below `value`, returns its current version and the new
+    /// bound to write.
     async fn top(&self, value: u64) -> Result<Option<(i32, u64)>, NodeError> {
         let found = self.session.client.get_data(&self.shared.tree.top()).await;
         let (data, stat) = found.map_err(|error| self.shared.failed(error))?;
         self.shared.saw_top(number(&data));
 
-        // Another request may have moved it far enough.
+        // Another request may already have raised the bound far enough.
         if value <= self.shared.top() {
             return Ok(None);
         }
@@ -351,7 +359,8 @@ impl Attempt<'_> {
         Ok(writer)
     }
 
-    /// Creates, writes or only checks the name's znode, which holds the counter.
+    /// Adds the operation on the name's znode, which holds the counter: a create, a write or just a
+    /// version check.
     fn add_counter(&self, writer: &mut MultiWriter<'_>, count: Option<Count>) -> Result<(), Error> {
         let Self { session, paths, seen, .. } = self;
         let new = count.map(|count| self.counter_record(count));
@@ -359,8 +368,9 @@ impl Attempt<'_> {
             return self.add_name(writer, new.unwrap_or_default());
         };
 
-        // A lock that moves to this session begins with version 0 again. Others notice by the version of the name,
-        // so the counter is written even if it stays the same.
+        // A lock that moves to this session is recreated, so its version restarts at 0. In that
+        // case write the counter even if it is unchanged, so that other clients can detect the move
+        // from the name's version.
         let is_of_other_session = seen.holder().is_some_and(|holder| holder.session != session.id);
         if new.is_none() && !is_of_other_session {
             return writer.add_check_version(&paths.name, version);
@@ -369,7 +379,7 @@ impl Attempt<'_> {
         writer.add_set_data(&paths.name, new.unwrap_or(stored).text().as_bytes(), Some(version))
     }
 
-    /// The counter to store. Its retention never ends sooner than the stored one.
+    /// The counter record to store. Its retention is never shorter than that of the stored one.
     fn counter_record(&self, count: Count) -> Counter {
         let now = Duration::from_micros(self.shared.leader_micros());
         let needed = u64::try_from(now.saturating_add(count.keep).as_millis()).unwrap_or(u64::MAX);
@@ -381,13 +391,15 @@ impl Attempt<'_> {
     fn add_name(&self, writer: &mut MultiWriter<'_>, counter: Counter) -> Result<(), Error> {
         let Self { session, paths, seen, .. } = self;
         if let (Some(above), Some(path)) = (seen.above, &paths.above) {
-            // The check fails if another prefix begins to use it as a name.
+            // Fail if another prefix has started to use the parent znode as a lock name since the
+            // read.
             writer.add_check_version(path, above.version)?;
         }
         writer.add_create(&paths.name, counter.text().as_bytes(), &session.options(CreateMode::Persistent))
     }
 
-    /// Writes the lock in this session. It lasts for the TTL, or longer if its owner was granted more before.
+    /// Adds the write of the lock's znode, owned by this session. The lock lasts for the TTL, or
+    /// longer if an earlier grant promised more.
     fn add_lock(&self, writer: &mut MultiWriter<'_>) -> Result<(), Error> {
         let Self { request, shared, session, paths, seen, .. } = self;
         let left = self.noted_end().map_or(Duration::ZERO, |end| end.saturating_since(shared.env.now()));
@@ -403,16 +415,16 @@ impl Attempt<'_> {
             return writer.add_set_data(&paths.lock, text.as_bytes(), Some(lock.version));
         }
 
-        // The znode would end with the session that created it. So it moves to this session, in one
-        // transaction.
+        // The znode would disappear with the session that created it, so recreate it under this
+        // session in the same transaction.
         check_holder(writer, shared, session, lock)?;
         writer.add_delete(&paths.lock, Some(lock.version))?;
         writer.add_create(&paths.lock, text.as_bytes(), &options)
     }
 }
 
-/// Checks that the session of the lock's holder still lives. Once it has ended, another owner's lock may have
-/// the same version.
+/// Adds a check that the holder's session is still alive. Checking the lock's version is not
+/// enough, because once that session has ended, another owner's lock may have the same version.
 pub(super) fn check_holder(
     writer: &mut MultiWriter<'_>,
     shared: &ZooKeeperState,
@@ -431,8 +443,8 @@ pub(super) fn check_holder(
     writer.add_check_version(&shared.tree.session(&holder.session), ANY_VERSION)
 }
 
-/// How long the lock lasts if nobody changes it. `None`: its TTL is over, but the session of its holder is
-/// not.
+/// The remaining TTL of a lock. `None` if the TTL has expired, but the znode still exists because
+/// the holder's session is alive.
 pub(super) fn remaining(shared: &ZooKeeperState, lock: &StoredLock) -> Option<Duration> {
     let holder = lock.holder.as_ref()?;
     let written = Duration::from_millis(u64::try_from(lock.written).ok()?);
@@ -440,7 +452,7 @@ pub(super) fn remaining(shared: &ZooKeeperState, lock: &StoredLock) -> Option<Du
 
     let now_micros = match shared.clock() {
         Some(clock) => clock.at(shared.env.now()),
-        // Only writes show the clock of the ensemble, so a reader estimates it by its own.
+        // Only writes reveal the ensemble's clock, so a read-only client uses its own instead.
         None => shared.env.wall_micros(),
     };
     let now = Duration::from_micros(now_micros);

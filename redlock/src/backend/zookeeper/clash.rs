@@ -1,6 +1,8 @@
-//! Keeps prefixes from taking each other's znodes. A prefix may continue a name of another one: `app/jobs`
-//! beside the name `jobs` of `app`. That works as long as no znode below it looks like the lock of `jobs` or
-//! one of its waiters. Whoever comes second is refused.
+//! Prevents nested prefixes from using each other's znodes.
+//!
+//! The prefix `app/jobs` shares its root znode with the lock name `jobs` of the prefix `app`. That
+//! works as long as no znode of the inner prefix looks like the lock of `jobs` or one of its
+//! waiters. If there is a clash, the client that comes second is refused.
 
 use zookeeper_client::Client;
 
@@ -11,10 +13,10 @@ use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
 use crate::node::{NodeError, NodeErrorKind};
 
-/// The znode above a name that could be taken for a lock.
+/// The parent znode of a name that looks like a lock or waiter znode.
 #[derive(Clone, Copy)]
 pub(super) struct Above {
-    /// The znode is a name of another prefix.
+    /// Whether another prefix uses this parent as a lock name.
     is_name: bool,
     /// The transaction that creates the name checks this version.
     pub(super) version: i32,
@@ -26,7 +28,8 @@ impl Above {
     }
 }
 
-/// Why a name cannot be locked: its znode is another prefix's lock, or would be taken for it.
+/// Returns an error if the name's znode is another prefix's lock or waiter, or would be mistaken
+/// for one.
 pub(super) fn refusal(shared: &ZooKeeperState, paths: &NamePaths, seen: &NameState) -> Option<NodeError> {
     let would_clash = seen.counter.is_none() && seen.above.is_some_and(|above| above.is_name);
     if !seen.is_anothers_lock && !would_clash {
@@ -36,14 +39,15 @@ pub(super) fn refusal(shared: &ZooKeeperState, paths: &NamePaths, seen: &NameSta
     Some(shared.error(NodeErrorKind::WrongType, explain(&paths.name)))
 }
 
-/// The same for the folders of the prefix, before they are created.
+/// Like [`refusal`], but checks the prefix's own folders before they are created.
 pub(super) async fn check_folders(shared: &ZooKeeperState, client: &Client) -> Result<(), Failure> {
     for (above, folder) in shared.tree.folders_like_locks() {
         let parent = found(client.get_data(&above).await)?;
         let is_below_name = parent.is_some_and(|(data, _)| Counter::parse(&data).is_some());
 
         let clashes = match client.check_stat(&folder).await? {
-            // An ephemeral znode is a lock or a waiter. A persistent one was there first.
+            // An ephemeral znode is another prefix's lock or waiter. A persistent one is a folder
+            // that already exists, so it is fine.
             Some(stat) => stat.ephemeral_owner != 0,
             None => is_below_name,
         };

@@ -22,16 +22,16 @@ const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 #[derive(Clone, PartialEq)]
 pub struct ZooKeeperConfig {
     pub(super) members: Vec<Endpoint>,
-    /// Everything lies below this path; empty: the root.
+    /// The path from the URL, below which all znodes are stored. Empty for the root.
     pub(super) folder: String,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) session_timeout: Option<Duration>,
     pub(super) touch_delay: Duration,
     pub(super) longest_ttl: Duration,
-    /// `None`: it follows from `longest_ttl`.
+    /// The quarantine after data loss. If `None`, it is derived from `longest_ttl`.
     pub(crate) quarantine: Option<QuarantineTimer>,
-    /// Whether connecting must write nothing.
+    /// Whether this is a read-only client, which must not write anything when it connects.
     pub(super) for_reader: bool,
 }
 
@@ -48,7 +48,7 @@ pub enum ZooKeeperConfigError {
     /// A member is not a valid `host[:port]`, or is listed twice.
     #[error("member {position}: {reason}; expected host[:port], such as 10.0.0.1:2181 or [::1]:2181")]
     Member {
-        /// Which one, from 1.
+        /// The member's position in the list, starting at 1.
         position: usize,
         /// The problem.
         reason: &'static str,
@@ -56,28 +56,28 @@ pub enum ZooKeeperConfigError {
     /// The URL contains an unsupported component.
     #[error("the URL has a {part}, which is not supported")]
     Trailing {
-        /// Which part.
+        /// The unsupported part.
         part: &'static str,
     },
-    /// A part of the URL is not text, or wrongly encoded.
+    /// A part of the URL has a control character, or is not valid percent-encoded UTF-8.
     #[error("the {part} in the URL is not valid percent-encoded UTF-8 without control characters")]
     Encoding {
-        /// Which part.
+        /// The invalid part.
         part: &'static str,
     },
-    /// A user without a password, or a password without a user; or a colon in the user.
+    /// The user or the password is missing, or the user name contains a colon.
     #[error("digest authentication needs a user without a colon, and a password")]
     Login,
-    /// A path or prefix with empty parts.
+    /// The path or the prefix has an empty segment.
     #[error("the {part} has an empty segment; expected names separated by single slashes")]
     Path {
-        /// Which one.
+        /// `path` or `prefix`.
         part: &'static str,
     },
     /// The path or the prefix is longer than [`ZooKeeperConfig::MAX_PREFIX`].
     #[error("the {part} has {len} bytes; at most {} are allowed", ZooKeeperConfig::MAX_PREFIX)]
     PathTooLong {
-        /// Which one.
+        /// `path` or `prefix`.
         part: &'static str,
         /// Its length in bytes.
         len: usize,
@@ -85,9 +85,9 @@ pub enum ZooKeeperConfigError {
     /// A duration is out of range.
     #[error("{what} is out of range; expected {expected}")]
     Duration {
-        /// Which one.
+        /// The name of the setting.
         what: &'static str,
-        /// The range.
+        /// The allowed range.
         expected: &'static str,
     },
     /// TLS was requested without any trusted certificate authorities.
@@ -103,13 +103,13 @@ pub enum ZooKeeperConfigError {
         path: PathBuf,
         /// The expected content.
         expected: &'static str,
-        /// Why not.
+        /// The reason why the file cannot be used.
         reason: String,
     },
     /// TLS cannot be set up.
     #[error("TLS cannot be set up: {reason}")]
     Tls {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
     /// This build does not support TLS.
@@ -167,8 +167,8 @@ impl ZooKeeperConfig {
         })
     }
 
-    /// Parses `zookeeper://[user:password@]host[:port],host2[:port][/path]`, or `zookeepers://` for TLS. User
-    /// and password are percent-encoded. Everything is kept below the path.
+    /// Parses `zookeeper://[user:password@]host[:port],host2[:port][/path]`, or `zookeepers://` for
+    /// TLS. The user and password must be percent-encoded. All znodes are stored below the path.
     ///
     /// # Errors
     /// [`ZooKeeperConfigError`]; it never includes the URL's contents.
@@ -183,15 +183,16 @@ impl ZooKeeperConfig {
         Self { prefix: prefix.into(), ..self }
     }
 
-    /// Authenticates with the `digest` scheme. Every znode that is created then belongs to this user alone
-    /// (`CREATOR_ALL`); without it, znodes are open to everybody (`world:anyone`).
+    /// Authenticates with the `digest` scheme. Every znode that is created then belongs to this
+    /// user alone (`CREATOR_ALL`). Without a login, znodes are open to everybody (`world:anyone`).
     #[must_use]
     pub fn login(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
         self.access.login = Login::new(user, password);
         self
     }
 
-    /// Connects with TLS, and trusts the authorities whose certificates are in this PEM file. There is no default for it.
+    /// Connects with TLS, and trusts the certificate authorities in this PEM file. TLS requires
+    /// this file, because there are no default authorities.
     ///
     /// ZooKeeper's client library can only use the process's default crypto provider. If the program has not
     /// installed one in rustls by the time the node starts, the cargo feature's provider becomes that
@@ -215,8 +216,8 @@ impl ZooKeeperConfig {
     /// [`touch_delay`](Self::touch_delay). The servers clamp it between their `minSessionTimeout` and
     /// `maxSessionTimeout` (by default 2 and 20 ticks, that is 4 s and 40 s).
     ///
-    /// With a shorter timeout the locks of a crashed client are free sooner. The longest TTL is 1.5 x
-    /// `touch_delay` less than the timeout.
+    /// A shorter timeout frees the locks of a crashed client sooner. The longest possible TTL is
+    /// the timeout minus 1.5 x `touch_delay`.
     #[must_use]
     pub fn session_timeout(self, timeout: Duration) -> Self {
         Self { session_timeout: Some(timeout), ..self }
@@ -232,8 +233,8 @@ impl ZooKeeperConfig {
         Self { touch_delay: delay, ..self }
     }
 
-    /// How long a member may take to reply before another one is tried: 3 s by default. One that reports a
-    /// backlog gets longer.
+    /// How long a member may take to reply before another one is tried (3 s by default). A member
+    /// that reports a backlog is given more time.
     #[must_use]
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = timeout;
@@ -260,18 +261,18 @@ impl ZooKeeperConfig {
         self.session_timeout.unwrap_or_else(|| self.longest_ttl.saturating_add(self.touch_delay * 2))
     }
 
-    /// How much longer than a TTL a session must last: the touch delay, and half of it for the pause between
-    /// two heartbeats.
+    /// How much longer than a TTL the session timeout must be: one touch delay, plus half of one to
+    /// cover the pause between two heartbeats.
     pub(super) fn overhead(&self) -> Duration {
         self.touch_delay.saturating_add(self.touch_delay / 2)
     }
 
-    /// Validates all that needs no file and no server.
+    /// Validates the settings without reading files or contacting a server.
     pub(crate) fn validate(&self) -> Result<(), ZooKeeperConfigError> {
         validate_duration("connectTimeout", self.access.connect_timeout)?;
         validate_duration("touchDelay", self.touch_delay)?;
 
-        // The protocol has 32 bits for milliseconds.
+        // The wire protocol sends the timeout as a signed 32-bit number of milliseconds.
         let timeout = self.requested();
         if timeout < MIN_DURATION || timeout.as_millis() > i32::MAX as u128 {
             return Err(ZooKeeperConfigError::Duration {

@@ -22,7 +22,8 @@ pub(super) struct Diagnosis {
 
 impl From<Failure> for Diagnosis {
     fn from(mut failure: Failure) -> Self {
-        // A full member resets each new connection. On a busy machine, that can happen before the connect returns.
+        // A member at its connection limit resets each new connection. On a busy machine, the reset
+        // can arrive before `connect` returns.
         let may_be_full = failure.cause == Cause::Reset;
         if may_be_full {
             failure.detail += &format!("; {LIMIT_QUESTION}");
@@ -32,9 +33,11 @@ impl From<Failure> for Diagnosis {
     }
 }
 
-/// Explains the errors of all members, which are in the order of the configuration.
+/// Combines the members' errors into one explanation. `errors` is in the order of the
+/// configuration.
 pub(super) async fn diagnose(shared: &ZooKeeperState, errors: Vec<ConnectError>) -> Diagnosis {
-    // A refused login says more than a dead member.
+    // Report a permanent failure first. A refused login, for example, is more informative than a
+    // dead member.
     for error in &errors {
         if let ConnectError::Failed(failure) = error
             && !failure.kind.is_transient()
@@ -77,7 +80,8 @@ async fn explain(dialer: &Dialer, member: &Endpoint, error: ConnectError) -> Dia
         Err(diagnosis) => return diagnosis,
     };
 
-    // A port with TLS takes the four letters for the start of a handshake, and waits for more.
+    // This needs a timeout, because a TLS port mistakes `srvr` for the start of a handshake and
+    // waits for more.
     let load = within(&*dialer.env, TIMEOUT, load_on(stream)).await.unwrap_or(Load::Unknown);
 
     let no_session = |reason: &str, cause| {
@@ -111,8 +115,11 @@ async fn explain_timeout(dialer: &Dialer, member: &Endpoint) -> Failure {
     Failure::new(NodeErrorKind::Unreachable, detail).with_cause(Cause::Silent)
 }
 
-/// Opens a connection. A ZooKeeper without TLS ends a handshake by closing the connection. So does
-/// one at its connection limit, so that counts as an error of TLS only until a session has worked.
+/// Opens a connection, including the TLS handshake if TLS is configured.
+///
+/// A ZooKeeper without TLS closes the connection during the handshake, but so does one at its
+/// connection limit. A close therefore counts as a TLS error only until the first successful
+/// session.
 async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<Stream, Diagnosis> {
     let addresses = dialer.resolve(member).await?;
     let (stream, _) = dialer.open_tcp(addresses).await?;

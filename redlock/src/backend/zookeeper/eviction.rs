@@ -1,8 +1,9 @@
-//! Removes waiters from the queue that leave a free lock unused.
+//! Evicts waiters that block the queue by not taking a free lock.
 //!
-//! The znode of a waiter that has died or exited stays until its session expires, and nobody behind it is notified.
-//! So those behind it delete the znode. That does no harm to a waiter that is only slow: it keeps its number and its
-//! watch, and one more waiter is woken beside it.
+//! The znode of a waiter that has crashed or exited stays until its session expires, so nobody
+//! behind it would be woken. The waiters behind it therefore delete that znode. This is harmless if
+//! the waiter is merely slow: it keeps its number and its watch, and the only effect is that one
+//! extra waiter is woken.
 
 use std::time::Duration;
 
@@ -14,14 +15,16 @@ use crate::backend::common::task::{sleep, within};
 use crate::compact::try_join_all;
 use crate::env::Env;
 
-/// The pause before each check. A queue that moves faster causes no requests.
+/// The pause before each check. If the queue moves faster than this, eviction sends no requests.
 const CHECK_PAUSE: Duration = Duration::from_millis(400);
-/// The time in which the first waiter must leave once the lock is free.
+/// How long the first waiter has to leave the queue once the lock is free.
 const HEAD_TIMEOUT: Duration = WOKEN_TIMEOUT.saturating_add(Duration::from_millis(100));
-/// The further time in which another waiter must take the lock. All three add up to well below the promised 2 s.
+/// How long the other waiters then have to take the lock, before they are evicted too. These three
+/// durations add up to well below the promised 2 s.
 const REST_TIMEOUT: Duration = Duration::from_millis(400);
 
-/// Runs until no waiter is ahead of `mine`. Sends nothing while the lock stays held.
+/// Evicts stalled waiters until none is ahead of `mine`. Sends no requests while the lock stays
+/// held.
 pub(super) async fn evict_stalled(
     env: &dyn Env,
     client: &Client,
@@ -31,7 +34,8 @@ pub(super) async fn evict_stalled(
     loop {
         sleep(env, CHECK_PAUSE).await;
 
-        // A lock has no children. So this watch reports its deletion, but not its renewals.
+        // Watch the lock's children. It never has any, so the watch fires on its deletion but not
+        // on its renewals.
         match client.list_and_watch_children(&paths.lock).await {
             Ok((_, deleted)) => {
                 next_event(deleted).await;
@@ -47,7 +51,8 @@ pub(super) async fn evict_stalled(
         let ahead: Vec<_> = waiters_ahead(&children, mine).collect();
         let Some((_, head)) = ahead.iter().min() else { return Ok(()) };
 
-        // Only the first one goes at first, so that the living waiters behind it are woken one by one.
+        // Start by evicting only the first waiter, so that the live waiters behind it are woken one
+        // by one.
         sleep(env, HEAD_TIMEOUT).await;
         evict(client, paths.child(head)).await?;
 
@@ -64,7 +69,8 @@ pub(super) async fn evict_stalled(
 async fn evict(client: &Client, path: String) -> Result<(), Error> {
     let Some(stat) = client.check_stat(&path).await? else { return Ok(()) };
 
-    // A persistent znode with such a name is a fencing counter of a nested prefix.
+    // A persistent znode with a waiter's name is the fencing counter of a nested prefix, so keep
+    // it.
     if stat.ephemeral_owner == 0 {
         return Ok(());
     }

@@ -43,7 +43,8 @@ pub(super) async fn examine(
     examination.address_check =
         Some(diagnosis::on_io_thread(&shared.env, shared, |shared, _| Box::pin(compare_addresses(shared))));
 
-    // A member that hangs must not delay the start of a client that locks.
+    // Only read-only clients check every member. A hung member must not delay the startup of a
+    // client that takes locks.
     if shared.config.for_reader {
         examination.absent_members = four_letter_words::absent_members(shared).await;
     }
@@ -67,12 +68,14 @@ async fn identify(
     address: SocketAddr,
     credentials: Option<&Credentials>,
 ) -> Option<EnsembleIdentity> {
-    // The sessions of all probes come first. In turn with the four-letter words, they would all reach the same
-    // one of a balancer's two servers.
+    // Open the session before sending `srvr`, so that the concurrent probes open their sessions
+    // back to back. If sessions and `srvr` connections alternated, a round-robin balancer with two
+    // servers would send every session to the same one.
     let client = connect_at(shared, member, address, credentials).await.ok()?;
     let is_standalone = four_letter_words::is_standalone(shared, address).await;
 
-    // A former member that now runs alone still stores the id and the members of its ensemble.
+    // A former member that now runs standalone still stores its old ensemble's id and member list,
+    // so ignore them.
     if is_standalone {
         let layout = Layout::Standalone { session: client.session_id().0 };
         return Some(EnsembleIdentity { id: None, layout, markers: Vec::new() });
@@ -112,7 +115,7 @@ fn check_security(shared: &ZooKeeperState, findings: &mut Vec<FindingKind>) {
     }
 }
 
-/// Reports sessions that are too short for the longest locks.
+/// Reports a granted session timeout that is too short for the longest TTL.
 fn check_session_timeout(shared: &ZooKeeperState, session: &Session) -> Option<FindingKind> {
     let granted = session.timeout;
     let max_ttl = granted.saturating_sub(shared.config.overhead());

@@ -5,13 +5,14 @@ use zookeeper_client::Error;
 use crate::backend::common::failure::Failure;
 use crate::node::{Effect, NodeErrorKind};
 
-/// The client library has one error for a refused login and for a missing one.
+/// The advice for `AuthFailed`, which the client library returns for both a refused login and a
+/// missing one.
 pub(super) const LOGIN_REQUIRED: &str = "the server requires a kind of login that this client has not \
     given; only a user and a password (the scheme `digest`) are supported, so the server must allow \
     them, and must not require SASL or Kerberos";
 
 impl From<Error> for Failure {
-    /// A refusal by the server means that nothing has changed.
+    /// Errors with which the server rejects a request are classified as having no effect.
     fn from(error: Error) -> Self {
         use NodeErrorKind as Kind;
 
@@ -60,7 +61,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// Whether somebody else has changed what the request was based on, so that it must read again.
+/// Whether the request failed because of a concurrent change, so the caller must read again and
+/// retry.
 pub(super) fn is_conflict(error: &Error) -> bool {
     matches!(error, Error::BadVersion | Error::NodeExists | Error::NoNode | Error::NotEmpty)
 }

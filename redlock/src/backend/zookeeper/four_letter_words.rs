@@ -1,4 +1,5 @@
-//! Sends four-letter words to a member. Each has its own connection, which closes after the reply.
+//! Sends ZooKeeper's "four-letter word" admin commands, such as `srvr`. Each command uses its own
+//! connection, which the server closes after the reply.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,30 +16,31 @@ use crate::node::Cause;
 
 /// Longer replies are cut off.
 const MAX_REPLY_BYTES: u64 = 64 * 1_024;
-/// The wait for a member that may be absent. It leaves time for the rest of an examination.
+/// How long to wait for a member that may be down. It is short, to leave time for the other
+/// preflight checks.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
-/// A part of the reply of a member that has no leader.
+/// The text by which a member without a leader is recognised in its reply.
 const NOT_SERVING: &str = "not currently serving";
 
-/// The state of a server, as a new connection shows it without a session.
+/// The state of a server, as reported by `srvr` on a new connection without a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Load {
-    /// It has replied to all of its requests.
+    /// The server has no outstanding requests.
     Idle,
     Busy(Backlog),
     NoLeader,
-    /// Nothing listens at its port.
+    /// The connection was refused.
     Refused,
-    /// The connection has ended without a report, as at the limit `maxClientCnxns`.
+    /// The connection closed without a report, for example because of `maxClientCnxns`.
     Unknown,
-    /// No connection was made.
+    /// The server could not be reached, and did not refuse the connection either.
     Silent,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Backlog {
     pub(super) requests: u64,
-    /// The number of the latest applied write.
+    /// The id of the latest transaction that the server has applied.
     pub(super) zxid: u64,
 }
 
@@ -63,11 +65,13 @@ impl Load {
     }
 }
 
-/// Asks a server for its load, which needs neither its disk nor its leader. Hangs while the server is frozen.
+/// Asks a server for its load. The server can answer without its disk or its leader, but this hangs
+/// while the server is frozen.
 pub(super) async fn load(dialer: &Dialer, target: &Target) -> Load {
     let resolved = match target.address {
         Some(address) => Ok(vec![address]),
-        // A new session would need a lookup too, so the server is out of reach without one.
+        // Do not fall back to a cached address. A new session would need a fresh lookup too, so the
+        // server is unreachable if that fails.
         None => dialer.resolve_fresh(&target.member).await,
     };
     let Ok(addresses) = resolved else { return Load::Silent };
@@ -84,8 +88,8 @@ pub(super) async fn load_on(stream: Stream) -> Load {
     exchange(stream, b"srvr").await.map_or(Load::Unknown, |text| Load::parse(&text))
 }
 
-/// Whether the server replies as Redis, memcached or a web server does. Those wait for the end of a line, so they seem
-/// frozen when they get a request for a session.
+/// Whether the server replies like Redis, memcached or a web server. These wait for a line ending,
+/// so they appear frozen when they get a ZooKeeper session request.
 pub(super) async fn speaks_other_protocol(dialer: &Dialer, member: &Endpoint) -> bool {
     let first_bytes = async {
         let (stream, _) = dialer.open(member).await.ok()?;
@@ -103,7 +107,8 @@ pub(super) async fn speaks_other_protocol(dialer: &Dialer, member: &Endpoint) ->
 
 /// The version of the member with this index.
 pub(super) async fn version(shared: &ZooKeeperState, member: usize) -> Result<String, String> {
-    // Locks do not need the version, so only an operator's check pays for another handshake.
+    // Locks do not need the version, so only an operator's check pays for an extra TLS handshake to
+    // get it.
     if shared.config.access.tls.is_some() && !shared.config.for_reader {
         return Err("over TLS, only `redlock doctor` asks for it".to_owned());
     }
@@ -121,15 +126,15 @@ async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String
     }
 }
 
-/// The reasons of the members that do not serve.
+/// Checks every member, and returns a reason for each one that is not serving.
 pub(super) async fn absent_members(shared: &ZooKeeperState) -> Vec<String> {
     let reasons = shared.config.members.iter().map(|member| absence(shared, member));
     join_all(reasons).await.into_iter().flatten().collect()
 }
 
-/// The reason why a member does not serve. `None`: it serves.
+/// Explains why a member is not serving. Returns `None` if it is healthy.
 async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<String> {
-    // A handshake doubles the number of round trips.
+    // A TLS handshake doubles the number of round trips.
     let timeout = if shared.config.access.tls.is_some() { 2 * TIMEOUT } else { TIMEOUT };
 
     let problem = match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {

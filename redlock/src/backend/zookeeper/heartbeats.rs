@@ -1,38 +1,41 @@
-//! Calculates until when a session is certain to live. This is pure: time comes in as an argument.
+//! Calculates how long a session is certain to stay alive. This module is pure: the time is passed
+//! in as an argument.
 //!
-//! The leader ends a session that has sent no heartbeat for the session timeout, by the leader's clock.
-//! A confirmed heartbeat need not have reached the leader. The member that we are connected to serves reads by
-//! itself. It reports live sessions only with its reply to the leader's next ping, every half tick. From
-//! this follow three rules:
+//! The leader expires a session that has not sent a heartbeat within the session timeout, by the
+//! leader's clock. A confirmed heartbeat may not have reached the leader yet, because the member
+//! that we are connected to serves reads itself. It reports its live sessions only when it answers
+//! the leader's next ping, every half tick. This leads to three rules:
 //!
-//! * A heartbeat has reached the leader once the *touch delay* has passed: by then the member has either reported
-//!   it or lost the leader, and us with it. The delay is at most `tickTime` x (`syncLimit` + 1/2). A leader
-//!   that stands still for a shorter time sends no pings meanwhile, and may end sessions right afterwards by
-//!   what it knew before.
-//! * A successful write was ordered by the leader, so the session lived at that moment.
+//! * A heartbeat has reached the leader once the *touch delay* has passed. By then the member has
+//!   either reported the heartbeat, or lost its leader and disconnected us. The delay is at most
+//!   `tickTime` x (`syncLimit` + 1/2). It has to be this long, because a leader that stalls for a
+//!   shorter time sends no pings in the meantime, and may then expire sessions based on what it
+//!   knew before the stall.
+//! * A successful write was ordered by the leader, so the session was alive at that moment.
 //! * So after a successful write that was sent at `t`, take the latest heartbeat that was sent before `t` minus
 //!   the touch delay. The session lives at least for the session timeout after that heartbeat.
 //!
-//! If the connection moves or another leader is elected, sessions are renewed, which only makes them live
-//! longer. Opening a session is a write, so it counts from its sending without any delay.
+//! Moving the connection or electing a new leader renews sessions, which only makes them live
+//! longer. Opening a session is itself a write, so it counts as a heartbeat from the moment it is
+//! sent, without the touch delay.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::id::Instant;
 
-/// This many heartbeats are remembered. Four of them are sent in one touch delay.
+/// How many heartbeats are remembered. Four are sent per touch delay.
 const MAX_HEARTBEATS: usize = 16;
-/// A wait for a heartbeat up to this long is no reason for a new session.
+/// How long a write may have to wait for a heartbeat before we prefer to open a new session.
 const TOLERATED_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Heartbeats {
-    /// Before the session was requested.
+    /// A time just before the session was requested.
     opened: Instant,
     timeout: Duration,
     delay: Duration,
-    /// When the confirmed heartbeats were sent, the latest last.
+    /// The send times of the confirmed heartbeats, oldest first.
     confirmed: VecDeque<Instant>,
 }
 
@@ -41,7 +44,7 @@ impl Heartbeats {
         Self { opened, timeout, delay, confirmed: VecDeque::with_capacity(MAX_HEARTBEATS) }
     }
 
-    /// A request that was sent at this time has got its reply.
+    /// Records that the heartbeat sent at `sent` has been answered.
     pub(super) fn confirmed(&mut self, sent: Instant) {
         if self.confirmed.len() >= MAX_HEARTBEATS {
             self.confirmed.pop_front();
@@ -49,7 +52,7 @@ impl Heartbeats {
         self.confirmed.push_back(sent);
     }
 
-    /// Until when the session lives if a write that is sent at `sent` succeeds.
+    /// The time until which the session is certain to live, if a write sent at `sent` succeeds.
     pub(super) fn lives_until(&self, sent: Instant) -> Instant {
         let counts_from = match self.latest_known_to_leader(sent) {
             Some(heartbeat) => heartbeat.max(self.opened),
@@ -58,8 +61,11 @@ impl Heartbeats {
         counts_from.saturating_add(self.timeout)
     }
 
-    /// Whether writes with this TTL would have to wait for a heartbeat that is sent `now`. That wait comes up to a touch
-    /// delay later, when the earlier heartbeats have become too old.
+    /// Whether the last confirmed heartbeat is so old that writes with this TTL would stall for too
+    /// long.
+    ///
+    /// A heartbeat sent `now` counts only after the touch delay. If the earlier heartbeats stop
+    /// covering the TTL before then, writes must wait for it.
     pub(super) fn has_gap(&self, now: Instant, ttl: Duration) -> bool {
         let Some(&latest) = self.confirmed.back() else { return false };
 
@@ -106,7 +112,8 @@ mod tests {
         let mut heartbeats = heartbeats();
         heartbeats.confirmed(at(2_000));
 
-        // That heartbeat serves this TTL until 6 s. One that is sent at 6 s counts from 7 s.
+        // This heartbeat covers the TTL until 6 s. A new one sent at 6 s counts from 7 s, which is
+        // exactly the tolerated wait.
         let ttl = Duration::from_secs(6);
         assert!(!heartbeats.has_gap(at(6_000), ttl));
         assert!(heartbeats.has_gap(at(6_001), ttl));

@@ -1,7 +1,9 @@
-//! Tells ensembles apart. ZooKeeper has no id for an ensemble, and a copy of its data has all of its znodes.
+//! Tells ensembles apart. ZooKeeper has no ensemble id, and a stored id is not enough, because a
+//! copy of the data contains it too.
 //!
-//! The proof is a new session marker, which only its own ensemble shows. A reader creates none, so it compares what
-//! the servers have stored.
+//! The reliable test is a newly created session marker, which is visible only in its own ensemble.
+//! A read-only client does not create markers, so it compares the data that the servers have
+//! stored.
 
 use futures::future::join3;
 use zookeeper_client::{Client, Error};
@@ -19,32 +21,35 @@ pub(super) const WORDING: Wording = Wording {
              zookeeper://A,zookeeper://B,zookeeper://C",
 };
 
-/// A server numbers its sessions from its start time, which it shifts by 16 bits.
+/// How close two session ids must be to count as coming from the same server. A server numbers its
+/// sessions consecutively, starting at its start time shifted left by 16 bits.
 const MAX_SESSION_DISTANCE: u64 = 1 << 15;
 
-/// The facts that one connection shows about its ensemble.
+/// The identity of an ensemble, as seen through one connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct EnsembleIdentity {
-    /// The random id below the prefix. `None`: no client has used the prefix there.
+    /// The random id stored below the prefix. `None` if no client has used the prefix in this
+    /// ensemble.
     pub(super) id: Option<String>,
     pub(super) layout: Layout,
-    /// The numbers of the visible markers among those of one survey, with the connection's own. Empty for a reader.
+    /// The indexes of the survey's markers that this connection can see, including its own. Empty
+    /// for a read-only client.
     pub(super) markers: Vec<usize>,
 }
 
-/// The servers of an ensemble, by `/zookeeper/config`.
+/// The servers of an ensemble, according to `/zookeeper/config`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Layout {
     /// The server does not show its configuration.
     Unknown,
-    /// One server, which has granted this session.
+    /// A standalone server, with the id of the session that it granted us.
     Standalone { session: i64 },
     /// The addresses at which the members reach each other.
     Members(Vec<Endpoint>),
 }
 
 impl EnsembleIdentity {
-    /// Takes one round trip, and writes nothing.
+    /// Reads the identity in one round trip, without writing anything.
     pub(super) async fn read(client: &Client, tree: &Tree) -> Result<Self, Error> {
         // A follower must catch up with its leader first.
         let path = tree.identity();
@@ -66,12 +71,14 @@ impl StoreIdentity for EnsembleIdentity {
             return self.markers.iter().any(|marker| other.markers.contains(marker));
         }
 
-        // The first client of the prefix may have come between the two reads, so a missing id proves nothing.
+        // A missing id proves nothing, because the prefix's first client may have created it
+        // between the two reads. Compare the layouts instead.
         let (Some(id), Some(other_id)) = (&self.id, &other.id) else {
             return self.layout.may_match(&other.layout);
         };
 
-        // Members may spell their lists differently. But a standalone server with another one's id is a copy.
+        // Members of one ensemble may spell their member lists differently, so the id normally
+        // decides. But two different standalone servers with the same id are copies, not one store.
         if self.layout.is_standalone() && other.layout.is_standalone() {
             return id == other_id && self.layout.may_match(&other.layout);
         }
@@ -99,7 +106,8 @@ impl Layout {
         matches!(self, Self::Standalone { .. })
     }
 
-    /// Whether the ensemble has a member for each of the `configured` addresses on this host.
+    /// Whether the ensemble has at least as many members on `host` as there are `configured`
+    /// addresses with that host.
     pub(super) fn accounts_for(&self, host: &str, configured: &[Endpoint]) -> bool {
         let Self::Members(members) = self else { return false };
 
@@ -114,7 +122,8 @@ impl Layout {
             (Self::Standalone { session }, Self::Standalone { session: other }) => {
                 session.abs_diff(*other) < MAX_SESSION_DISTANCE
             }
-            // The lists differ during a rolling change.
+            // One common member is enough, because the lists differ during a rolling
+            // reconfiguration.
             (Self::Members(members), Self::Members(others)) => {
                 members.iter().any(|member| others.contains(member))
             }
@@ -141,7 +150,7 @@ fn parse_member(line: &str) -> Option<Endpoint> {
 mod tests {
     use super::*;
 
-    /// Each letter is the host of a member.
+    /// Builds an identity. Each letter in `hosts` is the host name of one member.
     fn read(id: Option<&str>, hosts: &str, session: i64) -> EnsembleIdentity {
         let lines: Vec<_> =
             hosts.chars().map(|host| format!("server.1={host}:2888:3888:participant")).collect();

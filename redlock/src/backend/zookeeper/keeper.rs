@@ -1,7 +1,8 @@
 //! Keeps a session open as long as the node lives.
 //!
-//! A broken or silent connection leads to a new session, so a running client returns just as a new one starts. The old
-//! session would have a gap between its heartbeats, and its address might lead to another ensemble by then.
+//! When a connection breaks or goes silent, the node opens a new session, so reconnecting works
+//! just like starting up. Resuming the old session would leave a gap in its heartbeats, and its
+//! address might lead to another ensemble by then.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
@@ -24,24 +25,25 @@ use crate::env::lock;
 use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry::Link;
 
-/// How long the closing of a session is waited for.
+/// How long to wait for the session to close after the node is dropped.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for a shutdown. A frozen member delays each one by this time.
+/// How long a shutdown waits for the sessions to close. It is short, because a frozen member delays
+/// every shutdown by this much.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The session that a survey has chosen.
 struct Chosen<'a> {
     session: Arc<Session>,
-    /// The addresses of its member's name.
+    /// The IP addresses that its member's host name resolved to.
     resolved: Vec<SocketAddr>,
     survey: Survey<'a>,
 }
 
 /// The reason why the node leaves a session.
 enum End {
-    /// Its connection has broken, or is silent.
+    /// The session's connection has broken or gone silent.
     Broken(Failure),
-    /// It must not be used again.
+    /// The session must not be used again.
     Unusable(Failure),
     /// The client was shut down.
     Idle,
@@ -77,7 +79,8 @@ impl Drop for CloseOnDrop {
     }
 }
 
-/// Opens a session and serves it; returns why it has ended. `broken` passes a broken session on to the next call.
+/// Opens a session and maintains it until it fails, then returns the failure. A session whose
+/// connection broke is stored in `broken`, as a fallback for the next call.
 async fn run_session<'a>(
     shared: &'a ZooKeeperState,
     link: &Link,
@@ -104,14 +107,16 @@ async fn run_session<'a>(
             End::Idle => chosen.session.forget_locks(),
         }
 
-        // The next request waits for a new session, as the first one did.
+        // After a shutdown, do not reconnect until the next request, which waits for the new
+        // session just as at startup.
         shared.state.set(ConnectionState::Connecting);
         drop(chosen);
         let _ = shared.needs_session.subscribe().wait_for(|&is_needed| is_needed).await;
     }
 }
 
-/// Closes the session unless it has a lock. Also waits for those that a survey has not chosen.
+/// Closes the session unless it holds a lock. Waits briefly until it has closed, along with any
+/// candidate sessions that a survey did not choose.
 pub(super) async fn close_if_idle(shared: &ZooKeeperState) {
     if !shared.leases.is_empty() || shared.state.now().session().is_none() {
         return;
@@ -121,7 +126,7 @@ pub(super) async fn close_if_idle(shared: &ZooKeeperState) {
     within(&*shared.env, SHUTDOWN_TIMEOUT, shared.attempts.until_all_closed()).await;
 }
 
-/// Completes when a shutdown has left the session without a lock or a request.
+/// Completes once a shutdown has been requested, and the session has no locks or running requests.
 async fn until_idle(shared: &ZooKeeperState, session: &Session) -> End {
     let mut needs_session = shared.needs_session.subscribe();
 
@@ -135,22 +140,27 @@ async fn until_idle(shared: &ZooKeeperState, session: &Session) -> End {
     }
 }
 
-/// Opens a new session. If no member grants one, returns to the broken session, provided that it replies again. The
-/// client library reconnects it, and that may have taken the last connection that `maxClientCnxns` allows.
+/// Opens a new session. If no member grants one, falls back to the broken session, provided that it
+/// responds again.
+///
+/// The client library reconnects the broken session by itself, which may have used up the last
+/// connection that `maxClientCnxns` allows.
 async fn open<'a>(
     shared: &'a ZooKeeperState,
     broken: &Mutex<Option<Chosen<'a>>>,
 ) -> Result<Chosen<'a>, Failure> {
     lock(broken).take_if(|old| has_heartbeat_gap(shared, &old.session));
 
-    // The request is sent at once. Its reply takes fewer round trips than a survey that fails.
+    // Ping the old session now. That takes fewer round trips than a failing survey, so a reply will
+    // be here when we need it.
     let old = lock(broken).as_ref().map(|old| Arc::clone(&old.session)).filter(|old| old.is_connected());
     let ping = old.as_ref().map(|old| old.client.check_stat(&old.marker));
 
     let mut survey = Survey::start(shared).await?;
     let result = survey.choose().await;
     if !survey.replying().is_empty() {
-        // The old session may have been fenced off, or contradicted.
+        // Discard the old session, because the survey may have fenced it off or found that it
+        // belongs to the wrong ensemble.
         *lock(broken) = None;
     }
 
@@ -180,7 +190,8 @@ async fn serve(shared: &ZooKeeperState, chosen: &mut Chosen<'_>) -> End {
 }
 
 async fn until_disconnected(session: &Session) -> End {
-    // Any change counts, because the client library may have reconnected before this task runs.
+    // Treat any state change as a disconnect, because the client library may already have
+    // reconnected by the time this task runs.
     let mut states = session.client.state_watcher();
     let state = match states.state() {
         SessionState::SyncConnected => states.changed().await,
@@ -199,7 +210,8 @@ async fn until_disconnected(session: &Session) -> End {
     End::Unusable(Failure::new(NodeErrorKind::Disconnected, reason))
 }
 
-/// Sends heartbeats, so that there is always a recent one. Completes if only a new session can grant locks.
+/// Sends heartbeats regularly. Completes if the session can no longer grant locks and must be
+/// replaced.
 async fn send_heartbeats(shared: &ZooKeeperState, session: &Session) -> Failure {
     let reason = loop {
         if has_heartbeat_gap(shared, session) {
@@ -218,6 +230,6 @@ async fn send_heartbeats(shared: &ZooKeeperState, session: &Session) -> Failure 
 fn has_heartbeat_gap(shared: &ZooKeeperState, session: &Session) -> bool {
     let max_ttl = session.timeout.saturating_sub(shared.config.overhead()).min(shared.config.longest_ttl);
 
-    // A session that is too short for any lock is no better when it is new.
+    // If the session timeout is too short for any lock, a new session would not help.
     !max_ttl.is_zero() && session.has_heartbeat_gap(max_ttl)
 }

@@ -1,4 +1,5 @@
-//! Notes when the locks of this node end. A znode lives as long as the session, but a lock only for its TTL.
+//! Tracks when this node's locks expire. ZooKeeper keeps an ephemeral znode for the whole session,
+//! so the node must enforce each TTL itself.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Mutex;
@@ -8,14 +9,16 @@ use tokio::sync::Notify;
 use crate::env::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 
-/// The number of sessions that are remembered. Locks of older ones end with their session.
+/// How many of this node's sessions are remembered. Locks of older sessions are left to disappear
+/// with their session.
 const MAX_SESSIONS: usize = 16;
 
-/// The locks that this node may have. Each is noted before it is requested.
+/// The locks that this node may hold, with their expiry. Each is recorded before its request is
+/// sent.
 #[derive(Debug, Default)]
 pub(super) struct Leases {
     ends: Mutex<Ends>,
-    /// The markers of this node's sessions, the latest first.
+    /// The ids of this node's sessions, newest first.
     sessions: Mutex<VecDeque<String>>,
     /// Signals an earlier expiry than the one that [`due`](Leases::due) has returned.
     changed: Notify,
@@ -24,7 +27,7 @@ pub(super) struct Leases {
 #[derive(Debug, Default)]
 struct Ends {
     of: HashMap<(LockName, OwnerToken), Instant>,
-    /// The next end, as [`Leases::due`] has returned it.
+    /// The next expiry, as last returned by [`Leases::due`].
     next_due: Option<Instant>,
 }
 
@@ -35,18 +38,18 @@ impl Leases {
         sessions.truncate(MAX_SESSIONS);
     }
 
-    /// Whether the ends that are noted here count for a lock of this session.
+    /// Whether the session is one of this node's, so that the recorded expiries apply to its locks.
     pub(super) fn is_own_session(&self, marker: &str) -> bool {
         lock(&self.sessions).iter().any(|own| own == marker)
     }
 
-    /// The lock is kept at least until then.
+    /// Records that the lock must be kept at least until `until`.
     pub(super) fn keep(&self, name: &LockName, owner: OwnerToken, until: Instant) {
         let end = self.end(name, owner).map_or(until, |end| end.max(until));
         self.set(name, owner, end);
     }
 
-    /// The lock was granted, and is kept until then and no longer.
+    /// Sets the expiry of a granted lock to exactly `until`.
     pub(super) fn set(&self, name: &LockName, owner: OwnerToken, until: Instant) {
         let mut ends = lock(&self.ends);
         ends.of.insert((name.clone(), owner), until);
@@ -55,7 +58,7 @@ impl Leases {
         }
     }
 
-    /// When the lock ends. `None`: this node does not have it.
+    /// The lock's recorded expiry, or `None` if this node does not hold it.
     pub(super) fn end(&self, name: &LockName, owner: OwnerToken) -> Option<Instant> {
         lock(&self.ends).of.get(&(name.clone(), owner)).copied()
     }
@@ -64,12 +67,12 @@ impl Leases {
         lock(&self.ends).of.is_empty()
     }
 
-    /// The lock certainly does not exist.
+    /// Stops tracking a lock that is known not to exist.
     pub(super) fn forget(&self, name: &LockName, owner: OwnerToken) {
         lock(&self.ends).of.remove(&(name.clone(), owner));
     }
 
-    /// The lock could not be removed. It is tried again at that time.
+    /// Schedules another removal at `until`, after an attempt to remove the lock has failed.
     pub(super) fn postpone(&self, name: &LockName, owner: OwnerToken, until: Instant) {
         if let Some(end) = lock(&self.ends).of.get_mut(&(name.clone(), owner)) {
             *end = (*end).max(until);
@@ -84,7 +87,8 @@ impl Leases {
         (due, ends.next_due)
     }
 
-    /// Completes when something may be due earlier than [`due`](Self::due) has returned. Cancel safe.
+    /// Completes when a lock may expire earlier than [`due`](Self::due) last reported. This is
+    /// cancel safe.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -105,7 +109,8 @@ mod tests {
         assert_eq!(leases.due(at(15)), (vec![], Some(at(20))));
         assert_eq!(leases.due(at(20)), (vec![(name.clone(), one)], Some(at(30))));
         leases.postpone(&name, one, at(40));
-        // An extension may have come between the failed removal and this call.
+        // Postponing must not shorten the expiry, because the lock may have been extended since the
+        // failed removal.
         leases.postpone(&name, one, at(25));
         leases.forget(&name, two);
         assert_eq!(leases.due(at(30)), (vec![], Some(at(40))));

@@ -1,4 +1,4 @@
-//! Detects that the name of a member has moved to another ensemble.
+//! Detects when a member's host name starts to resolve to another ensemble.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
 
-/// Completes when a member has new addresses that do not lead to the ensemble of the session. `resolved` has the
-/// addresses with which the session was opened.
+/// Completes when a member's host name resolves to new addresses that do not lead to the session's
+/// ensemble. `resolved` is the list of addresses from when the session was opened.
 pub(super) async fn until_moved(
     shared: &ZooKeeperState,
     session: &Session,
@@ -43,7 +43,8 @@ async fn until_own_moved(
     shared.dialer.until_moved(member, known, is_same).await
 }
 
-/// A member that restarts at a new address does not serve at once. That is no reason to leave another one.
+/// Watches a member that the session is not connected to. Only a reply from another ensemble counts
+/// as a move, because a member that restarts at a new address needs time before it serves.
 async fn until_other_moved(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -> Failure {
     let known = shared.dialer.resolve_fresh(member).await.unwrap_or_default();
     let is_same = |addresses| async move {
@@ -54,7 +55,8 @@ async fn until_other_moved(shared: &ZooKeeperState, session: &Session, member: &
     shared.dialer.until_moved(member, known, is_same).await
 }
 
-/// The session's own marker is the proof. A copy of the ensemble's data would have its id too.
+/// Whether the session's marker is visible at these addresses, which proves that they lead to the
+/// same ensemble. The stored id would not prove that, because a copy of the data has it too.
 async fn shows_marker(
     shared: &ZooKeeperState,
     session: &Session,

@@ -1,4 +1,5 @@
-//! Sets a session up: leaves its marker, and fences off what earlier sessions of this node still have under way.
+//! Sets up a session: creates its marker, and fences off any requests that this node's earlier
+//! sessions still have in flight.
 
 use futures::future::{join, join3, join4};
 use zookeeper_client::{Client, CreateMode, Error};
@@ -18,19 +19,20 @@ use crate::node::{NodeError, NodeErrorKind};
 #[derive(Clone)]
 pub(super) struct Marker {
     pub(super) path: String,
-    /// In milliseconds of the leader's clock.
+    /// The creation time, in milliseconds on the leader's clock.
     pub(super) created: i64,
     sent: Instant,
     received: Instant,
 }
 
-/// Runs a part of the set-up. The time is limited, since a member that stands still never replies.
+/// Runs one step of the setup. It has a timeout, because a frozen member never replies.
 pub(super) async fn set_up_step<T>(
     shared: &ZooKeeperState,
     credentials: Option<&Credentials>,
     step: impl Future<Output = Result<T, Failure>> + Send,
 ) -> Result<T, Failure> {
-    /// The first session below a prefix takes about a dozen round trips.
+    /// The timeout, in multiples of the connect timeout. The first session under a prefix needs
+    /// about a dozen round trips.
     const TIMEOUTS: u32 = 4;
 
     let result = shared.dialer.long_step(TIMEOUTS, "the set-up of the session", step).await;
@@ -53,12 +55,14 @@ pub(super) async fn activate(
     set_up_step(shared, credentials, registering).await.copied()
 }
 
-/// Fails as [`create_marker`] would if the user may not write. Changes nothing.
+/// Checks write permission without changing anything. Fails in the same way as [`create_marker`]
+/// would.
 async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), Failure> {
     let client = &session.client;
     clash::check_folders(shared, client).await?;
 
-    // Try to create the first missing znode of the path, in a transaction whose second step always fails.
+    // Do a dry run of creating the first missing znode of the path. The transaction's second step
+    // always fails, so nothing is written.
     let mut path = session.marker.as_str();
     while let Some((parent, _)) = path.rsplit_once('/') {
         let mut trial = client.new_multi_writer();
@@ -73,7 +77,8 @@ async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), 
     Ok(())
 }
 
-/// Prepares the session of a reader for a request that writes. Other sessions are prepared when they are opened.
+/// Prepares a read-only client's session for its first write. Other sessions are prepared when they
+/// are opened.
 pub(super) async fn prepare_write(shared: &ZooKeeperState) -> Result<(), NodeError> {
     if !shared.config.for_reader {
         return Ok(());
@@ -88,11 +93,11 @@ pub(super) async fn prepare_write(shared: &ZooKeeperState) -> Result<(), NodeErr
 
 /// Makes a session with a marker ready for writes.
 async fn register(shared: &ZooKeeperState, session: &Session, marker: &Marker) -> Result<(), Failure> {
-    // Renewals may be waiting for a later session, so only the first one sweeps.
+    // Only the node's first session sweeps, because a later one may have renewals waiting for it.
     let may_sweep = shared.former().is_empty() && !shared.config.for_reader;
     let sweep = async {
         if may_sweep {
-            // A failed sweep leaves its counters to a later client.
+            // Ignore a failed sweep. A later client will remove those counters.
             drop(sweep_at_start(shared, session).await);
         }
     };
@@ -101,7 +106,7 @@ async fn register(shared: &ZooKeeperState, session: &Session, marker: &Marker) -
     shared.former().push(marker.path.clone());
     shared.saw_time(marker.created, marker.sent, marker.received);
 
-    // The steps share their round trips.
+    // Run the steps concurrently, so that they share round trips.
     let client = &session.client;
     let fencing = fence_off(shared, client, &marker.path);
     let (fenced, top, id, ()) =
@@ -129,8 +134,9 @@ pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) ->
     Ok(Marker { path: marker.clone(), created: stat.ctime, sent, received: shared.env.now() })
 }
 
-/// Fences off earlier sessions: each of their writes checks the version of its session's marker, and so fails
-/// from now on. The markers themselves go with their sessions, which may live on for a while.
+/// Fences off this node's earlier sessions by changing the versions of their markers. Every write
+/// checks that version, so their pending writes fail from now on. The markers themselves disappear
+/// when their sessions end, which may take a while.
 async fn fence_off(shared: &ZooKeeperState, client: &Client, own: &str) -> Result<(), Failure> {
     let former: Vec<_> = shared.former().iter().filter(|marker| *marker != own).cloned().collect();
     for marker in former {
@@ -158,14 +164,15 @@ async fn read_top(shared: &ZooKeeperState, client: &Client) -> Result<(), Failur
     let top = shared.tree.top();
     let swept = shared.tree.swept();
 
-    // A creation is a write to the servers' disks, even if it fails.
+    // Read first, because even a failed create is a write to the servers' disks.
     let (stored, swept_stat) = join(client.get_data(&top), client.check_stat(&swept)).await;
     if let Some(((data, _), _)) = found(stored)?.zip(swept_stat?) {
         shared.saw_top(number(&data));
         return Ok(());
     }
 
-    // The requests are sent in this order. Outside of an `async` block, the read would be sent first.
+    // `join3` sends the requests in this order. The read needs the `async` block, because
+    // `get_data` sends as soon as it is called and would go first.
     let (has_top, has_swept, read) = join3(
         create_if_missing(shared, client, &top, b"0"),
         create_if_missing(shared, client, &swept, b"0"),
@@ -184,7 +191,7 @@ pub(super) fn number(data: &[u8]) -> u64 {
     std::str::from_utf8(data).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-/// Reads the id of the ensemble, or gives it one.
+/// Reads the ensemble's id, and creates one if there is none.
 async fn identify(shared: &ZooKeeperState, client: &Client) -> Result<(), Failure> {
     let path = shared.tree.identity();
     let (data, _) = loop {
@@ -192,7 +199,7 @@ async fn identify(shared: &ZooKeeperState, client: &Client) -> Result<(), Failur
             break found;
         }
 
-        // Another client may be first, so the id is read again afterwards.
+        // Another client may create the id first, so the loop reads it again.
         let random = fresh_owner(&*shared.env)
             .map_err(|error| Failure::new(NodeErrorKind::NotReady, error.to_string()))?;
         create_if_missing(shared, client, &path, random.to_hex().as_bytes()).await?;

@@ -1,16 +1,16 @@
-//! Where things lie in the tree, and how names become parts of paths.
+//! The layout of the znodes, and the escaping of lock names into path segments.
 
 use percent_encoding::{percent_decode_str, percent_encode_byte};
 
 use crate::id::LockName;
 
-/// Znodes of the library itself begin like this. A lock's name that does is escaped.
+/// The prefix of this library's own znodes. A lock name that begins with it is escaped.
 const RESERVED_PREFIX: &str = "#redlock:";
 
 /// The paths of one prefix.
 #[derive(Debug, Clone)]
 pub(super) struct Tree {
-    /// The path without a slash at its end. Empty: the root of the tree.
+    /// The prefix's path, without a trailing slash. Empty for ZooKeeper's root.
     root: String,
 }
 
@@ -21,7 +21,8 @@ impl Tree {
         Self { root }
     }
 
-    /// The folder of all znodes, to be created. `None`: it is the root, which always exists.
+    /// The folder that contains all our znodes, or `None` if that is ZooKeeper's root, which always
+    /// exists.
     pub(super) fn root(&self) -> Option<&str> {
         if self.root.is_empty() {
             return None;
@@ -30,7 +31,8 @@ impl Tree {
         Some(&self.root)
     }
 
-    /// The same folder, to be read.
+    /// Like [`root`](Self::root), but returns `/` for ZooKeeper's root, so it can be used in
+    /// requests.
     pub(super) fn shown_root(&self) -> &str {
         self.root().unwrap_or("/")
     }
@@ -39,7 +41,8 @@ impl Tree {
         self.paths(&escape(name.as_bytes()))
     }
 
-    /// The paths of a name as it is listed in the tree. `None`: the library uses this name itself.
+    /// The paths for an already escaped child of the root folder. Returns `None` if that child is
+    /// reserved, and so not a lock name.
     pub(super) fn listed(&self, part: &str) -> Option<NamePaths> {
         let is_reserved = part.starts_with(RESERVED_PREFIX) || (self.root.is_empty() && part == "zookeeper");
         if is_reserved {
@@ -49,7 +52,7 @@ impl Tree {
         Some(self.paths(part))
     }
 
-    /// Decodes the name of a znode. Returns `None` if it names no lock.
+    /// Decodes a child of the root folder into a lock name. Returns `None` if it is not one.
     pub(super) fn listed_name(&self, part: &str) -> Option<LockName> {
         self.listed(part)?;
         LockName::new(Vec::from_iter(percent_decode_str(part))).ok()
@@ -61,7 +64,8 @@ impl Tree {
         NamePaths { lock: format!("{name}/{LOCK}"), name, above }
     }
 
-    /// Folders of the prefix whose names look like locks, each with the folder that it lies in.
+    /// The folders in the prefix's path that are named like a lock or waiter znode, as
+    /// `(parent, folder)` pairs.
     pub(super) fn folders_like_locks(&self) -> Vec<(String, String)> {
         let mut folders = Vec::new();
         let mut parent = String::new();
@@ -69,7 +73,7 @@ impl Tree {
         for part in self.root.split('/').skip(1) {
             let folder = format!("{parent}/{part}");
 
-            // The root of the tree is no name, so its children are no locks.
+            // ZooKeeper's root is never a lock name, so its children cannot be mistaken for locks.
             if !parent.is_empty() && is_like_lock(part) {
                 folders.push((parent, folder.clone()));
             }
@@ -78,17 +82,17 @@ impl Tree {
         folders
     }
 
-    /// Tells ensembles apart.
+    /// The path of the random id that tells ensembles apart.
     pub(super) fn identity(&self) -> String {
         format!("{}/{RESERVED_PREFIX}id", self.root)
     }
 
-    /// No fencing counter is above its value.
+    /// The path of the counter bound, which no fencing counter exceeds.
     pub(super) fn top(&self) -> String {
         format!("{}/{RESERVED_PREFIX}top", self.root)
     }
 
-    /// No counter that was removed was above its value.
+    /// The path of the znode that stores the highest removed counter.
     pub(super) fn swept(&self) -> String {
         format!("{}/{RESERVED_PREFIX}swept", self.root)
     }
@@ -111,17 +115,18 @@ impl Tree {
 /// The znode of a lock, below its name.
 const LOCK: &str = "lock";
 
-/// The path of a pin. No name of a nested prefix can have it.
+/// The path of a pin. It uses the reserved prefix, so it cannot collide with a lock name of a
+/// nested prefix.
 pub(super) fn pin(parent: &str, number: u64) -> String {
     format!("{parent}/{RESERVED_PREFIX}pin-{number}")
 }
 
-/// Whether a lock or a waiter below a name of another prefix could have this name.
+/// Whether this path segment looks like the znode of a lock or a waiter.
 fn is_like_lock(part: &str) -> bool {
     part == LOCK || waiter_number(part).is_some()
 }
 
-/// The sequence number in the name of a waiter's znode. `None`: the znode is no waiter.
+/// The sequence number in the name of a waiter's znode, or `None` if the znode is not a waiter.
 pub(super) fn waiter_number(part: &str) -> Option<i64> {
     part.strip_prefix(NamePaths::WAITER)?.parse().ok()
 }
@@ -133,7 +138,8 @@ pub(super) struct NamePaths {
     pub(super) name: String,
     /// The lock itself.
     pub(super) lock: String,
-    /// The parent, if this name would look like a lock of it.
+    /// The parent znode, if this name could be mistaken for the parent's lock or one of its
+    /// waiters.
     pub(super) above: Option<String>,
 }
 
@@ -152,11 +158,12 @@ impl NamePaths {
     }
 }
 
-/// One part of a path for any bytes. Different bytes give different parts. Whatever ZooKeeper forbids, and
-/// the separator, becomes `%XX` byte by byte. The longest part has three times [`LockName::MAX_BYTES`], which
-/// ZooKeeper accepts.
+/// Escapes arbitrary bytes into one path segment. Different inputs give different segments.
+///
+/// The separator and everything that ZooKeeper forbids become `%XX`, byte by byte. A segment has at
+/// most three times [`LockName::MAX_BYTES`], which ZooKeeper accepts.
 pub(super) fn escape(name: &[u8]) -> String {
-    // These names have a meaning of their own. Escaping their first character takes it away.
+    // These names are special to ZooKeeper or to this library, so their first character is escaped.
     let is_reserved =
         matches!(name, b"." | b".." | b"zookeeper") || name.starts_with(RESERVED_PREFIX.as_bytes());
 
@@ -177,7 +184,8 @@ pub(super) fn escape(name: &[u8]) -> String {
 
 /// Whether a character needs no escaping.
 fn is_plain(character: char) -> bool {
-    // From U+D800 on, characters of Java are surrogates, private or special. ZooKeeper accepts none of them.
+    // ZooKeeper rejects Java's surrogate, private-use and special characters, which begin at
+    // U+D800.
     let is_accepted = !character.is_control() && u32::from(character) < 0xD800;
     is_accepted && character != '/' && character != '%'
 }

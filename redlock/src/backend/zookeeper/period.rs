@@ -1,7 +1,8 @@
 //! Period records: one persistent znode for each name, so that they outlive the session.
 //!
-//! A znode that is deleted and created again restarts its versions. So each deletion advances the version of the
-//! folder, and each change of a record checks that version, or a [pin](super::pin).
+//! A znode that is deleted and recreated restarts at version 0, so a version check alone could miss
+//! the deletion. Each deletion therefore bumps the version of the parent folder, and each update of
+//! a record also checks either that version or a [pin](super::pin).
 
 use std::sync::Arc;
 
@@ -19,9 +20,10 @@ use crate::backend::common::period::{parse, sweep_sample};
 use crate::id::LockName;
 use crate::node::{NamePage, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
 
-/// The attempts of a write that meets concurrent ones.
+/// The maximum number of attempts when other clients keep changing the record concurrently.
 const MAX_ATTEMPTS: usize = 8;
-/// A longer list of children may exceed the size limit of a reply.
+/// The sweep is skipped above this number of records, because listing them could exceed the size
+/// limit of a reply.
 const MAX_SWEPT_CHILDREN: i32 = 10_000;
 
 impl ZooKeeperState {
@@ -98,7 +100,8 @@ impl ZooKeeperState {
         Err(Failure::new(NodeErrorKind::NotReady, "other clients keep changing the period record"))
     }
 
-    /// Sweeps in the background. The next new record repeats a sweep that fails.
+    /// Starts a sweep in the background. Failures are ignored, because the next new record starts
+    /// another sweep.
     fn spawn_period_sweep(self: &Arc<Self>, session: &Arc<Session>, write: &PeriodWrite) {
         let sweep = Arc::clone(self).sweep_periods(Arc::clone(session), write.clone());
         self.env.spawn(Box::pin(async move { drop(sweep.await) }));
@@ -123,7 +126,7 @@ impl ZooKeeperState {
                 continue;
             }
 
-            // The folder's new version shows the deletion to concurrent writers.
+            // Bump the folder's version, so that concurrent writers notice the deletion.
             let mut writer = client.new_multi_writer();
             writer.add_set_data(&folder, b"", Some(parent.version))?;
             writer.add_delete(&path, Some(stat.version))?;

@@ -1,7 +1,9 @@
-//! Keeps sweeps from removing one znode between a read and a write.
+//! Pins prevent a sweep from removing a znode between a read and a write.
 //!
-//! A write usually checks that no sweep has run since its read. A distant client may never pass that check, so its
-//! next attempt checks a pin instead. The pin is an ephemeral child: ZooKeeper removes no znode that has children.
+//! Normally a write checks that no sweep has run since its read. A client with a long round trip
+//! might never pass that check, so it creates a pin for its next attempt and checks the pin
+//! instead. A pin is an ephemeral child znode, which works because ZooKeeper does not delete a
+//! znode that has children.
 
 use futures::future::BoxFuture;
 use zookeeper_client::{CreateMode, Error, MultiWriteError, MultiWriter};
@@ -10,17 +12,18 @@ use super::paths;
 use super::session::Session;
 use crate::env::{Env, random_number};
 
-/// The reply to a pin that was sent. `None`: the pin may not exist.
+/// The pending creation of a pin. Resolves to `None` if the pin may not exist.
 pub(super) type Pinning<'a> = BoxFuture<'a, Option<Pin<'a>>>;
 
-/// A child with a unique name, which is deleted when this is dropped.
+/// A uniquely named child znode, which is deleted on drop.
 pub(super) struct Pin<'a> {
     session: &'a Session,
     path: String,
 }
 
 impl<'a> Pin<'a> {
-    /// Adds the pin to a transaction and sends that at once, so that it runs before the session's later reads.
+    /// Adds the pin to `writer` and sends the transaction immediately, so that it runs before the
+    /// session's later reads.
     pub(super) fn send(
         env: &dyn Env,
         session: &'a Session,
@@ -31,7 +34,8 @@ impl<'a> Pin<'a> {
         writer.add_create(&path, b"", &session.options(CreateMode::Ephemeral))?;
         let reply = writer.commit();
 
-        // The guard exists before the reply, so the znode is deleted even if the caller gives up.
+        // Create the guard before the reply arrives, so that the znode is deleted even if the
+        // caller gives up.
         let pin = Self { session, path };
         Ok(Box::pin(async move {
             reply.await.ok()?;
@@ -47,7 +51,8 @@ impl<'a> Pin<'a> {
 
 impl Drop for Pin<'_> {
     fn drop(&mut self) {
-        // The request is sent at once. If it fails, the pin ends with the session.
+        // `delete` sends the request without being awaited. If it fails, the pin disappears with
+        // the session.
         drop(self.session.client.delete(&self.path, None));
     }
 }

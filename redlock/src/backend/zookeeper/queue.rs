@@ -1,5 +1,7 @@
-//! Waiters for a name form a queue, so that a release wakes only one of them. Each has an ephemeral
-//! sequential znode below the name. Each watches the one before it, and the first one watches the lock.
+//! The queue of waiters for a lock, which ensures that a release wakes only one of them.
+//!
+//! Each waiter has an ephemeral sequential znode below the lock's name, and watches the waiter
+//! ahead of it. The first waiter watches the lock.
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
@@ -25,7 +27,8 @@ use crate::node::{NodeError, NodeErrorKind, Watch};
 /// How long a woken waiter keeps its place without requesting the lock.
 pub(super) const WOKEN_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Woken waiters, which keep their places until their client's next acquire for the name has got its reply.
+/// Waiters that have been woken. Each keeps its place in the queue until this client's next acquire
+/// of that lock has been answered.
 #[derive(Debug, Default)]
 pub(super) struct WokenWaiters {
     woken: Mutex<HashMap<LockName, Vec<oneshot::Sender<()>>>>,
@@ -57,13 +60,13 @@ impl WokenWaiters {
     }
 }
 
-/// Takes a place in the queue. Completes once no release can be missed.
+/// Joins the queue. Completes once the watch is in place, so that no release can be missed.
 pub(super) async fn watch(shared: Arc<ZooKeeperState>, name: LockName) -> Result<Watch, NodeError> {
     let (watching, watches) = oneshot::channel();
     let (wake_sender, wake_receiver) = oneshot::channel();
     let address = Arc::clone(&shared.address);
 
-    // A task of its own can still leave the queue after the caller has gone.
+    // Wait in a separate task, which can still leave the queue after the caller has gone.
     let task_state = Arc::clone(&shared);
     shared.env.spawn(Box::pin(async move {
         let mut waiter = Waiter { shared: task_state, name, watching: Some(watching), wake_sender };
@@ -86,7 +89,7 @@ struct Waiter {
     name: LockName,
     /// Signals that the waiter has joined the queue, and that its watch is active.
     watching: Option<oneshot::Sender<Result<(), NodeError>>>,
-    /// Closed when nobody waits any more.
+    /// Wakes the caller. The channel closes when the caller stops waiting.
     wake_sender: oneshot::Sender<Result<(), NodeError>>,
 }
 
@@ -98,18 +101,19 @@ struct Place<'a> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        // The request is sent at once. If it fails, the waiters behind this one evict it.
+        // `delete` sends the request without being awaited. If it fails, the waiters behind this
+        // one evict it.
         drop(self.session.client.delete(&self.path, None));
     }
 }
 
-/// The event that came first.
+/// The event that ended a wait.
 enum Turn {
     /// The watched znode has changed, or is gone.
     Changed,
-    /// Nobody waits any more.
+    /// The caller has stopped waiting.
     Dropped,
-    /// The session has ended, and the place with it.
+    /// The session has ended, so the place in the queue is lost.
     Ended,
 }
 
@@ -149,7 +153,8 @@ impl Waiter {
         Ok(turn)
     }
 
-    /// Notifies the caller, and waits for its acquire. Leaving at once would wake the next waiter too.
+    /// Wakes the caller, and stays in the queue until its acquire is answered. Leaving immediately
+    /// would wake the next waiter too.
     async fn wake_caller(&mut self) {
         let replied = self.shared.woken.wake(&self.name);
         let is_delivered = self.take_sender().send(Ok(())).is_ok();
@@ -160,7 +165,7 @@ impl Waiter {
         self.shared.woken.prune(&self.name);
     }
 
-    /// Passes an error to the channel on which the caller waits now.
+    /// Sends an error to the caller, on whichever channel it is currently waiting on.
     fn fail(&mut self, error: NodeError) {
         let sender = match self.watching.take() {
             Some(watching) => watching,
@@ -175,13 +180,14 @@ impl Waiter {
         std::mem::replace(&mut self.wake_sender, closed)
     }
 
-    /// Joins the queue's end; returns the last part of the path.
+    /// Joins the back of the queue, and returns the name of the new znode.
     async fn enqueue(&self, session: &Session, paths: &NamePaths) -> Result<String, Error> {
         let options = session.options(CreateMode::EphemeralSequential);
         loop {
             match session.client.create(&paths.waiter(), b"", &options).await {
                 Ok((_, number)) => return Ok(format!("{}{number}", NamePaths::WAITER)),
-                // The next acquire creates the name, after a check of its parent.
+                // This name could clash with another prefix, so leave its creation to an acquire,
+                // which checks the parent first.
                 Err(Error::NoNode) if paths.above.is_some() => return Err(Error::NoNode),
                 Err(Error::NoNode) => self.create_name(session, paths).await?,
                 Err(error) => return Err(error),
@@ -189,7 +195,7 @@ impl Waiter {
         }
     }
 
-    /// Creates the name's znode without a counter, and notes it for the sweep.
+    /// Creates the name's znode without a counter, and registers it for sweeping.
     async fn create_name(&self, session: &Session, paths: &NamePaths) -> Result<(), Error> {
         let text = Counter::default().text();
         let persistent = session.options(CreateMode::Persistent);
@@ -252,7 +258,7 @@ impl Waiter {
     }
 }
 
-/// Whether this session is the present one.
+/// Whether `session` is still the node's current session.
 fn is_of(state: &ConnectionState<Session>, session: &Arc<Session>) -> bool {
     state.session().is_some_and(|now| Arc::ptr_eq(now, session))
 }
@@ -273,7 +279,10 @@ pub(super) fn waiters_ahead<'a>(
     waiters.filter(move |&(number, _)| number < own)
 }
 
-/// Waits for a watch to fire. The client library panics if a panic of the log has ended the session's task.
+/// Waits for a watch to fire.
+///
+/// The client library panics here if the session's task has died, which happens when a logger
+/// panics. That is treated as the end of the session.
 pub(super) async fn next_event(watcher: OneshotWatcher) -> EventType {
     match AssertUnwindSafe(watcher.changed()).catch_unwind().await {
         Ok(event) => event.event_type,

@@ -1,4 +1,4 @@
-//! The content of the znodes: short texts, which an operator can read.
+//! The formats of the znodes' data, which is short text that an operator can read.
 
 use std::time::Duration;
 
@@ -8,9 +8,9 @@ use crate::node::Description;
 /// A name's fencing counter: `VALUE KEEP_UNTIL`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Counter {
-    /// 0: there is none.
+    /// The counter's value, or 0 if the name has no counter.
     pub(super) value: u64,
-    /// In milliseconds of the leader's clock.
+    /// The time until which the counter must be kept, in milliseconds on the leader's clock.
     pub(super) keep_until: u64,
 }
 
@@ -28,11 +28,11 @@ impl Counter {
 /// The holder of a name: `OWNER TTL_MILLIS SESSION`, with its description on the following lines.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Holder {
-    /// The token's text. A secret.
+    /// The owner token in hex. This is a secret.
     pub(super) owner: String,
-    /// Counts from the last write.
+    /// The lock's TTL, counted from the last write to its znode.
     pub(super) ttl: Duration,
-    /// The marker of the session that the znode belongs to.
+    /// The id of the session that owns the znode.
     pub(super) session: String,
     /// The owner's description.
     pub(super) description: Option<Description>,
@@ -61,7 +61,7 @@ impl Holder {
             return None;
         }
 
-        // The session becomes part of a path.
+        // Validate the session id, because it is used to build a path.
         if session.is_empty() || !session.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return None;
         }
@@ -70,7 +70,7 @@ impl Holder {
     }
 
     pub(super) fn text(&self) -> String {
-        // Rounded up, so that nobody takes the TTL for shorter than it is.
+        // Round up, so that other clients never underestimate the TTL.
         let millis = self.ttl.as_nanos().div_ceil(1_000_000);
         let line = format!("{} {millis} {}", self.owner, self.session);
         match &self.description {

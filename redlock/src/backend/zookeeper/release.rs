@@ -1,4 +1,4 @@
-//! Release, and the end of locks whose time is up.
+//! Releases locks, and removes those whose TTL has expired.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,9 +22,11 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const BATCH_SIZE: usize = 64;
 
 impl ZooKeeperState {
-    /// Takes the name from `owner`. Nothing that the owner has requested before can take effect afterwards:
-    /// requests of this session run in order, before the read, and earlier sessions were fenced off before
-    /// this one was opened.
+    /// Releases the lock if `owner` holds it.
+    ///
+    /// None of the owner's earlier requests can take effect afterwards. Those sent in this session
+    /// run in order before our read, and earlier sessions were fenced off before this one came into
+    /// use.
     pub(super) async fn release(&self, name: &LockName, owner: OwnerToken) -> Result<Released, NodeError> {
         self.release_if(name, owner, |_| true).await
     }
@@ -82,7 +84,8 @@ impl ZooKeeperState {
         let mut writer = session.begin()?;
         check_holder(&mut writer, self, session, lock)?;
 
-        // A lock that has moved to another session restarts its versions. The name's version shows that.
+        // A lock that moves to another session restarts at version 0, so also check the name's
+        // version, which changes with every move.
         if let Some((_, version)) = seen.counter {
             writer.add_check_version(&paths.name, version)?;
         }
@@ -107,20 +110,21 @@ impl ZooKeeperState {
         Ok(inspection.of_owner(OwnerId::of_stored(holder.owner.as_bytes()), holder.description))
     }
 
-    /// When a request without a deadline of its own is given up.
+    /// The deadline for a request that does not have its own.
     pub(super) fn default_deadline(&self) -> Instant {
         let connected_by = self.env.now().saturating_add(self.config.access.connect_timeout * 2);
         connected_by.saturating_add(Duration::from_secs(5))
     }
 
-    /// Ends a lock whose time is up, unless it was extended meanwhile.
+    /// Removes an expired lock, unless it has been extended in the meantime.
     async fn end(&self, name: &LockName, owner: OwnerToken) -> Result<(), NodeError> {
         let Some(end) = self.leases.end(name, owner) else { return Ok(()) };
         if end > self.env.now() {
             return Ok(());
         }
 
-        // Another client that extends the lock moves it to its own session, and sees to its end.
+        // If another client has extended the lock, it now belongs to that client's session, and
+        // that client is responsible for removing it.
         self.release_if(name, owner, |holder| self.leases.is_own_session(&holder.session)).await?;
         Ok(())
     }
@@ -129,7 +133,8 @@ impl ZooKeeperState {
 /// Removes locks that were neither extended nor released in time, until the node is dropped. Without this
 /// they would live as long as the session.
 ///
-/// The holder's validity counts from before its request was sent, on the same clock. So it is over by then.
+/// This is safe because the holder's validity counts from before its request was sent, on the same
+/// clock, and so has already ended.
 pub(super) async fn end_in_time(shared: Arc<ZooKeeperState>) {
     loop {
         let now = shared.env.now();
@@ -146,7 +151,8 @@ pub(super) async fn end_in_time(shared: Arc<ZooKeeperState>) {
     }
 }
 
-/// Queues the removal of an expired lock behind the other requests about its name. A failed one is due again later.
+/// Queues the removal of an expired lock behind the other requests for its name. If the removal
+/// fails, it is retried later.
 fn end_or_postpone(
     shared: &Arc<ZooKeeperState>,
     name: LockName,

@@ -1,4 +1,4 @@
-//! One session at the ensemble: its client, its marker, and until when it is certain to live.
+//! One ZooKeeper session: its client, its marker, and how long it is certain to stay alive.
 
 #[cfg(all(test, feature = "testing"))]
 mod tests;
@@ -20,38 +20,38 @@ use crate::backend::common::task::within;
 use crate::env::{Env, lock};
 use crate::id::Instant;
 
-/// The version of a marker whose session may write.
+/// The version of a session's marker until the session is fenced off.
 const UNFENCED: i32 = 0;
 
 pub(super) struct Session {
     pub(super) client: Client,
-    /// The index of the configured address that it uses.
+    /// The index of the configured member that the session is connected to.
     pub(super) member: usize,
     pub(super) target: Target,
     env: Arc<dyn Env>,
     /// The path of the session's marker, an ephemeral znode. Every write checks its version. Once that has
     /// changed, earlier requests of the session can no longer take effect.
     pub(super) marker: String,
-    /// The last part of the marker's path.
+    /// The session id in hex, which is also the name of the marker znode.
     pub(super) id: String,
     /// The session timeout that the servers have granted.
     pub(super) timeout: Duration,
     acls: Acls<'static>,
     heartbeats: Mutex<Heartbeats>,
-    /// Another heartbeat was confirmed.
+    /// Notified whenever a heartbeat is confirmed.
     heartbeat_confirmed: Notify,
-    /// Set once the marker exists. A reader creates it only before its first write.
+    /// Set once the marker exists. A read-only client creates it just before its first write.
     pub(super) registered: OnceCell<()>,
-    /// Each running request has a receiver.
+    /// Interrupts the running requests, each of which holds a receiver.
     interruption: watch::Sender<()>,
     replies: AtomicU64,
     closing: Mutex<Closing>,
 }
 
-/// When a dropped session is closed. That frees its locks.
+/// When to close the session after it is dropped. Closing it frees its locks.
 #[derive(Clone, Copy)]
 enum Closing {
-    /// Holders may rely on its locks until then.
+    /// Holders may rely on the session's locks until this time.
     NotBefore(Instant),
     /// The node was dropped, so no holder is left.
     AtOnce,
@@ -59,17 +59,17 @@ enum Closing {
 
 /// The stored state of a name.
 pub(super) struct NameState {
-    /// The counter and its version; `None`: there is no such znode.
+    /// The counter and the version of its znode. `None` if the znode does not exist.
     pub(super) counter: Option<(Counter, i32)>,
     pub(super) lock: Option<StoredLock>,
-    /// The name's znode belongs to a session: it is a lock of another prefix.
+    /// Whether the name's znode is ephemeral, which means that it is a lock of another prefix.
     pub(super) is_anothers_lock: bool,
-    /// Read only where the name could be taken for a lock.
+    /// The parent znode. It is read only if the name could be mistaken for another prefix's lock.
     pub(super) above: Option<Above>,
 }
 
 impl NameState {
-    /// The value of the counter. A znode with the value 0 has none.
+    /// The counter's value, or `None` if there is no counter. A stored 0 means that there is none.
     pub(super) fn counter_value(&self) -> Option<u64> {
         let (counter, _) = self.counter?;
         if counter.value == 0 {
@@ -86,7 +86,7 @@ impl NameState {
 }
 
 pub(super) struct StoredLock {
-    /// `None`: no lock has written it.
+    /// The holder, or `None` if the znode's data is not a valid lock record.
     pub(super) holder: Option<Holder>,
     pub(super) version: i32,
     /// When it was last written, in milliseconds of the leader's clock.
@@ -123,14 +123,15 @@ impl Session {
         }
     }
 
-    /// Keeps the session open until then, also if another one replaces it.
+    /// Keeps the session open until `end`, even if another session replaces it.
     pub(super) fn keep_open_until(&self, end: Instant) {
         if let Closing::NotBefore(time) = &mut *lock(&self.closing) {
             *time = end.max(*time);
         }
     }
 
-    /// Records that all of its locks so far have ended.
+    /// Records that none of the session's locks is held any more, so it can close as soon as it is
+    /// dropped.
     pub(super) fn forget_locks(&self) {
         *lock(&self.closing) = Closing::NotBefore(self.env.now());
     }
@@ -166,8 +167,8 @@ impl Session {
         self.replies.load(Ordering::Relaxed)
     }
 
-    /// Whether requests are sent at once. Without a connection the client would keep them and send them
-    /// later.
+    /// Whether the session is connected. While it is not, the client library would buffer requests
+    /// and send them later.
     pub(super) fn is_connected(&self) -> bool {
         self.client.state() == SessionState::SyncConnected
     }
@@ -183,8 +184,8 @@ impl Session {
         Ok(writer)
     }
 
-    /// Reads a name. The member catches up with its leader first. So the read shows everything that this
-    /// session has requested before.
+    /// Reads a name's znodes. A `sync` makes the member catch up with its leader first, so the
+    /// result reflects all earlier requests of this session.
     pub(super) async fn read(&self, paths: &NamePaths) -> Result<NameState, Error> {
         // All requests are sent at once, and their replies come in order.
         let synced = self.client.sync(&paths.name);
@@ -203,7 +204,8 @@ impl Session {
         let name = found(name)?;
         let is_anothers_lock = name.as_ref().is_some_and(|(_, stat)| stat.ephemeral_owner != 0);
 
-        // Data that no lock has written counts as no counter, and is overwritten.
+        // Data that is not a valid counter is treated as a missing counter, and will be
+        // overwritten.
         let counter = name.map(|(data, stat)| (Counter::parse(&data).unwrap_or_default(), stat.version));
 
         let lock = found(lock)?.map(|(data, stat)| StoredLock {
@@ -215,17 +217,18 @@ impl Session {
         Ok(NameState { counter, lock, is_anothers_lock, above })
     }
 
-    /// Until when the session lives if a write that is sent now succeeds.
+    /// The time until which the session is certain to live, if a write sent at `sent` succeeds.
     pub(super) fn lives_until(&self, sent: Instant) -> Instant {
         lock(&self.heartbeats).lives_until(sent)
     }
 
-    /// Whether a gap between heartbeats is about to hold up grants with this TTL.
+    /// Whether the last heartbeat is so old that grants with this TTL are about to stall.
     pub(super) fn has_heartbeat_gap(&self, ttl: Duration) -> bool {
         lock(&self.heartbeats).has_gap(self.env.now(), ttl)
     }
 
-    /// Waits until a write that is sent now would prove that the session lives for this long.
+    /// Waits until a successful write would prove that the session stays alive for at least
+    /// `lasts`.
     pub(super) async fn wait_until_outlasts(&self, lasts: Duration) {
         loop {
             let heartbeat_confirmed = self.heartbeat_confirmed.notified();
@@ -233,7 +236,8 @@ impl Session {
             if self.lives_until(now) >= now.saturating_add(lasts) {
                 return;
             }
-            // An earlier heartbeat may begin to count without another one being sent.
+            // Poll as well, because an earlier heartbeat starts to count once its touch delay has
+            // passed, without any notification.
             within(&*self.env, Duration::from_millis(20), heartbeat_confirmed).await;
         }
     }
@@ -262,7 +266,8 @@ impl Drop for Session {
             return;
         }
 
-        // The last handle of the client closes the session.
+        // Dropping the client's last handle closes the session, so keep one until the locks have
+        // expired.
         let client = self.client.clone();
         let ended = self.env.sleep_until(time);
         self.env.spawn(Box::pin(async move {

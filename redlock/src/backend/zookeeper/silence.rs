@@ -1,10 +1,13 @@
-//! Tells a slow member from a dead connection. The test is `srvr`, because a session would be a write to the slow disk.
+//! Tells a slow member from a dead connection. The test uses `srvr`, because opening a session
+//! would write to the disk that may be slow.
 //!
-//! A client stays with a member that has a backlog, and leaves a frozen one after about 1.5 s. Its locks move with their
-//! next renewals, so it can have two connections for one TTL.
+//! A client stays with a member that has a backlog, and leaves a frozen one after about 1.5 s. Its
+//! locks move to the new session with their next renewals, so it can have two connections for up to
+//! one TTL.
 //!
-//! A follower that is cut off from its leader has a backlog too, and `srvr` cannot tell that from a slow disk. If another
-//! member looks better, the client requests a single session there. A slow ensemble serves our earlier request first.
+//! A follower that is cut off from its leader has a backlog too, and `srvr` cannot tell that from a
+//! slow disk. So if another member looks healthier, the client requests one trial session there. If
+//! the whole ensemble is merely slow, our earlier request is served before that session is granted.
 
 use std::net::SocketAddr;
 use std::sync::Mutex;
@@ -27,38 +30,42 @@ use crate::env::lock;
 use crate::id::Ttl;
 use crate::node::{Cause, NodeErrorKind};
 
-/// The wait for the session's own server, before the others are asked.
+/// How long to wait for the session's own server before asking the other members.
 const HEAD_START: Duration = Duration::from_millis(400);
-/// A request waits for the flush that is under way, and for its own.
+/// The most disk flushes that one request waits for: the one in progress, and its own.
 const MAX_FLUSHES: u32 = 2;
-/// How long our own reply may trail a session at another member. One flush can complete both.
+/// How long to keep waiting for our own reply after another member has granted a trial session. The
+/// same flush may complete both.
 const REPLY_GRACE: Duration = Duration::from_millis(250);
-/// The pause after a search or a trial session that has shown the whole ensemble to be slow.
+/// The pause before the next check, once the whole ensemble has turned out to be slow.
 const TRIAL_PAUSE: Duration = Duration::from_secs(30);
 
-/// A report of a backlog that has not advanced.
+/// A report that the server has a backlog and has made no progress on it.
 #[derive(Clone, Copy, Default)]
 struct Stall {
     zxid: u64,
-    /// The session's number of replies before the report.
+    /// The number of replies that the session had received before the report.
     replies: u64,
 }
 
 /// The result of asking other members about a stall.
 enum Search {
-    /// This member seems unaffected. An unused member of a slow ensemble does too.
+    /// This member seems unaffected. That is not proof, because an unused member of a slow ensemble
+    /// looks the same.
     Spared(Target),
     MajorityStalls,
     Inconclusive,
 }
 
-/// Completes when the node should leave the session. `resolved` has the addresses of its member's name.
+/// Completes when the node should abandon the session. `resolved` lists the IP addresses of the
+/// session's member.
 pub(super) async fn until_silent(
     shared: &ZooKeeperState,
     session: &Session,
     resolved: &[SocketAddr],
 ) -> Failure {
-    // A long node timeout must not keep the node from its other members.
+    // If there are other addresses to try, cap the node timeout, so that it does not delay the
+    // failover.
     let mut access = shared.config.access.clone();
     let has_other_address = resolved.len() > 1 && session.target.address.is_some();
     if shared.config.members.len() > 1 || has_other_address {
@@ -68,12 +75,13 @@ pub(super) async fn until_silent(
     let ttls = Ttls::default();
     let progress = Mutex::new(Progress::default());
     let ping = || {
-        // Znodes last as long as their session. So that is the TTL which excuses a slow member.
+        // How long a silence is tolerated depends on the TTL. Use the session timeout for that,
+        // because our znodes last as long as the session.
         if let Ok(ttl) = Ttl::new(session.timeout) {
             ttls.note(ttl);
         }
 
-        // An error is a reply too, or the end of the connection.
+        // Ignore errors. They mean that the server has replied, or that the connection has ended.
         session.client.check_stat(&session.marker).map(|_| {
             session.count_reply();
             Ok(())
@@ -133,7 +141,8 @@ async fn until_cut_off(
     pending().await
 }
 
-/// Asks the other members one at a time, and no more of them than needed, because the whole ensemble may be struggling.
+/// Looks for a member that is not affected by the stall. Asks one at a time and stops as early as
+/// possible, because the whole ensemble may be overloaded.
 async fn find_spared(shared: &ZooKeeperState, session: &Session, stall: Stall) -> Search {
     let env = &*shared.env;
     let timeout = shared.config.access.connect_timeout / 3;
@@ -142,7 +151,8 @@ async fn find_spared(shared: &ZooKeeperState, session: &Session, stall: Stall) -
         shared.config.members.iter().map(|member| within(env, timeout, others(shared, session, member)));
     let others: Vec<Target> = join_all(lookups).await.into_iter().flatten().flatten().collect();
 
-    // A name can have several addresses, or none while DNS is down.
+    // Estimate the ensemble's size. A host name can have several addresses, or none while DNS is
+    // down.
     let members = (others.len() + 1).max(shared.config.members.len());
 
     let mut stalled = 1;
@@ -160,7 +170,7 @@ async fn find_spared(shared: &ZooKeeperState, session: &Session, stall: Stall) -
     Search::Inconclusive
 }
 
-/// The addresses of a member, without that of the session.
+/// The addresses of a member, except the one that the session is connected to.
 async fn others(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -> Vec<Target> {
     let resolved = shared.dialer.resolve(member).await.unwrap_or_default();
     let mut others = targets(shared, member, &resolved);
@@ -168,7 +178,10 @@ async fn others(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -
     others
 }
 
-/// Whether a new session would be served sooner. The caller repeats a test that hangs less often than one that fails.
+/// Whether a new session would be served sooner than the current one.
+///
+/// While the server is stalled, this never completes. That reduces the load, because the caller
+/// repeats a pending test less often than one that returns `false`.
 async fn is_overtaken(
     shared: &ZooKeeperState,
     session: &Session,
@@ -205,7 +218,8 @@ async fn is_overtaken(
                 Pace::PastOurRequest => true,
             }
         }
-        // A slow server at its connection limit looks like this too. So only an idle member is a reason to leave.
+        // A slow server at its connection limit gives the same result, so leave only if another
+        // member is idle.
         Load::Unknown | Load::Silent => {
             if is_any_other(shared, session, |load| load == Load::Idle).await {
                 return true;
@@ -216,7 +230,7 @@ async fn is_overtaken(
     }
 }
 
-/// Whether any address but that of the session reports such a load.
+/// Whether any address other than the session's reports a load that satisfies `is_wanted`.
 async fn is_any_other(shared: &ZooKeeperState, session: &Session, is_wanted: fn(Load) -> bool) -> bool {
     let mut lookups: FuturesUnordered<_> =
         shared.config.members.iter().map(|member| others(shared, session, member)).collect();
@@ -236,10 +250,11 @@ async fn is_any_other(shared: &ZooKeeperState, session: &Session, is_wanted: fn(
     }
 }
 
-/// The work of a busy server during one silence. A server with many clients is never idle, also if our connection is dead.
+/// Tracks a busy server's progress while our connection is silent. A server with many clients is
+/// never idle, so being busy does not prove that it still has our request.
 #[derive(Default)]
 struct Progress {
-    /// The session's number of replies before the silence, and the first report in it.
+    /// The session's reply count when the silence began, and the first backlog reported since then.
     start: Option<(u64, Backlog)>,
     latest_zxid: u64,
     flushes: u32,
@@ -265,7 +280,8 @@ impl Progress {
         self.latest_zxid = backlog.zxid;
         self.flushes += 1;
 
-        // Each member may have had as many writes ahead of our request.
+        // Estimate the writes ahead of our request, assuming that every member had the same
+        // backlog.
         let ahead = first.requests.saturating_mul(members as u64);
         if self.flushes > MAX_FLUSHES && backlog.zxid.saturating_sub(first.zxid) > ahead {
             return Pace::PastOurRequest;
@@ -279,7 +295,8 @@ mod tests {
     use super::Pace::{Advancing, PastOurRequest, Stalled};
     use super::*;
 
-    /// Each report has a zxid, and the session's number of replies. Ten requests wait at each of three members.
+    /// Records four reports, each a zxid and the session's reply count. Every report shows a
+    /// backlog of ten requests, in an ensemble of three.
     fn paces(reports: [(u64, u64); 4]) -> [Pace; 4] {
         let mut progress = Progress::default();
         reports.map(|(zxid, replies)| progress.record(Backlog { requests: 10, zxid }, replies, 3))

@@ -42,7 +42,7 @@ pub(super) struct ZooKeeperState {
     pub(super) woken: WokenWaiters,
     pub(super) used: UsedNames,
     pub(super) state: Connectivity<Session>,
-    /// False from a shutdown until the next request.
+    /// Whether a session is wanted. It is false from a shutdown until the next request.
     pub(super) needs_session: watch::Sender<bool>,
     pub(super) attempts: Attempts,
     pub(super) quarantine: Quarantine,
@@ -50,10 +50,10 @@ pub(super) struct ZooKeeperState {
     pub(super) last_credentials: Mutex<Option<Credentials>>,
     history: Mutex<History>,
     clock: Mutex<Option<ClockReading>>,
-    /// The bound of all fencing counters, as last read or written. 0: not read yet.
+    /// The counter bound, as last read or written. It is 0 until the first read.
     top: AtomicU64,
     identity: Mutex<Identity>,
-    /// The markers of sessions whose requests may still run.
+    /// The markers of this node's sessions that have not been fenced off yet.
     former: Mutex<Vec<String>>,
 }
 
@@ -104,8 +104,8 @@ impl ZooKeeperState {
         Ok(session)
     }
 
-    /// Runs a request, and fails it if the node leaves its session. On a silent connection, it would hold up the later
-    /// requests about its name.
+    /// Runs a request, and fails it if the node abandons the session in the meantime. Otherwise a
+    /// request on a silent connection would block the later requests for the same name.
     pub(super) async fn in_session<T>(
         &self,
         request: impl Future<Output = Result<T, NodeError>>,
@@ -120,12 +120,12 @@ impl ZooKeeperState {
         }
     }
 
-    /// An error of a request that was not sent.
+    /// Builds the error for a request that had no effect.
     pub(super) fn error(&self, kind: NodeErrorKind, detail: impl Into<String>) -> NodeError {
         NodeError::not_applied(&self.address, kind, detail)
     }
 
-    /// An error of a request that has changed nothing.
+    /// Converts a client error, for a request that is known to have had no effect.
     pub(super) fn failed(&self, error: zookeeper_client::Error) -> NodeError {
         Failure::from(error).with_effect(Effect::None).to_error(&self.address)
     }
@@ -163,11 +163,11 @@ impl ZooKeeperState {
         self.clock().map_or(0, |clock| clock.at(self.env.now()))
     }
 
-    /// Notes the leader's time from the reply to a write, in whole milliseconds.
+    /// Records the leader's time from the reply to a write. The time is in whole milliseconds.
     pub(super) fn saw_time(&self, millis: i64, sent: Instant, received: Instant) {
         let Ok(millis) = u64::try_from(millis) else { return };
 
-        // The leader has cut off the microseconds, so the reading covers that whole millisecond.
+        // The leader truncates its time, so the true time can be anywhere in that millisecond.
         let early = millis.saturating_mul(1_000);
         let late = early.saturating_add(999);
         let least = ClockReading::new(early, sent, received).least;
@@ -176,7 +176,7 @@ impl ZooKeeperState {
         *lock(&self.clock) = Some(ClockReading { least, most, taken: received });
     }
 
-    /// Notes the leader's time from the first result of a transaction that has one.
+    /// Records the leader's time from the first transaction result that has a timestamp.
     pub(super) fn saw_results(&self, results: &[MultiWriteResult], sent: Instant) {
         for result in results {
             if let MultiWriteResult::Create { stat, .. } | MultiWriteResult::SetData { stat } = result
@@ -213,13 +213,14 @@ impl ZooKeeperState {
         lock(&self.identity).clone()
     }
 
-    /// Notes the id that a new session has read, before that session serves.
+    /// Records the ensemble id that a new session has read, and starts the quarantine if it has
+    /// changed. Call this before the session serves requests.
     pub(super) fn saw_id(&self, id: Option<String>) {
         if has_lost_id(self.identity().instance.as_deref(), id.as_deref()) {
             self.quarantine.begin();
         }
 
-        // The version is read only when somebody wants to know it.
+        // This clears the version, which is read again only on demand.
         *lock(&self.identity) = Identity { instance: id, ..Identity::default() };
     }
 
@@ -227,7 +228,7 @@ impl ZooKeeperState {
         lock(&self.identity).version = version;
     }
 
-    /// Notes the bound of all counters, which never falls.
+    /// Records a value of the counter bound. The bound never decreases.
     pub(super) fn saw_top(&self, top: u64) {
         self.top.fetch_max(top, Ordering::SeqCst);
     }

@@ -1,6 +1,8 @@
-//! Opens a session at each address side by side, and chooses one once the addresses agree on an ensemble.
+//! A *survey* opens a session at every address in parallel, and chooses one of them once the
+//! addresses agree on an ensemble.
 //!
-//! A majority of the addresses is enough, so a dead member delays nothing. Later replies are still compared.
+//! A majority of the addresses is enough, so a dead member causes no delay. Replies that arrive
+//! later are still compared.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,13 +28,15 @@ use crate::node::NodeErrorKind;
 use crate::protocol::safety::addresses::history::Ensemble;
 use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
 
-/// The wait for an address that looks like a member, from the first reply. A second ensemble can be on the same hosts.
+/// How long to wait after the first reply for an address that looks like a member of the same
+/// ensemble. It could still belong to a second ensemble on the same hosts.
 const LISTED_WAIT: Duration = Duration::from_millis(500);
-/// The pause between attempts at a failed address, while the others have not decided.
+/// The pause between attempts at a failed address, while there is no agreement yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The average pause before a starting node tries full members again.
+/// The average pause before a starting node retries members that may be at their connection limit.
 const FULL_PAUSE: Duration = Duration::from_millis(250);
-/// The pause between attempts at a failed address, while a session is in use without a majority of replies.
+/// The pause between attempts at a failed address, once a session has been chosen without a
+/// majority.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The index of an address, and the result of an attempt there.
@@ -42,15 +46,16 @@ pub(super) struct Survey<'a> {
     shared: &'a ZooKeeperState,
     opener: Arc<Opener>,
     attempts: FuturesUnordered<BoxFuture<'a, Outcome>>,
-    /// For each address.
+    /// The latest evidence from each address.
     replies: Vec<Evidence<EnsembleIdentity>>,
     /// For each address, the error of its latest attempt.
     errors: Vec<Option<ConnectError>>,
     /// The open candidates, the fastest first.
     candidates: Vec<Candidate>,
-    /// The end of [`LISTED_WAIT`]. `None` before the first reply.
+    /// The time at which [`LISTED_WAIT`] ends. `None` before the first reply.
     listed_from: Option<Instant>,
-    /// The end of the attempts at full members. `None` until all addresses have failed.
+    /// When to stop retrying members that may be at their connection limit. `None` until all
+    /// addresses have failed.
     retry_until: Option<Instant>,
 }
 
@@ -69,7 +74,7 @@ impl<'a> Survey<'a> {
             retry_until: None,
         };
 
-        // A random order spreads the clients over members that are equally fast.
+        // Start at a random member, to spread the clients over members that are equally fast.
         let first = (shared.env.jitter() % count as u64) as usize;
         for member in (first..count).chain(0..first) {
             survey.attempt(member, Duration::ZERO);
@@ -77,7 +82,8 @@ impl<'a> Survey<'a> {
         Ok(survey)
     }
 
-    /// Returns a session that is ready for requests, with the addresses of its member's name. Closes the others.
+    /// Chooses a session, makes it ready for requests, and closes the others. Also returns the IP
+    /// addresses of its member.
     pub(super) async fn choose(&mut self) -> Result<(Session, Vec<SocketAddr>), Failure> {
         let members = self.until_agreed().await?;
         let mut candidates = std::mem::take(&mut self.candidates).into_iter();
@@ -89,7 +95,8 @@ impl<'a> Survey<'a> {
         self.validate_standalone(&chosen).await?;
         activate(self.shared, &chosen, self.opener.credentials.as_ref()).await?;
 
-        // The first client of a prefix has only now given the ensemble its id.
+        // Update the recorded id, because the first client of a prefix has only just created it in
+        // `activate`.
         if let Evidence::Store(identity) = &mut self.replies[chosen.session.member] {
             identity.id = self.shared.identity().instance;
         }
@@ -97,14 +104,15 @@ impl<'a> Survey<'a> {
         Ok((chosen.session, chosen.resolved))
     }
 
-    /// Completes if a later reply contradicts the session at this member.
+    /// Completes if a later reply suggests that the chosen `member` is not in the agreed ensemble.
     pub(super) async fn until_contradicted(&mut self, member: usize) -> Failure {
         loop {
             let outcome = self.next_outcome().await;
             self.record(outcome, RECHECK_INTERVAL);
             self.candidates.clear();
 
-            // The next survey gives the verdict, because most markers of this one are gone.
+            // Report only a disconnect, and let the next survey decide. This one is no longer
+            // reliable, because most of its markers are gone.
             if !matches!(self.compare(), Agreement::Agreed { members, .. } if members.contains(&member)) {
                 let detail = format!("its addresses may lead to different {}", WORDING.stores);
                 return Failure::new(NodeErrorKind::Disconnected, detail);
@@ -135,16 +143,17 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Fails with the reasons of all addresses, unless the node is starting and a member may only be full.
+    /// Handles the failure of all addresses. Tries them again if the node is starting and a member
+    /// may just be at its connection limit. Otherwise fails with each member's reason.
     async fn retry_or_fail(&mut self) -> Result<(), Failure> {
         self.attempts.clear();
 
-        // A diagnosis takes connections too, so only the first and the last round get one.
+        // The diagnosis opens connections too, so run it only after the first and the last round.
         let shared = self.shared;
         if self.retry_until.is_none_or(|end| shared.env.now() >= end) {
             let diagnosis = diagnose(shared, self.errors.iter().flatten().cloned().collect()).await;
 
-            // Later surveys are repeated as a whole.
+            // Retry here only at startup. After that, the reconnect loop repeats the whole survey.
             let is_starting = !shared.state.now().is_down();
             if !diagnosis.may_be_full || !is_starting || self.retry_until.is_some() {
                 return Err(diagnosis.failure);
@@ -163,7 +172,8 @@ impl<'a> Survey<'a> {
         let deadline = deadline.unwrap_or(Instant::from_nanos(u64::MAX));
         let Some(outcome) = until(env, deadline, self.next_outcome()).await else { return };
 
-        // An outage has ended. The other addresses may be back too, so their failures are outdated.
+        // If an address succeeds after failing, an outage may have ended. The other addresses may
+        // be back too, so ask them again.
         let (member, result) = &outcome;
         let has_returned = result.is_ok() && self.errors[*member].is_some() && self.candidates.is_empty();
         self.record(outcome, RETRY_INTERVAL);
@@ -172,7 +182,7 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Begins anew at each address that has not replied.
+    /// Starts a new attempt at each address that has not replied.
     fn ask_again(&mut self, pause: Duration) {
         self.attempts.clear();
         for member in 0..self.replies.len() {
@@ -201,7 +211,8 @@ impl<'a> Survey<'a> {
         }));
     }
 
-    /// Repeats a failed attempt after `pause`, as long as its reply could change the result.
+    /// Records an outcome. A failed attempt is repeated after `pause`, unless an ensemble already
+    /// has a majority.
     fn record(&mut self, (member, result): Outcome, pause: Duration) {
         match result {
             Ok(candidate) => {
@@ -243,13 +254,14 @@ impl<'a> Survey<'a> {
         self.candidates.iter().any(|candidate| candidate.identity.layout.accounts_for(host, configured))
     }
 
-    /// Applies the rule, and warns of stray addresses.
+    /// Determines which ensemble the addresses agree on, and logs a warning for stray addresses.
     fn compare(&self) -> Agreement {
         let shared = self.shared;
         let evidence = shared.history().complete(&self.replies);
         let mut agreement = Agreement::of(&evidence, shared.protections);
 
-        // A dead member of a restored ensemble is no stray.
+        // Only an address that has replied counts as a stray. Otherwise a dead member of a restored
+        // ensemble would be reported as one.
         if let Agreement::Agreed { strays, .. } = &mut agreement {
             strays.retain(|&stray| matches!(self.replies[stray], Evidence::Store(_)));
         }
@@ -257,7 +269,9 @@ impl<'a> Survey<'a> {
         agreement
     }
 
-    /// A member without a leader grants no session. But it shows that its address is no gateway to a standalone server.
+    /// Rejects a standalone server that was chosen without a majority, if another address reports
+    /// that it has no leader. Such an address grants no session, but it must belong to an ensemble,
+    /// and so cannot lead to the standalone server.
     async fn validate_standalone(&mut self, chosen: &Candidate) -> Result<(), Failure> {
         let shared = self.shared;
         if !chosen.identity.layout.is_standalone() || self.has_majority() || !shared.protections.one_store() {
@@ -283,7 +297,8 @@ impl<'a> Survey<'a> {
             return conflict;
         };
 
-        // The return of that address may bring a majority, so callers keep waiting.
+        // Report a transient error, so that callers keep waiting. There may be a majority once the
+        // failed address is back.
         let detail = format!("{} grants no session, and {}", members[failed], conflict.detail);
         Failure::new(NodeErrorKind::Unreachable, detail)
     }

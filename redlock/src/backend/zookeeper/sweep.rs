@@ -1,4 +1,4 @@
-//! Removes the counters of names that were not used for long enough, so that many different names do not fill
+//! Removes ("sweeps") expired fencing counters, so that using many different names does not fill
 //! the store.
 
 use std::collections::HashMap;
@@ -16,25 +16,28 @@ use crate::backend::common::task::sleep;
 use crate::env::lock;
 use crate::id::{Instant, LockName};
 
-/// How many names are remembered. The listing finds the others.
+/// The maximum number of used names to remember. Any others are found by the periodic listing.
 const MAX_NAMES: usize = 100_000;
 /// How many names are checked in one round.
 const BATCH_SIZE: usize = 200;
 /// The pause between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after a removal, unless a full round is due. Each removal costs the acquires in flight an attempt.
+/// The pause after a removal, unless a full batch is due. Each removal forces the acquires in
+/// flight to retry.
 const REMOVAL_COOLDOWN: Duration = Duration::from_secs(15);
-/// When a name that is in use is checked again.
+/// The delay before checking a name again that is still in use.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
-/// About how often a client lists what other clients may have left.
+/// The average interval at which a client lists all names, to find counters that other clients have
+/// left behind.
 const LISTING_INTERVAL: Duration = Duration::from_secs(600);
-/// With more names than this, that listing is skipped.
+/// The periodic listing is skipped if there are more names than this.
 const MAX_LISTED_NAMES: i32 = 10_000;
-/// One of this many clients sweeps when it starts.
+/// One in this many clients sweeps at startup.
 const STARTS_PER_SWEEP: u16 = 16;
-/// No lock request waits behind that listing, so it may be longer.
+/// The limit on the listing at startup. It can be higher, because no lock request is queued behind
+/// it.
 const MAX_LISTED_AT_START: i32 = 100_000;
-/// That sweep begins no further round after this time.
+/// The sweep at startup does not begin another batch after this much time.
 const MAX_START_DELAY: Duration = Duration::from_millis(250);
 
 /// The names that this client has used, and when their counters may be removed.
@@ -45,7 +48,7 @@ pub(super) struct UsedNames {
 
 impl UsedNames {
     pub(super) fn note(&self, name: &LockName, now: Instant, ttl: Duration, keep: Duration) {
-        // The name is noted as it stands in the tree.
+        // Use the escaped name, as it appears in the tree.
         let key = super::paths::escape(name.as_bytes());
         self.put(key, now.saturating_add(keep.max(ttl)).saturating_add(ROUND_INTERVAL));
     }
@@ -96,16 +99,18 @@ pub(super) async fn sweep(shared: Arc<ZooKeeperState>) {
     }
 }
 
-/// Draws the time of the next listing, so that clients do not list together.
+/// Picks a random time for the next listing, so that clients do not all list at once.
 fn next_listing(shared: &ZooKeeperState) -> Instant {
     let spread = u64::try_from(LISTING_INTERVAL.as_millis()).unwrap_or(u64::MAX).max(1);
     let wait = LISTING_INTERVAL / 2 + Duration::from_millis(shared.env.jitter() % spread);
     shared.env.now().saturating_add(wait)
 }
 
-/// Removes counters that earlier clients have left, if it is the turn of this session.
+/// Removes counters that earlier clients have left behind, if this session is one of those selected
+/// to sweep.
 ///
-/// A short-lived client ends before its own counters expire, and before [`sweep`] lists any others.
+/// This is needed because a short-lived client exits before its own counters expire, and before
+/// [`sweep`] lists any others.
 pub(super) async fn sweep_at_start(shared: &ZooKeeperState, session: &Session) -> Result<(), Error> {
     if !has_turn(session.client.session_id().0) {
         return Ok(());
@@ -118,7 +123,7 @@ pub(super) async fn sweep_at_start(shared: &ZooKeeperState, session: &Session) -
     for batch in parts.chunks(BATCH_SIZE) {
         let removed = remove_expired(shared, session, batch.to_vec()).await?;
 
-        // Only a backlog is worth a further round.
+        // Continue only if this batch suggests a large backlog, and there is time left.
         if removed < BATCH_SIZE / 2 || shared.env.now() >= deadline {
             break;
         }
@@ -126,9 +131,10 @@ pub(super) async fn sweep_at_start(shared: &ZooKeeperState, session: &Session) -
     Ok(())
 }
 
-/// Whether a session sweeps at its start. A server counts its sessions in the low bits of their ids.
+/// Whether a session sweeps at startup. This uses the low bits of the session id, in which a server
+/// counts its sessions.
 ///
-/// Fibonacci hashing spreads the turns evenly, also if other programs open every second session.
+/// Fibonacci hashing spreads the turns evenly, even if other programs open every second session.
 fn has_turn(session_id: i64) -> bool {
     /// 2^16 divided by the golden ratio.
     const MULTIPLIER: u16 = 40_503;
@@ -137,7 +143,8 @@ fn has_turn(session_id: i64) -> bool {
     number.wrapping_mul(MULTIPLIER) <= u16::MAX / STARTS_PER_SWEEP
 }
 
-/// Notes some of the existing names, whoever has used them: clients that crash remove nothing.
+/// Schedules a batch of existing names for checking, no matter which client used them. Clients that
+/// crash never remove their own counters.
 async fn list(shared: &ZooKeeperState, session: &Session) -> Result<(), Error> {
     let parts = stored_names(shared, session, MAX_LISTED_NAMES).await?;
 
@@ -150,7 +157,8 @@ async fn list(shared: &ZooKeeperState, session: &Session) -> Result<(), Error> {
     Ok(())
 }
 
-/// Lists all names, beginning at a random one. ZooKeeper has no pages, so this lists none above `limit`.
+/// Lists all names, starting at a random one. Returns nothing if there are more than `limit`,
+/// because ZooKeeper cannot paginate.
 async fn stored_names(shared: &ZooKeeperState, session: &Session, limit: i32) -> Result<Vec<String>, Error> {
     let root = shared.tree.shown_root();
     let stat = session.client.check_stat(root).await?;
@@ -164,13 +172,15 @@ async fn stored_names(shared: &ZooKeeperState, session: &Session, limit: i32) ->
     Ok(parts)
 }
 
-/// Removes the counters whose time is up, unless somebody has the name or waits for it. Returns their number.
+/// Removes the expired counters among `due`, except those of names that are held or waited for.
+/// Returns how many it removed.
 async fn remove_expired(
     shared: &ZooKeeperState,
     session: &Session,
     due: Vec<String>,
 ) -> Result<usize, Error> {
-    /// The check of the session and the write of [`Swept`] precede the deletions.
+    /// The index of the first deletion in the transaction, after the session check and the write of
+    /// [`Swept`].
     const FIRST_DELETION: usize = 2;
 
     let swept = Swept::read(shared, session);
@@ -178,14 +188,15 @@ async fn remove_expired(
     let expired: Vec<_> = counters.into_iter().flatten().collect();
     let Some(highest) = expired.iter().map(|counter| counter.value).max() else { return Ok(0) };
 
-    // Each transaction makes the acquires in flight start over. So there is one for all counters.
+    // Delete all counters in one transaction, because each such transaction forces the acquires in
+    // flight to retry.
     let mut writer = swept.await?.advance(shared, session, highest)?;
     for counter in &expired {
         writer.add_delete(&counter.path, Some(counter.version))?;
     }
 
     if let Err(error) = writer.commit().await {
-        // One name must not keep the others from being removed in the next round.
+        // Postpone the name that failed, so that it does not block the others in the next round.
         if let MultiWriteError::OperationFailed { index, .. } = &error
             && let Some(deletion) = index.checked_sub(FIRST_DELETION)
             && let Some(counter) = expired.get(deletion)
@@ -209,7 +220,8 @@ struct Expired {
     value: u64,
 }
 
-/// Reads a counter. Forgets its name if it is gone, and postpones it if it must stay.
+/// Reads a counter, and returns it if it can be removed. Otherwise forgets the name if the counter
+/// is gone, or schedules another check.
 async fn read_expired(
     shared: &ZooKeeperState,
     session: &Session,
@@ -224,7 +236,7 @@ async fn read_expired(
     let now_millis = shared.leader_micros() / 1_000;
     let wait = match keep_until.checked_sub(now_millis) {
         Some(left) => Duration::from_millis(left).saturating_add(ROUND_INTERVAL),
-        // The name is in use. ZooKeeper removes no znode that has children.
+        // The name is in use, and ZooKeeper does not delete a znode that has children.
         None if stat.num_children > 0 => RECHECK_INTERVAL,
         None => return Ok(Some(Expired { part, path, version: stat.version, value })),
     };
@@ -244,7 +256,8 @@ async fn read_counter(
         reply => reply?,
     };
 
-    // An ephemeral znode is no counter. It is a lock or a waiter of a prefix that this one continues.
+    // An ephemeral znode is not a counter. It is a lock or a waiter of an outer prefix in which
+    // ours is nested.
     if stat.ephemeral_owner != 0 {
         return Ok(None);
     }

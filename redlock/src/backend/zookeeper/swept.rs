@@ -1,11 +1,15 @@
 //! The znode `#redlock:swept`, which keeps tokens rising when counters are removed.
 //!
-//! A new counter starts above its value. A counter that is created again also restarts its versions, so a delayed
-//! write could pass its version check. Therefore each removal advances the version of this znode, and a write
-//! checks the version that it read before the counter, or a [pin](super::pin).
+//! The znode stores the highest removed counter, and new counters start above that value.
 //!
-//! Clients of version 0.2.0 can sweep in two steps. They write the value, and then remove counters for as long as
-//! the version stays. A `+` before the value says that no such sweep is open. All versions parse it as a sign.
+//! A recreated counter also restarts at version 0, so a delayed write could wrongly pass its
+//! version check. Each removal therefore bumps the version of this znode. A write reads that
+//! version before it reads the counter, and then checks either the version or a [pin](super::pin).
+//!
+//! Clients of version 0.2.0 can sweep in two steps: they first write the value, and then keep
+//! removing counters for as long as the version is unchanged. Such a sweep is called *open*. A `+`
+//! before the value means that no sweep is open. Clients of all versions parse the `+` as the
+//! number's sign.
 
 use futures::FutureExt as _;
 use zookeeper_client::{Error, MultiWriter};
@@ -14,10 +18,10 @@ use super::opening::number;
 use super::session::Session;
 use super::state::ZooKeeperState;
 
-/// One reading of the znode.
+/// The state of `#redlock:swept` at one read.
 #[derive(Clone, Copy)]
 pub(super) struct Swept {
-    /// No removed counter was higher.
+    /// The highest value that any removed counter may have had.
     pub(super) value: u64,
     pub(super) version: i32,
     /// Whether a client of version 0.2.0 may still be removing counters.
@@ -37,7 +41,7 @@ impl Swept {
         })
     }
 
-    /// Whether an open sweep can remove a counter with this value, and leave the version as it is.
+    /// Whether an open sweep could remove a counter with this value without changing the version.
     pub(super) fn may_remove(self, counter: u64) -> bool {
         self.is_open && counter <= self.value
     }

@@ -1,5 +1,5 @@
-//! TLS towards an ensemble. The client library only uses the default crypto provider of the process. If there
-//! is none, ours becomes the default.
+//! TLS for ZooKeeper connections. The client library can only use the process's default crypto
+//! provider, so ours is installed as the default if there is none.
 
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -14,15 +14,17 @@ use crate::backend::common::tls::{CA, CERT, KEY, TlsPems};
 use crate::backend::common::tls_files::TlsFiles;
 use crate::node::NodeErrorKind;
 
-/// Checks that the files are regular, and that the members' hosts can have certificates, which the client
-/// library takes for granted. Sets the default provider of the process if there is none.
+/// Checks that the TLS files are regular files, and that each member's host is a valid certificate
+/// name, which the client library assumes. Also installs the process's default crypto provider if
+/// there is none.
 pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKeeperConfigError> {
     if let Some(index) = members.iter().position(|member| ServerName::try_from(&*member.host).is_err()) {
         let reason = "the host is not a valid name for a certificate";
         return Err(ZooKeeperConfigError::Member { position: index + 1, reason });
     }
 
-    // Each session reads the files anew, so that certificates can be renewed. A pipe can be read only once.
+    // Reject pipes, which can be read only once. Each session reads the files again, so that
+    // certificates can be renewed.
     for (path, expected) in [(&files.ca, CA), (&files.cert, CERT), (&files.key, KEY)] {
         let Some(path) = path else { continue };
         if path.metadata().is_ok_and(|data| !data.is_file()) {
@@ -34,7 +36,7 @@ pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKee
     let provider =
         crypto::provider().map_err(|error| ZooKeeperConfigError::Tls { reason: error.to_string() })?;
     if CryptoProvider::get_default().is_none() {
-        // Another thread may set one first, which is as good.
+        // Ignore the error if another thread has just installed a provider.
         drop(CryptoProvider::clone(&provider).install_default());
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! `zookeeper://` URLs. No error repeats the input: whatever is misplaced in it may be a password.
+//! Parses `zookeeper://` URLs. Errors never quote the input, because any malformed part could be a
+//! password.
 
 use super::config::{ZooKeeperConfig, ZooKeeperConfigError};
 use crate::backend::common::login::Login;
@@ -19,7 +20,8 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
         return Err(ZooKeeperConfigError::Trailing { part });
     }
 
-    // The rest of a list would become part of the path, and so name other locks.
+    // Reject members that are listed after the path. They would become part of the path, and the
+    // client would use a different set of locks.
     if url.path.contains([',', ';', ' ']) || url.repeats_scheme() {
         let reason = "it follows the path or repeats the scheme; write each once, as in zookeeper://A,B,C/PATH (in a \
                       path, %2C is a comma, %3B a semicolon and %20 a space)";
@@ -41,7 +43,7 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
     config.access.tls = tls;
 
     match config.validate() {
-        // The CA file is named separately.
+        // A URL cannot name the CA file, so it may still be set later.
         Err(ZooKeeperConfigError::TlsWithoutCa) | Ok(()) => Ok(config),
         Err(error) => Err(error),
     }
@@ -74,6 +76,7 @@ mod tests {
     fn each_mistake_has_an_error_of_its_own() {
         use ZooKeeperConfigError::{Encoding, Login, Member, Path, Scheme, Trailing};
         let member = |position, reason| Member { position, reason };
+
         for (url, error) in [
             ("h:2181", Scheme),
             ("http://h", Scheme),

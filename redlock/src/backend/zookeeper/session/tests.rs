@@ -1,4 +1,4 @@
-//! Sessions on a real server, with a client's clock that only the test moves.
+//! Tests sessions against a real server, with a virtual clock on the client.
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use futures::FutureExt as _;
@@ -35,7 +35,7 @@ fn outlasts(session: &Session, ttl: Duration) -> bool {
     session.wait_until_outlasts(ttl).now_or_never().is_some()
 }
 
-/// The rules share one server, because Java takes long to start.
+/// All cases share one server, because Java is slow to start.
 #[tokio::test]
 async fn session_outlasts_its_locks() {
     let server = ZooKeeperEnsemble::options().longest_session(TIMEOUT).start(1).unwrap();
@@ -56,7 +56,7 @@ async fn grant_waits_for_a_heartbeat_that_has_reached_the_leader(session: Sessio
     let mut wait = Box::pin(session.wait_until_outlasts(TTL));
     assert!(wait.as_mut().now_or_never().is_none(), "the session may end before the TTL");
 
-    // The heartbeat counts from its request, and not from its reply.
+    // The heartbeat counts from when it was sent, not from its reply.
     let sent = time.now();
     let mut heartbeat = Box::pin(session.send_heartbeat());
     assert!(heartbeat.as_mut().now_or_never().is_none());
@@ -106,7 +106,8 @@ async fn unanswered_heartbeat_proves_nothing(
     time.advance(TIMEOUT);
     server.member(0).pause().unwrap();
 
-    // The request must be under way before the kill. Otherwise the client would keep it for its next connection.
+    // The request must be in flight before the kill. Otherwise the client library would buffer it
+    // for its next connection.
     let mut heartbeat = Box::pin(session.send_heartbeat());
     assert!(heartbeat.as_mut().now_or_never().is_none());
     tokio::task::yield_now().await;
