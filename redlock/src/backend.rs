@@ -1,11 +1,12 @@
-//! The stores that can be nodes, each behind a cargo feature. They do not depend on each other.
+//! The lock stores that can serve as nodes. Each is behind a cargo feature, and none depends on
+//! another.
 
 #[cfg(feature = "etcd")]
 pub mod etcd;
 #[cfg(all(feature = "file", unix))]
 pub mod file;
-/// The settings of a directory of locks. The node needs Linux or macOS, so building [`Locks`](crate::Locks) with it
-/// fails here.
+/// The settings of a directory of locks. The node itself needs Linux or macOS, so building
+/// [`Locks`](crate::Locks) with these settings fails on Windows.
 #[cfg(all(feature = "file", windows))]
 #[allow(dead_code, reason = "only the node reads some settings")]
 pub mod file {

@@ -49,50 +49,57 @@ use crate::node::{
 };
 use crate::protections::Protections;
 
-/// The minimum timeout of a request. It applies if the server replies a little now and then, because a silent
-/// connection is closed.
+/// The minimum timeout of a request. It matters only if the server keeps trickling replies, because
+/// a silent connection is closed anyway.
 const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A node that consists of one memcached, or of several across which locks are sharded.
 ///
-/// The server must be version 1.6 or later, with CAS values (no `-C`). Before 1.6.13 a release needs free
-/// memory, so a full server keeps the lock for its TTL.
+/// The server must be version 1.6 or later, with CAS values enabled (no `-C`). Before 1.6.13, a
+/// release needs free memory, so a full server keeps the lock until its TTL expires.
 ///
-/// ElastiCache Serverless is always refused, and so is memcached's built-in proxy if the restart guard is
-/// enabled: both hide when the servers behind them restart. An address whose connections reach several
-/// servers in turn, as that of a load balancer does, is refused with [`NodeErrorKind::Foreign`].
+/// ElastiCache Serverless is always refused, and so is memcached's built-in proxy if the restart
+/// guard is enabled, because both hide restarts of the servers behind them. An address whose
+/// connections alternate between several servers, such as that of a load balancer, is refused with
+/// [`NodeErrorKind::Foreign`].
 ///
 /// The node connects in the background and stays connected. After a failure it retries with a randomised
 /// backoff of at most 2 s. Requests fail immediately while there is no connection. Dropping the last
 /// reference closes the connection.
 ///
 /// # What is kept there
-/// A lock is the item `prefix:name` with an owner token. The Go framework *due* stores locks in the same way,
-/// so its services can share them (see [`MemcachedConfig::restart_guard`] for what they do not know). Some
-/// names cannot be memcached keys: those with more than 250 bytes, prefix included, and those with spaces or
-/// control characters. They are escaped under `#redlock:`. Every name that was locked recently also has a
-/// fencing counter, `#redlock:aux:prefix:name`. The restart guard adds `#redlock:marker`, `#redlock:id`,
+/// A lock is the item `prefix:name`, which contains an owner token. The Go framework *due* stores
+/// locks in the same way, so its services can share them (but they are unaware of the
+/// [restart guard](MemcachedConfig::restart_guard)). Some names are not valid memcached keys: those
+/// longer than 250 bytes including the prefix, and those with spaces or control characters. These
+/// are escaped and stored under `#redlock:`. Every name that was locked recently also has a fencing
+/// counter, `#redlock:aux:prefix:name`. The restart guard adds `#redlock:marker`, `#redlock:id`,
 /// `#redlock:top` and, since memcached 1.6.25, `#redlock:canary:...`.
 ///
 /// # How long a lock lives
-/// TTLs are rounded up to whole seconds; the longest is 30 days. The stored expiry is an absolute server
-/// time, so a request that runs late, because the server was stopped, grants no more time than it would have
-/// if it had run promptly. memcached reports the time in whole seconds, so a lock that nobody releases stays
-/// up to three seconds longer than its TTL, however often it was renewed. After a renewal whose reply was
-/// lost, the next one can add three more seconds, once. A revocation rounds the end up again, so it takes up
-/// to a TTL and 8 s.
+/// TTLs are rounded up to whole seconds, and the longest is 30 days. The expiry is stored as an
+/// absolute server time. A request that runs late, for example because the server was paused,
+/// therefore does not make the lock last any longer.
 ///
-/// If the server's clock falls behind, a lock can stay for its TTL and 8 s. If that clock skips a second, a
-/// lock can end one round trip before its TTL, so keep round trips below the drift allowance, 1 % of the TTL.
-/// The server's expiry dates end in January 2038.
+/// memcached reports its time in whole seconds, so an unreleased lock stays up to three seconds
+/// longer than its TTL, however often it was renewed. If the reply to a renewal is lost, the next
+/// renewal can add another three seconds, once. A revocation rounds the expiry up again, so it
+/// takes up to the TTL plus 8 s.
+///
+/// If the server's clock falls behind, a lock can stay for its TTL plus 8 s. If that clock skips a
+/// second, a lock can expire one round trip before its TTL, so keep round trips below the drift
+/// allowance, which is 1 % of the TTL. memcached cannot store expiry dates after January 2038.
 ///
 /// # Fencing tokens without the restart guard
-/// A lost counter starts again from the current time. The server's clock is too coarse for that, so tokens
-/// follow the client's wall clock, and a new counter starts one second ahead of it. Tokens keep increasing
-/// across a restart or a flush if the clocks of all clients and of the server's machine differ by less than a
-/// second, and those of the clients by less than the age of the lost counter. A wall clock that is more than
-/// 4 s from the server's time is ignored. So with a wrong client clock, a token still exceeds all that are 12
-/// s older. No clock may be set back.
+/// A lost counter restarts from the current time. The server's clock is too coarse for that, so
+/// tokens follow the client's wall clock, and a new counter starts one second ahead of it.
+///
+/// Tokens keep increasing across a restart or a flush under three conditions. The clocks of all
+/// clients and of the server's machine must differ by less than a second. The clients' clocks must
+/// differ by less than the age of the lost counter. And no clock may be set back.
+///
+/// A wall clock that is more than 4 s from the server's time is ignored. So even if a client's
+/// clock is wrong, its token exceeds all tokens that were issued at least 12 s earlier.
 ///
 /// # What memcached cannot do
 /// memcached is a cache, so it may lose data. This table shows the consequences and what to do about them:
@@ -100,32 +107,34 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// | event | what becomes of locks | what this node does |
 /// |---|---|---|
 /// | restart, crash | all are forgotten | with the restart guard: refuses new locks until `maxExpiration` has passed; holders are given their locks back. Without it, the next caller gets the lock immediately, while the holder still believes that it holds it |
-/// | `flush_all` | all are forgotten | the same: the marker is gone, too, or the canary beside it. Start the server with `-F` to forbid it |
+/// | `flush_all` | all are forgotten | the same as after a restart: the flush also removes the marker or its canary. Start the server with `-F` to forbid flushes |
 /// | eviction | individual locks are forgotten, when the memory is full | **the restart guard cannot detect it**: another owner gets the lock immediately. A holder notices at its next renewal. Start the server with `-M`, for locks alone, with far more memory than it needs: it then refuses new locks when it is full |
 /// | a full server with `-M` | stay | new locks, and renewals, are refused: holders lose them when they end |
 /// | SIGSTOP, a machine that sleeps | stay; those that were due to expire meanwhile do so when it resumes | nothing is needed |
 ///
-/// With one server and no restart guard, each of the first three events can give a lock two holders at a
-/// time. Fencing tokens then protect the resources that check them: the counters are lost too, but tokens
-/// follow the clocks as described above. In a quorum with the guard, one server that forgets does no harm.
+/// With one server and no restart guard, each of the first three events can give a lock two holders
+/// at once. Fencing tokens then still protect the resources that check them. The counters are lost
+/// too, but tokens follow the clocks as described above. In a quorum with the restart guard, it is
+/// harmless if one server loses its data.
 ///
-/// This node checks things that due does not. It compares the owner and not only the CAS value, which a
-/// restarted server reuses. It refuses TTLs above 30 days, which would allow two owners, and rounds up those
-/// below a second, which would never expire. It also accounts for requests that run late.
+/// This node makes some checks that *due* does not. It compares the owner as well as the CAS value,
+/// because a restarted server reuses CAS values. It refuses TTLs above 30 days, which would allow
+/// two owners, and rounds up TTLs below a second, which would never expire. It also accounts for
+/// requests that run late.
 ///
 /// # Several servers
-/// With [`MemcachedConfig::sharded`] each lock is stored on one of several servers, chosen in the same way as
-/// in *due*. They are one node with one vote, and only as reliable as the worst of them:
-/// [`probe`](Node::probe) succeeds only if all reply. Such a node has no restart guard, since one marker
-/// cannot cover several servers, and never gives a lock back to a server that has lost it. For safety, use
-/// independent servers as nodes of a quorum instead.
+/// With [`MemcachedConfig::sharded`], each lock is stored on one of several servers, chosen in the
+/// same way as in *due*. Together they form one node with one vote, which is only as reliable as
+/// its worst server: [`probe`](Node::probe) succeeds only if all of them reply. Such a node has no
+/// restart guard, because one marker cannot cover several servers. It never restores a lock on a
+/// server that has lost it. For safety, use independent servers as the nodes of a quorum instead.
 pub struct MemcachedNode {
     address: Arc<str>,
     env: Arc<dyn Env>,
     config: Arc<MemcachedConfig>,
     shards: Vec<Arc<Shard>>,
     dispatch: Arc<Dispatch>,
-    /// Keep the connections.
+    /// The background tasks that keep the servers connected.
     _tasks: Vec<Task>,
 }
 
@@ -134,7 +143,7 @@ impl MemcachedNode {
     /// while it reads TLS files.
     ///
     /// # Errors
-    /// [`MemcachedConfigError`] if the configuration cannot work whatever the server does.
+    /// [`MemcachedConfigError`] if the configuration is invalid.
     pub fn start(
         config: MemcachedConfig,
         env: Arc<dyn Env>,
@@ -155,7 +164,8 @@ impl MemcachedNode {
         Ok(Arc::new(Self { address, env, config, shards, dispatch, _tasks: tasks }))
     }
 
-    /// The server that keeps a lock. Without a connection a request fails at once, and takes no place in the queue.
+    /// The server that stores this lock. Fails if it is not connected, so that the request fails
+    /// immediately instead of being queued.
     fn connected_shard(&self, name: &LockName) -> Result<Arc<Shard>, NodeError> {
         let shard = match self.only() {
             Some(only) => Arc::clone(only),
@@ -169,7 +179,7 @@ impl MemcachedNode {
         Ok(shard)
     }
 
-    /// The time at which a request that starts now is given up.
+    /// The deadline for a request that starts now.
     fn deadline(&self) -> Instant {
         self.env.now().saturating_add(self.config.access.reply_timeout(MIN_TIMEOUT))
     }
@@ -182,13 +192,15 @@ impl MemcachedNode {
     fn period_of(self: Arc<Self>, main: Vec<u8>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         Box::pin(async move {
             let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
-            // A new process has its lock before a distant node is connected.
+            // Wait for the first connection attempt. A process that has just started can get its
+            // lock from a quorum before this node is connected.
             shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
             self.dispatch.run(Some(request.name.clone()), self.deadline(), shard.period(main, request)).await
         })
     }
 
-    /// Runs a request on the server that keeps a lock, behind all earlier ones about that lock.
+    /// Runs a request on the server that stores the lock, after all earlier requests for the same
+    /// lock.
     fn run<T, F>(
         self: Arc<Self>,
         name: LockName,
@@ -204,7 +216,7 @@ impl MemcachedNode {
         })
     }
 
-    /// As [`run`](Self::run), with a callback.
+    /// Like [`run`](Self::run), but passes the result to a callback.
     fn send<T: Send + 'static, F: Future<Output = Result<T, NodeError>> + Send>(
         &self,
         name: LockName,
@@ -220,7 +232,7 @@ impl MemcachedNode {
         }
     }
 
-    /// The server of a node that has only one.
+    /// The node's only server, or `None` if the node is sharded.
     fn only(&self) -> Option<&Arc<Shard>> {
         match self.shards.as_slice() {
             [only] => Some(only),
@@ -228,7 +240,8 @@ impl MemcachedNode {
         }
     }
 
-    /// This cannot happen: a configuration has at least one server.
+    /// The error for an empty server list. It is never returned, because a configuration has at
+    /// least one server.
     fn no_server(&self) -> NodeError {
         NodeError::not_applied(&self.address, NodeErrorKind::Unsupported, "the node has no server")
     }
@@ -246,7 +259,7 @@ async fn examine(shard: &Shard) -> Result<Examination, NodeError> {
     Ok(Examination { processes: vec![session.process_at_address], ..examination })
 }
 
-/// Adds the examination of a further server to that of the node, apart from its findings.
+/// Merges another server's examination into that of the node. The findings are merged separately.
 fn merge_examinations(mut merged: Examination, other: Examination) -> Examination {
     merged.round_trips.extend(other.round_trips);
     merged.forecasts.extend(other.forecasts);
@@ -283,7 +296,8 @@ impl Node for MemcachedNode {
                 .await
                 .map_err(|error| NodeError { is_of_member: self.shards.len() > 1, ..error })?;
 
-            // The oldest version decides what the node can do. No single server's id stands for all of them.
+            // Report the oldest version, because it limits what the node can do. Sharded servers
+            // have no instance id.
             let version = identities.iter().filter_map(|identity| identity.version.clone()).min();
             let processes = identities.iter().flat_map(|identity| identity.processes.clone()).collect();
             let first = identities.into_iter().next().ok_or_else(|| self.no_server())?;
@@ -378,7 +392,7 @@ impl Node for MemcachedNode {
         })
     }
 
-    /// With several servers the reading covers all their clocks.
+    /// With several servers, the reading is a range that covers all their clocks.
     fn clock(&self) -> Option<ClockReading> {
         let (first, others) = self.shards.split_first()?;
         let mut all = first.clock().reading()?;

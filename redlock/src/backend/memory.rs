@@ -1,4 +1,4 @@
-//! A node in this process: a table behind a mutex.
+//! An in-process node, backed by a table behind a mutex.
 
 mod guard;
 mod period;
@@ -27,30 +27,31 @@ use crate::node::{
 };
 use crate::protections::Protections;
 
-/// A node in this process. Its locks end with it.
+/// A node that lives in this process, so its locks are lost when the process exits.
 ///
-/// Every operation completes on its first poll, and none fails. Time comes from the environment. Expired
-/// entries are removed as new ones are added, so the table has at most about twice as many entries as there
-/// are locks at one time.
+/// Every operation completes on its first poll, and never fails. The time comes from the
+/// environment. Expired entries are removed as new ones are added, so the table has at most about
+/// twice as many entries as the peak number of locks.
 pub struct MemoryNode {
     address: String,
     env: Arc<dyn Env>,
     protections: Protections,
-    /// Whether the node keeps a marker. Only simulations need one, since clients end together with this
-    /// table.
+    /// Whether the node keeps a marker. Only simulations need one, because real clients never
+    /// outlive the table.
     guarded: bool,
     table: Mutex<Table>,
     watchers: Arc<Watchers<LockName, ()>>,
-    /// The waiters that watch an earlier waiter.
+    /// Notifies waiters when the earlier waiter that they are watching leaves the queue.
     followers: Arc<Watchers<QueuePlace, ()>>,
 }
 
 #[derive(Debug)]
 struct Table {
     server: guard::ServerState,
-    /// Fencing counters outlive their locks.
+    /// The lock and fencing counter of each name. A record can outlive its lock, to keep the
+    /// counter.
     records: HashMap<LockName, Record>,
-    /// At this number of records, those that are not needed any more are removed.
+    /// The number of records at which the obsolete ones are next removed.
     sweep_at: usize,
     queues: queue::Queues,
     periods: period::Periods,
@@ -77,7 +78,8 @@ impl MemoryNode {
         Self::start(address.into(), env, protections)
     }
 
-    /// As [`with_protections`](MemoryNode::with_protections), with a marker, like a server that can lose its data.
+    /// Like [`with_protections`](MemoryNode::with_protections), but the node keeps a marker, like a
+    /// server that can lose its data.
     #[cfg(feature = "testing")]
     pub fn guarded(address: impl Into<String>, env: Arc<dyn Env>, protections: Protections) -> Arc<Self> {
         Self::create(address.into(), env, protections, true)
@@ -120,7 +122,7 @@ impl MemoryNode {
         self.followers.notify_all(());
     }
 
-    /// Moves the node's clock by this many microseconds. Locks expire by it.
+    /// Moves the node's clock by this many microseconds. This affects when its locks expire.
     #[cfg(feature = "testing")]
     pub fn step_clock(&self, micros: i64) {
         lock(&self.table).server.step_clock(micros);
@@ -160,14 +162,16 @@ impl MemoryNode {
         self.inspect_now(name).held
     }
 
-    /// Decides on the record of a lock, and stores the new one.
+    /// Calls `decide` with the lock's record while holding the mutex, and stores the new record if
+    /// it returns one.
     fn change<T>(
         &self,
         name: &LockName,
         decide: impl FnOnce(&mut Table, &Rules, &Record) -> Decision<T>,
     ) -> T {
         let mut table = lock(&self.table);
-        // The time is read behind the mutex: whoever waits for it must not act on an older time.
+        // Read the time after taking the mutex, so that a thread that had to wait does not act on
+        // an outdated time.
         let now = self.node_time(&table);
         let rules = Rules { now, wall: now.as_micros(), floor: 0, protections: self.protections };
 
@@ -186,7 +190,8 @@ impl MemoryNode {
         })
     }
 
-    /// Applies the deadline, the quarantine, the limit of readers, the lock's own rules, and last the wait queue.
+    /// Decides an acquire. Checks, in this order, the deadline, the quarantine, the reader limit,
+    /// the lock's own rules and the wait queue.
     fn decide_acquire(
         &self,
         table: &mut Table,
@@ -214,7 +219,8 @@ impl MemoryNode {
 
     fn extend_now(&self, request: &ExtendRequest) -> Reply {
         self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
-            // A quarantine allows extensions, but a missing marker does not. `rules` refuses a late request as stale.
+            // Extensions are allowed during a quarantine, but not without a marker. A late request
+            // is left to `rules`, which refuses it as stale.
             if self.is_unmarked(table) && !rules.is_stale(request.deadline) {
                 return (refused(RefusalReason::Quarantined), None);
             }
@@ -274,7 +280,8 @@ impl MemoryNode {
         })
     }
 
-    /// How long the current holders still keep out a request in this mode. `None`: they do not.
+    /// How much longer the current holders block a request in this mode, or `None` if they do not
+    /// block it.
     fn blocked_for(&self, name: &LockName, mode: LockMode) -> Option<Duration> {
         let inspection = self.inspect_now(name);
         let can_join_readers = mode == LockMode::Shared && !inspection.readers.is_empty();
@@ -321,15 +328,15 @@ impl Table {
         }
     }
 
-    /// The record of a lock. A counter that need not be kept any more is forgotten.
+    /// The record of a lock. Its counter is 0 if the counter's retention has expired.
     fn record(&self, name: &LockName, now: Instant) -> Record {
         let record = self.records.get(name).cloned().unwrap_or_default();
         let counter = if now < record.kept { record.counter } else { 0 };
         Record { counter, ..record }
     }
 
-    /// Removes records that are not needed any more whenever the table has doubled, which is constant work
-    /// per record.
+    /// Removes obsolete records. This runs only when the table has doubled in size, so the
+    /// amortised cost per record is constant.
     fn sweep_if_due(&mut self, now: Instant) {
         if self.records.len() < self.sweep_at {
             return;

@@ -23,14 +23,15 @@ impl StoreIdentity for ServerId {
     }
 }
 
-/// The failure of an attempt whose connections have reached both processes.
+/// The failure for an address whose connections have reached two different processes.
 pub(super) fn conflict(one: Process, other: Process) -> Failure {
     let first = format!("one connection (pid {})", one.pid.min(other.pid));
     let second = format!("another (pid {})", one.pid.max(other.pid));
     WORDING.conflict(&first, &second)
 }
 
-/// Checks for an operator that each address leads to one server. The servers of one node are meant to differ.
+/// The operator's check that each address leads to a single server. Addresses are not compared with
+/// each other, because shards are meant to be different servers.
 pub(super) async fn check_all(shards: &[Arc<Shard>]) -> Vec<FindingKind> {
     let checks: Vec<_> = shards.iter().map(|shard| check(shard)).collect();
     join_all(checks).await.into_iter().flatten().collect()

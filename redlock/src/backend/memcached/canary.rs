@@ -1,14 +1,15 @@
 //! Detects a `flush_all` that has spared the marker.
 //!
-//! Since 1.6.25 `flush_all` goes by the time at which an item was last stored or read, and may spare items of
-//! the same second. The marker is read with every vote, so it may survive while all locks are lost. Therefore
-//! a canary item lies beside it, which is only ever read without a trace (`u`). Every flush that takes a lock
-//! takes the canary as well.
+//! Since 1.6.25, `flush_all` goes by the time at which an item was last stored or read, and may
+//! spare items that were accessed in the same second. The marker is read with every vote, so it may
+//! survive a flush that deletes all locks. We therefore store a *canary* item next to it, which is
+//! only ever read without updating its access time (the `u` flag). Any flush that deletes a lock
+//! deletes the canary too.
 //!
-//! The canary is stored before its marker, under a key that belongs to this incarnation alone, so a flush between
-//! the two is noticed. A canary may also be missing because it was evicted, or because an older client that
-//! knows of none has written the marker. In these cases the server's count of flushes decides, which the last
-//! field of the marker holds.
+//! The canary is stored before its marker, under a key that is unique to the incarnation, so a
+//! flush between the two writes is noticed. A canary can also be missing because it was evicted, or
+//! because the marker was written by an older client that does not use canaries. To tell these
+//! cases from a flush, we compare the server's flush count with the one in the marker's last field.
 
 use std::sync::Arc;
 
@@ -23,7 +24,8 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
 
 impl Session {
-    /// The key of the canary of the session's incarnation. `None`: there is no marker, or it is enough alone.
+    /// The key of the canary for the session's marker. `None` if there is no marker, or if this
+    /// server does not need a canary.
     pub(super) fn canary(&self) -> Option<Vec<u8>> {
         if !self.quirks.flush_spares_what_is_read {
             return None;
@@ -34,8 +36,8 @@ impl Session {
     }
 }
 
-/// Whether nothing was flushed since this marker was made. A canary that is missing for another reason is
-/// replaced.
+/// Whether the server has not been flushed since this marker was written. Recreates the canary if
+/// it is missing for another reason.
 pub(super) async fn is_unflushed(
     shard: &Shard,
     connection: &Arc<Connection>,
@@ -49,7 +51,8 @@ pub(super) async fn is_unflushed(
         return Ok(true);
     }
 
-    // The canary may have been evicted, or never written by an older client. So the count of flushes decides.
+    // The canary may have been evicted, or an older client may never have written it. Check the
+    // flush count instead.
     let known = text.history.parse().unwrap_or(0);
     if flushes(stats) != Some(known) {
         return Ok(false);
@@ -57,7 +60,8 @@ pub(super) async fn is_unflushed(
 
     let exchange = call(shard, connection, Pipeline::default().add(&key, "", MAX_END).stats()).await?;
     match exchange.replies.as_slice() {
-        // Flushes are counted again, since one may have come just before the canary was stored.
+        // Check the flush count again, because a flush may have come just before the canary was
+        // stored.
         [Response::Stored | Response::NotStored, Response::Stats(stats)] => Ok(flushes(stats) == Some(known)),
         [Response::Refused(_), _] => Ok(false),
         _ => Err(unexpected()),

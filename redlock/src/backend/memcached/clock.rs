@@ -1,25 +1,31 @@
-//! A server's clock, and the ends of items that are stated in it.
+//! Estimates a server's clock, and computes the expiry times of items on that clock. An item's
+//! absolute expiry time is called its *end*.
 //!
-//! memcached reads `CLOCK_MONOTONIC` and the wall clock once, when it starts, and then counts whole seconds.
-//! So its clock cannot be set while the process lives. A timer of the main thread ticks once a second.
-//! Between ticks, and after SIGCONT until the next tick, the clock is *stale*: it may be behind, and is never
-//! ahead. From this follow three rules:
+//! memcached reads `CLOCK_MONOTONIC` and the wall clock once at startup, and then counts whole
+//! seconds, so its clock cannot be set while the process runs. A timer on its main thread updates
+//! the time once a second. Between ticks, and from a SIGCONT until the next tick, the clock is
+//! *stale*: it may be behind, but is never ahead. This leads to three rules:
 //!
-//! * The shown time minus the time of the reply never exceeds the true difference between the clocks. The
-//!   largest such value of one process is the best one. Stale readings therefore never lower it.
-//! * The first reading must not be stale, since nothing corrects it yet. So it is taken on a second
-//!   connection, which is opened after the first one got its reply. The main thread accepts one connection in
-//!   a turn of its event loop, and runs due timers at the end of that turn. By the time of the second
-//!   connection the timer has therefore run. The round trip of this reading is limited ([`MAX_FIRST_ROUND_TRIP`]),
-//!   so the reading is at most a second and a half behind the ticks.
-//! * An item must live until `now + ttl` by the true clock. Its end is rounded up and two seconds are added,
-//!   which covers the error of the reading. Further readings, one every few seconds, only move it later.
+//! * The reported time minus the time at which we received it never exceeds the true offset between
+//!   the clocks. The largest such value from one process is therefore the best estimate, and stale
+//!   readings never lower it.
+//! * The first reading must not be stale, because there is no other to correct it. So it is taken
+//!   on a second connection, which is opened after the first one has received its reply. The main
+//!   thread accepts one connection per iteration of its event loop, and runs due timers at the end
+//!   of that iteration. The timer has therefore run before the second connection is accepted. This
+//!   reading's round trip is limited to [`MAX_FIRST_ROUND_TRIP`], so it is at most a second and a
+//!   half behind the ticks.
+//! * An item must live until `now + ttl` on the true clock. Its end is rounded up, and two seconds
+//!   are added to cover the error of the reading. Later readings, taken every few seconds, can only
+//!   move the estimate forward.
 //!
-//! A late tick can skip a second. That uses up the margin, so the drift allowance must then cover the round trip.
+//! A late tick can make the clock skip a second. That uses up the margin, so the drift allowance
+//! must then cover the round trip.
 //!
-//! The price is that a lock that nobody releases stays up to three seconds longer than its TTL. A server's
-//! clock can also fall behind, by drift or while its machine sleeps. That adds up to [`MAX_LAG`]. Beyond that,
-//! the client takes a first reading again.
+//! As a result, an unreleased lock stays up to three seconds longer than its TTL. A server's clock
+//! can also fall behind, through drift or while its machine is suspended, which adds up to
+//! [`MAX_LAG`] seconds. If it falls further behind, the client starts over with a new first
+//! reading.
 
 use std::fmt;
 use std::time::Duration;
@@ -28,28 +34,29 @@ use crate::id::{Instant, micros};
 use crate::node::ClockReading;
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
-/// This margin is added to every end, in seconds.
+/// The safety margin that is added to every expiry time, in seconds.
 const MARGIN_SECONDS: u64 = 2;
-/// A reading that is more seconds than this behind the estimate outdates it.
+/// The estimate is discarded if a reading is more than this many seconds behind it.
 const MAX_LAG: u64 = 4;
-/// The longest round trip of the first reading of a process.
+/// The longest acceptable round trip for the first reading of a process's clock.
 pub(super) const MAX_FIRST_ROUND_TRIP: Duration = Duration::from_millis(500);
-/// The latest end that memcached can read, since it has 32 bits for it. Items that are to stay for ever have
-/// this end.
+/// The latest expiry time that memcached can parse, since it uses a signed 32-bit number. Items
+/// that should never expire get this value.
 pub(super) const MAX_END: u64 = i32::MAX as u64;
-/// memcached takes an end up to this value for a number of seconds from now.
+/// memcached interprets an expiry up to this value as seconds from now, rather than as an absolute
+/// time.
 pub(super) const MAX_RELATIVE_END: u64 = 30 * 86_400;
 
 /// A server process, as its `stats` describe it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Process {
     pub(super) pid: u64,
-    /// The server's time when its uptime was 0. It is constant.
+    /// The server's time at startup, computed from its uptime. It is constant for one process.
     pub(super) started: u64,
 }
 
 impl fmt::Display for Process {
-    /// As markers name it.
+    /// Formats the process as it appears in markers.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.pid, self.started)
     }
@@ -59,11 +66,11 @@ impl fmt::Display for Process {
 #[derive(Debug, Default)]
 pub(super) struct ServerClock {
     process: Option<Process>,
-    /// `server's time - our time` is at least this, in microseconds.
+    /// A lower bound on `server's time - our time`, in microseconds.
     offset: i64,
-    /// And at most this much more.
+    /// How far the true offset may exceed `offset`, in microseconds.
     width: i64,
-    /// The latest time that it showed, in seconds.
+    /// The latest time that the server has reported, in seconds.
     shown: u64,
     taken: Instant,
 }
@@ -74,18 +81,19 @@ impl ServerClock {
         self.process == Some(process)
     }
 
-    /// Whether a reading is so far behind this estimate that a first reading is needed again.
+    /// Whether the reported time `shown` is so far behind this estimate that a new first reading is
+    /// needed.
     pub(super) fn is_ahead_of(&self, shown: u64, sent: Instant) -> bool {
         self.at(sent) / 1_000_000 > shown.saturating_add(MAX_LAG)
     }
 
-    /// Takes the first reading of a process, which must not be stale.
+    /// Starts a new estimate from the first reading of a process. The reading must not be stale.
     pub(super) fn begin(&mut self, process: Process, shown: u64, sent: Instant, received: Instant) {
         *self = Self { process: Some(process), offset: i64::MIN, ..Self::default() };
         self.read(shown, sent, received);
     }
 
-    /// Takes another reading of the process that is known.
+    /// Refines the estimate with another reading from the same process.
     pub(super) fn read(&mut self, shown: u64, sent: Instant, received: Instant) {
         // A stale reading gives too small an offset, so the largest one is the best.
         let offset = seconds_to_micros(shown).saturating_sub(instant_micros(received));
@@ -99,22 +107,22 @@ impl ServerClock {
         self.taken = self.taken.max(received);
     }
 
-    /// The server's time at `now`, in microseconds, or a little less.
+    /// A lower bound on the server's time at `now`, in microseconds.
     pub(super) fn at(&self, now: Instant) -> u64 {
         u64::try_from(instant_micros(now).saturating_add(self.offset)).unwrap_or(0)
     }
 
-    /// The server's clock shows at least this, in seconds.
+    /// A lower bound on the time that the server would report now, in seconds.
     pub(super) fn min_seconds(&self) -> u64 {
         self.shown
     }
 
-    /// The server's clock shows at most this, in seconds.
+    /// An upper bound on the time that the server would report at `now`, in seconds.
     pub(super) fn max_seconds(&self, now: Instant) -> u64 {
         (self.at(now) / 1_000_000).saturating_add(MARGIN_SECONDS)
     }
 
-    /// The end of an item that is to live for `lasts` at least, in the server's seconds.
+    /// The expiry time, in the server's seconds, for an item that must live for at least `lasts`.
     pub(super) fn end(&self, now: Instant, lasts: Duration) -> u64 {
         let lasts = micros(lasts);
         self.at(now).saturating_add(lasts).div_ceil(1_000_000).saturating_add(MARGIN_SECONDS)
@@ -132,7 +140,7 @@ impl ServerClock {
     }
 }
 
-/// The bounds of the end of a stored item, in the server's seconds.
+/// The range in which a stored item's expiry time lies, in the server's seconds.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct EndBounds {
     earliest: u64,
@@ -140,8 +148,11 @@ pub(super) struct EndBounds {
 }
 
 impl EndBounds {
-    /// The item had `left` seconds when the server's clock showed something between `least` and `most`. A
-    /// `remembered` end is exact, unless the item visibly lasts longer.
+    /// Computes the range for an item that had `left` seconds to live when the server's time was
+    /// between `least` and `most`.
+    ///
+    /// If this client `remembered` the expiry that it wrote, that is used as the exact value,
+    /// unless the reading shows that the item lasts longer.
     pub(super) fn new(left: u64, least: u64, most: u64, remembered: Option<u64>) -> Self {
         let earliest = least.saturating_add(left);
         match remembered {
@@ -150,7 +161,8 @@ impl EndBounds {
         }
     }
 
-    /// The end to store, so that the item lasts until `wanted` and is not shortened. `None`: it lasts that long already.
+    /// The expiry to store so that the item lasts until `wanted`, without shortening it. Returns
+    /// `None` if it already lasts that long.
     pub(super) fn prolonged(self, wanted: u64) -> Option<u64> {
         if self.earliest >= wanted {
             return None;
@@ -186,7 +198,7 @@ mod tests {
         assert_eq!(clock.reading(), None);
         clock.begin(PROCESS, 1_700_000_100, at(1_000), at(1_010));
         let end = clock.end(at(61_000), Duration::from_secs(3));
-        // The server was stopped for a minute and has not looked at its clock yet.
+        // The server was paused for a minute, and has not updated its time yet.
         clock.read(1_700_000_100, at(61_000), at(61_010));
         assert_eq!(clock.end(at(61_000), Duration::from_secs(3)), end);
         assert!(clock.knows(PROCESS) && !clock.knows(Process { pid: 2, ..PROCESS }));
@@ -212,7 +224,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever the phase of its ticks and the round trips: an item lives for its TTL at least, and little longer.
+        /// An item lives for at least its TTL and not much longer, whatever the tick phase and the
+        /// round trips.
         #[test]
         fn an_item_lives_for_its_ttl_at_least(
             difference in 1_600_000_000_000_u64..1_700_000_000_000,
@@ -223,6 +236,7 @@ mod tests {
         ) {
             let mut clock = ServerClock::default();
             let mut now = 1_000;
+
             for (index, (pause, trip, tick)) in readings.into_iter().enumerate() {
                 now += pause;
                 let read = now + trip / 2;
@@ -235,9 +249,12 @@ mod tests {
                 }
                 now += trip;
             }
+
             now += later;
             let end = clock.end(at(now), Duration::from_millis(lasts));
-            // The item is gone when the server's clock shows its end, which it does not before the true clock does.
+
+            // The item expires when the server's clock reaches `end`, and that clock is never ahead
+            // of the true time.
             prop_assert!(end * 1_000 >= now + difference + lasts);
             prop_assert!(end * 1_000 <= now + difference + lasts + 3_000);
             prop_assert!(clock.at(at(now)) / 1_000 <= now + difference);

@@ -1,15 +1,17 @@
-//! memcached's text protocol, as far as a lock needs it.
+//! The subset of memcached's text protocol that locks need.
 //!
-//! No existing client offers all that a node needs: ordered requests while earlier ones are pending,
-//! replies that nobody waits for, bounded replies, `stats`, compare-and-swap, and any byte stream below.
+//! No existing client library offers everything that a node needs: ordered pipelining, discarding
+//! the replies to abandoned requests, size limits on replies, `stats`, compare-and-swap, and
+//! support for any underlying byte stream.
 //!
-//! Locks are *read* and deleted by meta commands (`mg`, `md`), which tell the remaining TTL and compare the
-//! CAS value. They are *stored* by the classic `add` and `cas`. A meta `ms` that finds no free memory deletes
-//! the existing item (1.6.18, "avoid stale data"), so on a full server a mere attempt to lock would free
-//! somebody else's lock.
+//! Locks are *read* and deleted with meta commands (`mg`, `md`), which report the remaining TTL and
+//! compare the CAS value. They are *stored* with the classic `add` and `cas`, because a meta `ms`
+//! that runs out of memory deletes the existing item (1.6.18, "avoid stale data"). On a full
+//! server, a mere attempt to lock would then free somebody else's lock.
 //!
-//! Each meta command sends an id as its opaque value, and its reply returns it. Classic commands have none, so an
-//! *echo* follows them where no meta command does: the deletion of a key that is never stored.
+//! To match replies to requests, each meta command sends an id as its opaque value, which the reply
+//! repeats. Classic commands have no id, so unless a meta command follows, we append an *echo*: a
+//! meta delete of a key that is never stored.
 
 use std::io::Write as _;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -18,39 +20,39 @@ use smallvec::SmallVec;
 
 use super::keys;
 
-/// The longest line of a reply; memcached's own are far shorter.
+/// The maximum length of a reply line. memcached's own lines are far shorter.
 const MAX_LINE_BYTES: usize = 2_048;
-/// The longest value that is kept; a longer one is skipped, whatever its length.
+/// The maximum size of a value that is buffered. Longer values are skipped, however long they are.
 const MAX_VALUE_BYTES: usize = crate::id::Roster::MAX_BYTES;
-/// `stats` may have this many lines. memcached 1.6 has about a hundred.
+/// The maximum number of lines in a `stats` reply. memcached 1.6 sends about a hundred.
 const MAX_STATS_LINES: usize = 1_000;
 
 /// The command that reads the server's settings.
 pub(super) const SETTINGS: &str = "stats settings";
 
-/// The command of a login: ASCII authentication has the form of a write.
+/// The command that logs in. memcached's ASCII authentication is sent as a `set`.
 const LOGIN: &str = "set";
 
-/// A request of a pipeline. Each has one reply.
+/// One command in a pipeline. Each command gets exactly one reply.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Command {
     pub(super) name: &'static str,
-    /// Only meta commands have one.
+    /// The opaque id. Only meta commands have one.
     pub(super) id: Option<u32>,
-    /// Nobody reads the reply to an echo.
+    /// Whether this is an echo, whose reply is checked but not passed to the caller.
     pub(super) is_echo: bool,
 }
 
 pub(super) type Commands = SmallVec<[Command; 5]>;
 
-/// Requests that are sent at once.
+/// A batch of commands that are sent together.
 pub(super) struct Pipeline {
     bytes: Vec<u8>,
     commands: Commands,
 }
 
 impl Default for Pipeline {
-    /// Has capacity for one step of a lock with an ordinary name.
+    /// Preallocates enough for one step of a lock operation with a typical name.
     fn default() -> Self {
         Self { bytes: Vec::with_capacity(512), commands: Commands::new() }
     }
@@ -81,7 +83,7 @@ impl Pipeline {
         self.push_meta("mg", key, format_args!(" v c t"))
     }
 
-    /// Reads an item without a trace: the server does not note that it was read.
+    /// Reads an item without updating its access time.
     pub(super) fn peek(self, key: &[u8]) -> Self {
         self.push_meta("mg", key, format_args!(" v c t u"))
     }
@@ -91,8 +93,9 @@ impl Pipeline {
         self.push_meta("md", key, format_args!(" C{cas}"))
     }
 
-    /// Puts an item that has expired in place of the one with this CAS value. That is as good as deleting it, but needs memory:
-    /// [`Response::Stored`], [`Response::Changed`] or [`Response::Missing`].
+    /// Replaces the item that has this CAS value with an already expired one. This is equivalent to
+    /// deleting it, but needs free memory. The reply is [`Response::Stored`], [`Response::Changed`]
+    /// or [`Response::Missing`].
     pub(super) fn expire(self, key: &[u8], cas: u64) -> Self {
         self.push("cas", key, format_args!(" 0 -1 0 {cas}\r\n\r\n"))
     }
@@ -151,8 +154,11 @@ impl Pipeline {
         let _ = self.bytes.write_fmt(rest);
     }
 
-    /// The bytes to send, and the requests in them. The last reply has an id, except for a login.
-    /// Older servers return no id if `mg` finds no item, so `misses_have_ids` is false until one was seen.
+    /// Returns the bytes to send, and the commands in them. Appends an echo if necessary, so that
+    /// the last reply has an id (except for a login).
+    ///
+    /// Older servers omit the id when `mg` finds no item, so `misses_have_ids` is false until the
+    /// server has sent such a miss with an id.
     pub(super) fn into_parts(self, misses_have_ids: bool) -> (Vec<u8>, Commands) {
         let whole = match self.commands.last().map(|last| last.name) {
             Some("md" | LOGIN) => self,
@@ -168,9 +174,9 @@ impl Pipeline {
 pub(super) enum Response {
     /// The item was written.
     Stored,
-    /// `add` has found an item under the key.
+    /// `add` found that the key already exists.
     NotStored,
-    /// The item has another CAS value, and stays as it is.
+    /// The item has a different CAS value, so it was not changed.
     Changed,
     /// The key has no item.
     Missing,
@@ -182,7 +188,8 @@ pub(super) enum Response {
     Stats(Vec<(String, String)>),
     /// The server's memory is full, and nothing was changed.
     Refused(String),
-    /// The server does not know the command. Later replies may then belong to no request.
+    /// The server rejected the command as unknown or invalid. Later replies may then be out of step
+    /// with the requests.
     Unsupported(String),
 }
 
@@ -194,7 +201,8 @@ impl Response {
         }
     }
 
-    /// The value of an item; one that is too long to be ours is empty. `None`: there is no item.
+    /// The item's value, or `None` if there is no item. A value that is too long to be ours is
+    /// returned as empty.
     pub(super) fn stored(&self) -> Option<Vec<u8>> {
         self.item().map(|item| item.value.clone().unwrap_or_default())
     }
@@ -203,10 +211,10 @@ impl Response {
 /// An item as it was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Item {
-    /// `None`: too long to be ours.
+    /// The value, or `None` if it is too long to be one of ours.
     pub(super) value: Option<Vec<u8>>,
     pub(super) cas: u64,
-    /// The remaining seconds, by the server's clock. `None`: it has no end.
+    /// The remaining TTL in seconds, by the server's clock. `None` if the item never expires.
     pub(super) left: Option<u64>,
 }
 
@@ -214,13 +222,13 @@ pub(super) struct Item {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ProtocolError(pub(super) &'static str);
 
-/// Takes replies out of incoming bytes. It keeps no more than one of them.
+/// Decodes replies from a stream of bytes. It holds at most one partial reply.
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
     bytes: Vec<u8>,
-    /// The number of bytes that are decoded.
+    /// How much of `bytes` has already been decoded.
     used: usize,
-    /// An item whose value has not fully come, and the number of missing bytes.
+    /// An item whose value has not fully arrived, and the number of bytes still to be consumed.
     body: Option<(Item, usize)>,
     stats: Vec<(String, String)>,
     /// The id in the latest reply.
@@ -234,7 +242,7 @@ impl Decoder {
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next reply; `None`: it is not complete yet.
+    /// Decodes the next reply. Returns `None` if more bytes are needed.
     pub(super) fn next(&mut self) -> Result<Option<Response>, ProtocolError> {
         loop {
             if let Some((item, rest)) = self.body.take() {
@@ -254,11 +262,11 @@ impl Decoder {
         }
     }
 
-    /// Reads a value and the end of its line. `rest` bytes of them are still to come.
+    /// Reads an item's value and its line ending, of which `rest` bytes have not been consumed yet.
     fn body(&mut self, mut item: Item, rest: usize) -> Result<Option<Response>, ProtocolError> {
         let unread = &self.bytes[self.used..];
         let Some(body) = unread.get(..rest) else {
-            // A value that is too long is thrown away as it comes.
+            // Discard an oversized value as it arrives, instead of buffering it.
             let skipped = if item.value.is_none() { unread.len() } else { 0 };
             self.used += skipped;
             self.body = Some((item, rest - skipped));
@@ -275,7 +283,8 @@ impl Decoder {
         Ok(Some(Response::Item(item)))
     }
 
-    /// Parses the line that has `length` bytes before its line feed. `None`: the reply goes on.
+    /// Parses the next line, which has `length` bytes before its line feed. Returns `None` if the
+    /// reply continues after this line.
     fn line(&mut self, length: usize) -> Result<Option<Response>, ProtocolError> {
         let line = &self.bytes[self.used..][..length];
         self.used += length + 1;
@@ -325,7 +334,7 @@ fn opaque_id(flags: &str) -> Option<u32> {
     flags.rsplit(' ').find_map(|flag| flag.strip_prefix('O')?.parse().ok())
 }
 
-/// Reads `<size> c<cas> t<ttl>`, in whatever order.
+/// Parses `<size> c<cas> t<ttl>`. The flags after the size may come in any order.
 fn item(line: &str) -> Option<(Item, usize)> {
     let mut words = line.split_ascii_whitespace();
     let size: usize = words.next()?.parse().ok()?;
@@ -389,6 +398,7 @@ mod tests {
             Response::Unsupported("ERROR".to_owned()),
             Response::Unsupported("CLIENT_ERROR unauthenticated".to_owned()),
         ];
+
         for step in [1, 2, 3, 7, 1_000] {
             assert_eq!(all(TALK.as_bytes(), step).unwrap(), expected, "{step}");
         }
@@ -428,6 +438,7 @@ mod tests {
         ] {
             assert!(all(bad.as_bytes(), 1).is_err(), "{bad:?}");
         }
+
         assert!(all(&[b'a'; MAX_LINE_BYTES + 1], 100).is_err());
         assert!(all("STAT a b\r\n".repeat(MAX_STATS_LINES + 1).as_bytes(), 100).is_err());
         assert!(all(b"\xff\r\n", 1).is_err());

@@ -20,19 +20,19 @@ use crate::id::debug_as_message;
 /// Neither errors nor `Debug` show a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MemcachedConfig {
-    /// At least one.
+    /// The servers. This is never empty.
     pub(crate) servers: Vec<Endpoint>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) restart_guard: bool,
-    /// Whether connecting must write nothing.
+    /// Whether this is a read-only client, which must not write anything when it connects.
     pub(super) for_reader: bool,
 }
 
 impl MemcachedConfig {
     /// The default port.
     pub const DEFAULT_PORT: u16 = 11_211;
-    /// The prefix of keys.
+    /// The default key prefix.
     pub const DEFAULT_PREFIX: &'static str = "redlock";
     /// The longest prefix, in bytes.
     pub const MAX_PREFIX: usize = 128;
@@ -56,7 +56,8 @@ impl MemcachedConfig {
     /// percent-encoded, and an IPv6 host is enclosed in brackets.
     ///
     /// # Errors
-    /// [`MemcachedConfigError`], which never includes any part of the URL, which may hold a password.
+    /// [`MemcachedConfigError`] if the URL is invalid. The error never quotes the URL, which may
+    /// contain a password.
     pub fn from_url(url: &str) -> Result<Self, MemcachedConfigError> {
         url::parse(url).map_err(|error| match typos::mistake_in_url(url) {
             Some(reason) => MemcachedConfigError::Url { reason },
@@ -64,16 +65,18 @@ impl MemcachedConfig {
         })
     }
 
-    /// One node over several servers. The CRC-32 (IEEE) of a lock's key modulo their number decides which
-    /// server keeps it, as in *due*, so the order of the list matters. Each address is `host`, `host:port` or
-    /// `[IPv6]:port`. A list of one is the same as [`new`](Self::new).
+    /// Configures one node that is sharded over several servers. As in *due*, a lock's server is
+    /// the CRC-32 (IEEE) of its key modulo the number of servers, so the order of the list matters.
+    /// Each address is `host`, `host:port` or `[IPv6]:port`. A list of one is the same as
+    /// [`new`](Self::new).
     ///
     /// Several servers have no restart guard: see [`MemcachedNode`](super::MemcachedNode).
     ///
     /// # Errors
     /// [`MemcachedConfigError`] if there is no address, one cannot be parsed, or one is given twice.
     pub fn sharded<I: IntoIterator<Item: AsRef<str>>>(addresses: I) -> Result<Self, MemcachedConfigError> {
-        // A blank last address is refused too: without that server, names would map to other ones.
+        // Reject even a blank last address. Skipping it would change the number of servers, and so
+        // move locks to different ones.
         let servers = Endpoint::parse_list(addresses, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => MemcachedConfigError::NoAddresses,
             ListError::Invalid { number, .. } => MemcachedConfigError::Address { number },
@@ -93,9 +96,9 @@ impl MemcachedConfig {
         self
     }
 
-    /// The keys of locks are `prefix:name`, or `name` if the prefix is empty. At most
-    /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes. Prefix `a` with name `b:c` is the same key as prefix `a:b`
-    /// with name `c`.
+    /// Sets the key prefix, of at most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes. The key of a lock is
+    /// `prefix:name`, or `name` if the prefix is empty. Note that prefix `a` with name `b:c` gives
+    /// the same key as prefix `a:b` with name `c`.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
@@ -108,7 +111,7 @@ impl MemcachedConfig {
         self
     }
 
-    /// As [`login`](Self::login), which all stores have.
+    /// An alias of [`login`](Self::login), which is the name that the other stores use.
     #[deprecated = "use `login`"]
     #[must_use]
     pub fn credentials(self, user: impl Into<String>, password: impl Into<String>) -> Self {
@@ -130,9 +133,9 @@ impl MemcachedConfig {
         self
     }
 
-    /// Whether a server that may have forgotten locks is kept from granting: see
-    /// [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard), which sets this. Without it no
-    /// marker is read or written. A sharded node never has one.
+    /// Enables or disables the restart guard, which stops a server that may have lost locks from
+    /// granting new ones. [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard) sets
+    /// this. Without the guard, no marker is read or written. A sharded node never has the guard.
     #[must_use]
     pub fn restart_guard(self, on: bool) -> Self {
         Self { restart_guard: on, ..self }
@@ -182,7 +185,7 @@ impl MemcachedConfig {
         }
     }
 
-    /// Blocks the thread while it reads the TLS files.
+    /// Creates the dialer. Blocks the thread while it reads the TLS files.
     pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, MemcachedConfigError> {
         #[cfg(feature = "_tls")]
         if self.access.tls.is_some() {
@@ -191,17 +194,19 @@ impl MemcachedConfig {
             }
         }
 
-        // A memcached that verifies clients sets no session id context, and so refuses resumed sessions.
+        // Disable TLS session resumption. A memcached that verifies client certificates does not
+        // set a session id context, and so refuses resumed sessions.
         Ok(Dialer::new(&self.access, TlsProfile { no_resumption: true, ..TlsProfile::default() }, env)?)
     }
 
-    /// Whether a marker is kept.
+    /// Whether the restart guard is in effect, so that the server keeps a marker.
     pub(super) fn is_guarded(&self) -> bool {
         self.restart_guard && !self.is_sharded()
     }
 }
 
-/// Whether a text can be a user or a password. Both are sent as one line, with a blank between them.
+/// Whether `text` is valid as a user name or password. Both are sent on one line, separated by a
+/// space.
 fn is_login_word(text: &str) -> bool {
     !text.is_empty() && !text.contains(|c: char| c == ' ' || c.is_control())
 }
@@ -235,7 +240,7 @@ pub enum MemcachedConfigError {
          [::1]:11211, and user and password do not belong in it"
     )]
     Address {
-        /// Which one, counted from 1.
+        /// The address's position in the list, starting at 1.
         number: usize,
     },
     /// There is no address.
@@ -291,7 +296,7 @@ pub enum MemcachedConfigError {
     /// The certificates, key, host and platform are incompatible.
     #[error("TLS cannot be set up: {reason}")]
     Tls {
-        /// Why.
+        /// The cause of the failure.
         reason: String,
     },
 }

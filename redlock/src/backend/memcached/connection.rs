@@ -1,8 +1,8 @@
 //! One connection, and the requests that wait on it.
 //!
-//! A connection is used once. When it breaks, every request on it fails, and nothing is ever sent twice.
-//! The replies to a pipeline are delivered together, once each id has arrived in its place. A reply that nobody
-//! waits for is read and thrown away.
+//! A connection is never reopened. When it breaks, all its requests fail, and nothing is ever sent
+//! twice. The replies to a pipeline are delivered together, once every expected id has arrived in
+//! the right position. Replies to abandoned requests are read and discarded.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,27 +26,27 @@ const MAX_UNSENT_BYTES: usize = 256 * 1_024;
 /// The limit of one read from the socket.
 const READ_BUFFER_BYTES: usize = 16 * 1_024;
 
-/// The side of the callers.
+/// The handle through which callers send requests.
 #[derive(Debug)]
 pub(super) struct Connection {
     requests: mpsc::UnboundedSender<Request>,
-    /// Pending requests, abandoned ones included.
+    /// The number of pending requests, including abandoned ones.
     waiting: Arc<AtomicUsize>,
     /// How many replies have come. This tells a slow server from a silent one.
     reply_count: Arc<AtomicU64>,
-    /// The server has returned the id of a read that found no item.
+    /// Whether this server includes the id in the reply to a read that finds no item.
     misses_have_ids: Arc<AtomicBool>,
     pub(super) control: Control,
 }
 
-/// The side of the task that serves the connection, with the pending requests.
+/// The half of a connection that its I/O task owns, including the pending requests.
 pub(super) struct Inbox {
     requests: mpsc::UnboundedReceiver<Request>,
     expected: VecDeque<Expected>,
     waiting: Arc<AtomicUsize>,
     reply_count: Arc<AtomicU64>,
     misses_have_ids: Arc<AtomicBool>,
-    /// Whether any reply had an id. Otherwise the server may be no memcached.
+    /// Whether any reply has had an id. If not, the server may not be memcached at all.
     has_seen_id: bool,
 }
 
@@ -61,7 +61,7 @@ struct Expected {
     commands: Commands,
     /// The number of replies so far.
     received: usize,
-    /// Those replies, without the echoes.
+    /// The replies so far, excluding those to echoes.
     replies: Vec<Response>,
     sent: Instant,
     sender: oneshot::Sender<Outcome>,
@@ -86,7 +86,7 @@ pub(super) struct Exchange {
     pub(super) received: Instant,
 }
 
-/// The two sides of a new connection.
+/// Creates the two halves of a new connection.
 pub(super) fn pair() -> (Arc<Connection>, Inbox) {
     let (sender, requests) = mpsc::unbounded_channel();
     let connection = Connection {
@@ -113,7 +113,8 @@ fn ended() -> Failure {
 }
 
 impl Connection {
-    /// Sends at once, behind all earlier requests. Dropping the returned future only abandons the replies.
+    /// Queues the pipeline immediately, behind all earlier requests. Dropping the returned future
+    /// discards the replies, but does not cancel the request.
     pub(super) fn call(&self, pipeline: Pipeline, env: &dyn Env) -> impl Future<Output = Outcome> + use<> {
         let (bytes, commands) = pipeline.into_parts(self.misses_have_ids.load(Ordering::Relaxed));
         let (sender, receiver) = oneshot::channel();
@@ -165,7 +166,7 @@ impl Inbox {
                     flushed = false;
                     self.expect(request, &mut output);
 
-                    // Requests that are waiting already share the next write.
+                    // Batch any other queued requests into the same write.
                     while output.len() - written < MAX_UNSENT_BYTES && let Ok(request) = self.requests.try_recv() {
                         self.expect(request, &mut output);
                     }
@@ -260,13 +261,15 @@ impl Inbox {
         let is_miss = command.name == "mg" && matches!(reply, Response::Missing);
         if is_miss {
             if id.is_none() {
-                // Older servers return no id here. A server that has returned one must always do so.
+                // Older servers omit the id from a miss. Accept that, unless this server has
+                // included one before.
                 return !self.misses_have_ids.load(Ordering::Relaxed);
             }
             self.misses_have_ids.store(true, Ordering::Relaxed);
         }
 
-        // A server error has no id. It cannot stand for an echo, whose only purpose is its id.
+        // A `SERVER_ERROR` has no id. Accept it for a real deletion, but not for an echo, whose
+        // only purpose is to return its id.
         let is_refused_deletion = command.name == "md" && matches!(reply, Response::Refused(_));
         if is_refused_deletion && id.is_none() {
             return !command.is_echo;
@@ -291,7 +294,7 @@ impl Inbox {
 /// Fails if this reply to `command` must end the connection.
 fn reject_fatal_reply(reply: &Response, command: &str) -> Result<(), Failure> {
     match reply {
-        // The server may take the rest of the pipeline for commands now.
+        // After this error, the server may misread the rest of the pipeline's data as commands.
         Response::Unsupported(text) => Err(failure::unsupported(text, command)),
         Response::Refused(text) if matches!(command, "mg" | "stats" | SETTINGS) => {
             Err(failure::cannot_read(text))
@@ -321,7 +324,8 @@ mod tests {
     use crate::backend::common::misorder::{Fault, faults, misorder};
     use crate::env::RealEnv;
 
-    /// The true reply to a command. `number` is the value of an item or a statistic, and 0 means that there is none.
+    /// Builds the correct reply to a command. `number` is encoded in the item or statistic so that
+    /// the reply can be recognised, and 0 means that the item is missing.
     fn reply_to(command: &Command, number: u8, misses_have_ids: bool) -> String {
         match (command.name, command.id, number) {
             ("md", Some(id), _) => format!("NF O{id}\r\n"),
@@ -349,11 +353,13 @@ mod tests {
             ..ProptestConfig::with_cases(2_000)
         };
         let pipelines = vec(vec((any::<bool>(), 0..4_u8), 1..4), 1..4);
+
         let run = TestRunner::new(config).run(
             &(pipelines, any::<bool>(), faults()),
             |(pipelines, is_recent, faults)| {
                 let (connection, mut inbox) = pair();
                 let (mut outcomes, mut replies) = (Vec::new(), Vec::new());
+
                 for asked in &pipelines {
                     let add = |pipeline: Pipeline, &(is_meta, _): &_| {
                         if is_meta { pipeline.get(b"a") } else { pipeline.stats() }
@@ -370,9 +376,11 @@ mod tests {
                     }));
                     inbox.expect(request, &mut Vec::new());
                 }
+
                 let mut decoder = Decoder::default();
                 decoder.feed(misorder(replies, &faults).concat().as_bytes());
                 let _ = inbox.deliver(&mut decoder, &env);
+
                 let count = faults.iter().filter(|fault| **fault != Fault::None).count();
                 for (asked, outcome) in pipelines.iter().zip(outcomes) {
                     let Some(Outcome::Replied(exchange)) = outcome.now_or_never() else {
@@ -380,7 +388,8 @@ mod tests {
                         continue;
                     };
                     for (&(is_meta, number), reply) in asked.iter().zip(&exchange.replies) {
-                        // Several faults in a row can misplace a reply that has no id.
+                        // With more than one fault, a reply without an id can be matched to the
+                        // wrong command.
                         let is_beyond_the_proof = count > 1 && !(is_meta && is_recent);
                         prop_assert!(number_of(reply) == number || is_beyond_the_proof);
                     }
@@ -388,6 +397,7 @@ mod tests {
                 Ok(())
             },
         );
+
         run.unwrap();
     }
 

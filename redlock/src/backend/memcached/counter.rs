@@ -1,9 +1,9 @@
-//! Fencing counters. One is stored as `<counter> <owner>`, with the owner for whom it was raised last. That
-//! owner's description may follow behind a space.
+//! Fencing counters. A counter is stored as `<counter> <owner>`, where `<owner>` is the owner for
+//! which it was last raised. That owner's description may follow after a space.
 //!
-//! Lock and counter are stored one after the other. An owner that finds its own token in the lock must know
-//! whether the counter was raised for it, too. Otherwise it might take the token of the holder before it.
-//! That is why the owner is stored.
+//! The owner is stored because the lock and its counter are written in two steps. An owner that
+//! finds its own token in the lock must know whether the counter was raised for it too. Otherwise
+//! it might reuse the previous holder's fencing token.
 
 use std::time::Duration;
 
@@ -16,23 +16,25 @@ use crate::node::fence::{keep_for, next_counter};
 use crate::node::{Description, Effect, Fence, NodeError, NodeErrorKind, Raise};
 use crate::protections::Protections;
 
-/// A counter may be this far ahead of the last time that the server has shown, in microseconds, without being
-/// noted under [`keys::TOP`]. It covers a second of lead, and what the shown time may be behind.
+/// How far a counter may be ahead of the server's last reported time, in microseconds, before it
+/// must be recorded in [`keys::TOP`]. This covers the one second by which counters may normally
+/// lead, and the staleness of the reported time.
 const UNNOTED_LEAD: u64 = 10_000_000;
-/// How often the write of [`keys::TOP`] is tried when others change it in between.
+/// The maximum number of attempts to write [`keys::TOP`] when other clients keep changing it.
 const MAX_ATTEMPTS: usize = 16;
 
 /// A counter as it was read.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Counter {
-    /// 0: there is none.
+    /// The counter's value, or 0 if there is no counter.
     pub(super) value: u64,
     pub(super) owner: String,
     pub(super) description: Option<Description>,
 }
 
 impl Counter {
-    /// `Err`: something else has written the item.
+    /// Parses a counter's item. A missing item gives the default, and an item that is not a valid
+    /// counter gives `Err`.
     pub(super) fn read(item: Option<&Item>) -> Result<Self, ()> {
         let Some(item) = item else { return Ok(Self::default()) };
         item.value.as_deref().and_then(Self::parse).ok_or(())
@@ -66,7 +68,7 @@ impl Counter {
     }
 }
 
-/// A counter as it is stored.
+/// Formats a counter for storage.
 pub(super) fn text(value: u64, owner: &str, description: Option<&Description>) -> String {
     match description {
         Some(description) => format!("{value} {owner} {}", description.as_str()),
@@ -92,8 +94,9 @@ pub(super) struct Next {
 }
 
 impl CounterChange {
-    /// The next value of the counter for this owner. `now` is the server's time in microseconds, and `left`
-    /// is how long the counter will still be kept. `None`: there is no higher value.
+    /// Computes the counter's next value for this owner. `now` is the server's time in
+    /// microseconds, and `left` is the remaining TTL of the stored counter. Returns `None` if the
+    /// counter is exhausted.
     pub(super) fn next(
         &self,
         counter: &Counter,
@@ -126,21 +129,23 @@ impl CounterChange {
         keep_for(value, now, ttl, retention)
     }
 
-    /// How long it is stored. This is longer than needed, so that not every renewal has to store it again.
+    /// The TTL to store the counter with. It is longer than necessary, so that most renewals do not
+    /// have to rewrite the counter.
     pub(super) fn stored_for(&self, value: u64, now: u64) -> Duration {
         let (Self::Up(Fence { retention, .. }, _) | Self::To(Raise { retention, .. }, _)) = self;
         self.keep_for(value, now).saturating_add(*retention / 4)
     }
 }
 
-/// No counter is above this value. `shown` is the server's time in seconds, and `noted` the highest counter
-/// that was noted.
+/// An upper bound on all counters. `shown` is the server's time in seconds, and `noted` is the
+/// value of [`keys::TOP`].
 pub(super) fn counter_bound(shown: u64, noted: u64, floor: u64) -> u64 {
     let unnoted = shown.saturating_mul(1_000_000).saturating_add(UNNOTED_LEAD);
     unnoted.max(noted).max(floor).min(FencingToken::MAX)
 }
 
-/// Notes a counter that runs unusually far ahead of the server's time, before it is stored.
+/// Records `value` in [`keys::TOP`] if it is unusually far ahead of the server's time. Call this
+/// before storing the counter.
 pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Result<(), NodeError> {
     let shown = shard.clock().min_seconds().saturating_mul(1_000_000);
     let is_guarded = session.marker.stored().is_some();
@@ -148,7 +153,7 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
         return Ok(());
     }
 
-    // The caller's lock is stored already, so no failure here is without effect.
+    // The caller has already stored its lock, so every failure here must report a possible effect.
     let unknown = |error: NodeError| NodeError { effect: Effect::Unknown, ..error };
     for _ in 0..MAX_ATTEMPTS {
         let exchange = shard.run(session, Pipeline::default().get(keys::TOP)).await.map_err(unknown)?;
@@ -170,7 +175,7 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
     Err(NodeError::maybe_applied(&shard.node, NodeErrorKind::NotReady, detail))
 }
 
-/// The highest counter that was noted. 0: there is none, or something else in its place.
+/// Parses the value of [`keys::TOP`]. Returns 0 if the item is missing or invalid.
 pub(super) fn noted(reply: &Response) -> u64 {
     reply.stored().and_then(|text| String::from_utf8(text).ok()?.parse().ok()).unwrap_or(0)
 }
@@ -193,6 +198,7 @@ mod tests {
             owner: "me".to_owned(),
             description: description.map(Description::new),
         };
+
         assert_eq!(read(&text(7, "me", None)), Ok(counter(None)));
         let description = counter(Some("web-3 1 2 a\nb"));
         assert_eq!(
@@ -200,6 +206,7 @@ mod tests {
             Ok(counter(Some("web-3 1 2 a\nb")))
         );
         assert!(description.description_of(b"me").is_some() && description.description_of(b"you").is_none());
+
         assert_eq!(Counter::read(None), Ok(Counter::default()));
         for bad in ["", "7", "x me", "-1 me", "+1 me", "1e3 me", " me", "9007199254740992 me"] {
             assert_eq!(read(bad), Err(()), "{bad}");

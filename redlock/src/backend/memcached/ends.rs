@@ -1,15 +1,16 @@
-//! The ends of the locks that this client has stored.
+//! Remembers the exact expiry times of the locks that this client has stored.
 //!
-//! memcached reports an item's remaining seconds, but not its own time with them. So a read shows the end only to
-//! within a few seconds. A renewal must not shorten a lock, and would have to assume the latest of these ends.
-//! Frequent renewals would push the end further and further out. The remembered end avoids that without a request.
+//! memcached reports an item's remaining seconds without its own current time, so a read reveals
+//! the expiry only to within a few seconds. A renewal must not shorten a lock, so it would have to
+//! assume the latest possible expiry. Frequent renewals would then push the expiry further and
+//! further out. Remembering the expiry avoids that without an extra request.
 
 use std::collections::HashMap;
 
 use super::clock::Process;
 use crate::id::OwnerToken;
 
-/// A table with fewer entries is not searched for expired locks.
+/// The table is not pruned of expired locks while it has fewer entries than this.
 const MIN_SWEEP_SIZE: usize = 64;
 
 /// One write of a lock. Each write gives the item a new CAS value.
@@ -20,16 +21,18 @@ pub(super) struct Write {
     pub(super) cas: u64,
 }
 
-/// The end of each write, in the server's seconds.
+/// The expiry time that each write stored, in the server's seconds.
 #[derive(Default)]
 pub(super) struct Ends {
     by_write: HashMap<Write, u64>,
-    /// The size at which expired locks are removed. It doubles, so each write costs constant time on average.
+    /// The size at which expired locks are next removed. It is twice the size after the last
+    /// removal, so the amortised cost per write is constant.
     sweep_size: usize,
 }
 
 impl Ends {
-    /// Records a write. The server's clock has reached `shown`.
+    /// Records a write and its expiry. `shown` is a time that the server's clock has already
+    /// reached.
     pub(super) fn record(&mut self, write: Write, end: u64, shown: u64) {
         if self.by_write.len() >= self.sweep_size {
             self.by_write.retain(|earlier, end| earlier.process == write.process && *end > shown);
@@ -39,7 +42,8 @@ impl Ends {
         self.by_write.insert(write, end);
     }
 
-    /// `None` if another client has made the write, or if its reply was lost.
+    /// The expiry that a write stored. `None` if another client made the write, or if its reply was
+    /// lost.
     pub(super) fn of(&self, write: &Write) -> Option<u64> {
         self.by_write.get(write).copied()
     }

@@ -13,7 +13,8 @@ use crate::node::{Effect, Examination, FindingKind, Forecast, Hazard, Level, Sev
 
 type Stats = [(String, String)];
 
-/// Memory is divided by the size of items. These values fall into the classes of usual locks and counters.
+/// The value sizes with which to test for free memory. memcached allocates memory per size class,
+/// and these fall into the classes of typical locks and counters.
 const ITEM_SIZES: [usize; 3] = [16, 40, 70];
 
 /// Roughly how many descriptors a server needs besides its `reserved_fds`, for example to listen and to log.
@@ -46,7 +47,8 @@ impl Shard {
             }
         }
 
-        // A server that evicts is never full, and could evict a lock for the test.
+        // Test for free memory only if eviction is off. A server that evicts is never full, and the
+        // test could make it evict a lock.
         if field(settings, "evictions") == Some("off") && self.is_full(session).await? {
             let reason = self.full(Effect::None).detail;
             examination.findings.push(FindingKind::RefusesWrites { reason, setting: None });
@@ -54,7 +56,8 @@ impl Shard {
         Ok(examination)
     }
 
-    /// Changes nothing: the server allocates the item of a `cas` before it finds that the key is missing.
+    /// Whether the server is out of memory. The test sends a `cas` for a missing key, which stores
+    /// nothing, but makes the server allocate an item first.
     async fn is_full(&self, session: &Session) -> Result<bool, Failure> {
         let mut pipeline = Pipeline::default();
         for size in ITEM_SIZES {

@@ -11,7 +11,8 @@ use crate::node::{Cause, NodeErrorKind};
 const HINT: &str =
     "is it memcached 1.6 or later (memcached://, or memcacheds:// for TLS), and do both sides agree on TLS?";
 
-/// The connection broke. rustls may tell of a certificate that was refused only now.
+/// Classifies an I/O error on an open connection. It may be a TLS error, because rustls can report
+/// a rejected certificate after the handshake.
 pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {
     match error.kind() {
         io::ErrorKind::InvalidData => handshake::of_io(error),
@@ -19,7 +20,8 @@ pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {
     }
 }
 
-/// The server ended the connection. Another kind of server does that before its first reply.
+/// The failure for a connection that the server closed. If that happens before the first reply, the
+/// server may not be memcached.
 pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
     if has_replied {
         return Failure::new(NodeErrorKind::Unreachable, format!("the server closed the connection ({why})"));
@@ -33,18 +35,20 @@ pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
     )
 }
 
-/// Explains the timeout of a first command. A server with TLS takes it for an unfinished handshake, and waits.
+/// Adds a hint about TLS to the timeout of the first command. A TLS server mistakes that command
+/// for an incomplete handshake, and waits for more.
 pub(super) fn may_need_tls(timeout: Failure) -> Failure {
     timeout.with_tls_question("do both sides agree on TLS?")
 }
 
-/// The server is up, and does not behave like memcached.
+/// The failure for a server that is reachable but does not behave like memcached.
 pub(super) fn protocol_error(why: &str) -> Failure {
     let detail = format!("the server does not speak memcached's protocol here: {why}");
     Failure::new(NodeErrorKind::Protocol, detail).with_tls_question(HINT)
 }
 
-/// A failure to connect. A server at its connection limit says so in plain text, even on a TLS port.
+/// Refines a failure to connect. A plain-text reply on a TLS port can also mean that the server is
+/// at its connection limit.
 pub(super) fn of_dial(failure: Failure) -> Failure {
     if failure.cause != Cause::PlainText {
         return failure;
@@ -53,7 +57,8 @@ pub(super) fn of_dial(failure: Failure) -> Failure {
         .with_cause(failure.cause)
 }
 
-/// A read has got `SERVER_ERROR`: the server lacks memory for the reply, or a proxy lacks its server.
+/// The failure for a `SERVER_ERROR` in reply to a read. Either the server has no memory for the
+/// reply, or a proxy cannot reach its backend.
 pub(super) fn cannot_read(text: &str) -> Failure {
     Failure::new(NodeErrorKind::NotReady, format!("the server cannot serve a read now: {}", printable(text)))
 }
@@ -62,7 +67,7 @@ fn printable(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(120).collect()
 }
 
-/// The server does not take this command. The text is its own.
+/// The failure for a command that the server rejected. `text` is the server's error line.
 pub(super) fn unsupported(text: &str, command: &str) -> Failure {
     let text = printable(text);
     let (kind, detail) = match text.as_str() {

@@ -1,8 +1,8 @@
 //! The keys of our items in memcached.
 //!
-//! The main key of a lock is what due uses: `prefix:name`. Keys of memcached have at most 250 bytes, and
-//! neither blanks nor control characters. Names that do not fit are escaped or hashed, behind a lead that no
-//! plain key has.
+//! The main key of a lock is `prefix:name`, as in the Go framework *due*. A memcached key can have
+//! at most 250 bytes, and no spaces or control characters. Names that do not fit are escaped or
+//! hashed, under a reserved prefix that plain keys never have.
 
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
 use sha2::{Digest, Sha256};
@@ -32,8 +32,8 @@ const CANARY: &[u8] = b"#redlock:canary:";
 
 /// memcached's limit for a key.
 const MAX_KEY_BYTES: usize = 250;
-/// memcached takes no blanks and control characters. The percent sign would make escaped names ambiguous.
-/// Bytes above ASCII are encoded too.
+/// The bytes to percent-encode. memcached does not accept spaces or control characters, and an
+/// unescaped `%` would make escaped names ambiguous. Non-ASCII bytes are always encoded too.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 
 /// The key that holds the owner token.
@@ -72,7 +72,7 @@ fn hashed(lead: &[u8], text: &[u8]) -> Vec<u8> {
     key
 }
 
-/// The server that keeps a key, by the rule of due.
+/// The index of the server that stores a key, chosen in the same way as in *due*.
 pub(super) fn server_of(key: &[u8], servers: usize) -> usize {
     let servers = u32::try_from(servers).unwrap_or(u32::MAX).max(1);
     usize::try_from(crc32fast::hash(key) % servers).unwrap_or(0)
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn a_server_is_chosen_as_due_chooses_it() {
-        // CRC-32 (IEEE) of "123456789" is cbf43926, its check value.
+        // The standard check value of CRC-32 (IEEE), for the input "123456789", is cbf43926.
         assert_eq!(server_of(b"123456789", 1), 0);
         assert_eq!(server_of(b"123456789", 3), 0xcbf4_3926 % 3);
         assert_eq!(server_of(b"123456789", 5), 0xcbf4_3926 % 5);

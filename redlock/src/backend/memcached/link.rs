@@ -25,18 +25,19 @@ use crate::env::random_number;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::balancer::Destination;
 
-/// The name of a step, for the message of its timeout.
+/// The name of this connection step in timeout messages.
 const READ_MARKER: &str = "the read of the marker";
 
-/// A slow first reading of the clock is repeated, so that one stall does not fail a start.
+/// How many connections may be used for the first reading of the clock. A slow reading is repeated,
+/// so that a single stall does not fail the startup.
 const MAX_FIRST_READINGS: u32 = 3;
 
 /// Why a connection ended.
 enum End {
     /// The connection broke, or the server cannot be used.
     Failed(Failure),
-    /// Another connection must read the clock of this process (see [`super::clock`]), or confirm that the address
-    /// leads to no other.
+    /// We have reached a new server process, and need another connection to read its clock (see
+    /// [`super::clock`]), or to confirm that the address does not also lead to other processes.
     NewProcess(Process),
 }
 
@@ -89,7 +90,7 @@ async fn credentials(shard: &Shard) -> Result<Option<Credentials>, Failure> {
 struct Attempt<'a> {
     peer: SocketAddr,
     credentials: Option<&'a Credentials>,
-    /// The process that the previous connection has met.
+    /// The server process that the previous connection reached.
     met: Option<Process>,
     /// The number of connections that this attempt has opened before.
     earlier: u32,
@@ -106,8 +107,8 @@ async fn serve(shard: &Arc<Shard>, stream: Stream, attempt: Attempt<'_>) -> End 
 
     let failure = match &end {
         End::Failed(failure) => {
-            // The state changes before the waiting requests fail, so that a repeated request does not find
-            // the dead connection.
+            // Mark the server as disconnected before failing the pending requests, so that their
+            // retries do not find the dead connection.
             if shard.state.now().session().is_some() {
                 shard.state.set(ConnectionState::Disconnected(failure.clone()));
             }
@@ -152,15 +153,15 @@ async fn is_same_server(
     Ok(has_id && found.process == process)
 }
 
-/// The facts that tell two servers apart.
+/// The identity of a server, used to tell two servers apart.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ServerId {
     process: Process,
-    /// The server's random number. Only the restart guard stores one.
+    /// The server's random id. It exists only if the restart guard is used.
     id: Option<String>,
 }
 
-/// Identifies the server on a new connection. `None`: its replies are not those of memcached.
+/// Identifies the server over a new connection. Returns `None` if it does not reply like memcached.
 pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Result<Option<ServerId>, Failure> {
     let credentials = credentials(shard).await?;
     let (stream, _) = shard.dialer.open_at(&shard.server, addresses).await?;
@@ -242,8 +243,8 @@ fn require_one_server(shard: &Shard, process: Process) -> Result<(), End> {
     }
 }
 
-/// Adds the time `shown` to the estimate of the server's clock. Ends the connection if a first reading is needed,
-/// and this one is not exact enough for that.
+/// Updates the estimate of the server's clock with its reported time, `shown`. Ends the connection
+/// if a first reading is needed and this one is not accurate enough.
 fn update_clock(
     shard: &Shard,
     attempt: Attempt<'_>,
@@ -283,7 +284,7 @@ pub(super) fn field<'a>(stats: &'a [(String, String)], name: &str) -> Option<&'a
     stats.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
 }
 
-/// The same as a number.
+/// The value of the statistic with this name, parsed as a number.
 pub(super) fn number(stats: &[(String, String)], name: &str) -> Option<u64> {
     field(stats, name)?.parse().ok()
 }
@@ -320,7 +321,8 @@ fn validate_server(stats: &[(String, String)], settings: &[(String, String)]) ->
         );
     }
 
-    // memcached would take ends before this time for relative ones.
+    // Up to `MAX_RELATIVE_END`, memcached would interpret our absolute expiry times as relative
+    // ones. Beyond `MAX_END`, it cannot store them.
     if shown <= MAX_RELATIVE_END || shown >= MAX_END {
         return unsupported(
             "the server's clock shows a time before February 1970 or after January 2038; set its machine's clock and restart it",
@@ -331,7 +333,8 @@ fn validate_server(stats: &[(String, String)], settings: &[(String, String)]) ->
     Ok(ServerInfo { process, version: version.to_owned(), quirks: Quirks::of(numbers, settings), shown })
 }
 
-/// Reads the marker and the server's random number. A server without one is given one, but not by a reader.
+/// Reads the marker and the server's random id. Creates the id if it is missing, unless this is a
+/// read-only client.
 async fn read_marker(
     shard: &Shard,
     connection: &Arc<Connection>,
@@ -377,14 +380,14 @@ async fn read_marker(
     Ok((Marker::Marked { stored, text }, id))
 }
 
-/// The server's random number. `None` if its item is missing, or holds something else.
+/// Parses the server's random id. Returns `None` if the item is missing or invalid.
 fn parse_server_id(reply: &Response) -> Option<String> {
     let id = String::from_utf8(reply.stored()?).ok()?;
     let is_valid = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_valid.then_some(id)
 }
 
-/// A request whose effect does not matter.
+/// Sends a pipeline, for callers that do not need to know whether a failed request took effect.
 pub(super) async fn call(
     shard: &Shard,
     connection: &Connection,
@@ -396,7 +399,8 @@ pub(super) async fn call(
     }
 }
 
-/// Serves the connection until it must end, and returns why.
+/// Watches the connection for silence, and handles control requests. Returns the reason once the
+/// connection must be closed.
 async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
     let mut silence = std::pin::pin!(until_silent(
         &*shard.env,

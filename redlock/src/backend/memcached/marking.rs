@@ -24,7 +24,7 @@ impl Shard {
             pipeline = pipeline.peek(&key);
         }
 
-        // The request changes nothing.
+        // This request only reads, so a failure has no effect.
         let exchange =
             self.run(session, pipeline).await.map_err(|error| NodeError { effect: Effect::None, ..error })?;
         let [Response::Stats(stats), rest @ ..] = exchange.replies.as_slice() else {
@@ -39,7 +39,7 @@ impl Shard {
             (Some(known), [_roster, marker, top, canary @ ..]) if is_unchanged(known, marker, canary) => {
                 Some(counter::counter_bound(shown, counter::noted(top), session.floor()))
             }
-            // The session's marker is outdated, and with it the floor.
+            // The session's marker is outdated, so its floor is too. Have the marker read again.
             _ => {
                 session.connection.control.send(ControlRequest::SetUp);
                 None
@@ -75,7 +75,8 @@ impl Shard {
         }
     }
 
-    /// Changes the marker if it is still what it was when it was read.
+    /// Applies `request` to the marker, provided that the marker has not changed since the session
+    /// read it.
     pub(super) async fn change_marker(&self, request: &MarkRequest) -> Result<MemoryStatus, NodeError> {
         let session = self.session()?;
         let (known, text) = match &session.marker {
@@ -120,7 +121,8 @@ impl Shard {
         Ok(self.session()?.marker.status())
     }
 
-    /// Stores `new` in place of `old`. Losing against the write of another client is no error.
+    /// Replaces the marker `old` with `new`. Losing a race with another client's write is not an
+    /// error.
     async fn write_marker(
         &self,
         session: &Session,
@@ -159,7 +161,7 @@ impl Shard {
         }
     }
 
-    /// The start and the end of a quarantine that begins now, in the server's microseconds.
+    /// The start and end of a quarantine that begins now, in microseconds on the server's clock.
     fn quarantine_from_now(&self, lasts: Duration) -> (u64, u64) {
         let clock = self.clock();
         let now = self.env.now();

@@ -1,4 +1,4 @@
-//! The operations on a lock. Each consists of a few steps of a [`Vote`].
+//! The lock operations. Each is a short sequence of [`Vote`] steps.
 
 use std::sync::Arc;
 
@@ -43,15 +43,16 @@ impl Shard {
 
         match vote.holder(&snapshot) {
             Holder::Owner => {}
-            // The item was gone at once, so the request ran after its end.
+            // The item expired immediately, so the request must have run after its expiry time.
             Holder::Nobody if added => return Ok(refused(RefusalReason::Stale)),
-            // The item that made the write fail was gone before the read.
+            // The `add` failed because of an item that disappeared before the read.
             Holder::Nobody => return Ok(refused(RefusalReason::Held)),
             Holder::Other(refusal) => return Ok(refusal),
         }
 
         if !added {
-            // A repeated acquire must not take back what an extension has given meanwhile.
+            // The owner already holds the lock. Use `prolong`, so that this repeated acquire does
+            // not shorten an extension made in the meantime.
             snapshot = match vote.prolong(snapshot, end).await? {
                 Ok(snapshot) => snapshot,
                 Err(refusal) => return Ok(refusal),
@@ -75,7 +76,8 @@ impl Shard {
 
         let (_, mut snapshot) = vote.run_and_read(Pipeline::default()).await?;
 
-        // A restore stores the missing lock as an acquire does, but also during a quarantine.
+        // Restore a missing lock with `add`, as an acquire does. Unlike an acquire, this is allowed
+        // during a quarantine.
         if restore && snapshot.is_marked && snapshot.main.is_none() {
             if vote.is_late() {
                 return Ok(refused(RefusalReason::Stale));
@@ -88,9 +90,9 @@ impl Shard {
 
             match vote.holder(&after) {
                 Holder::Owner if added => return vote.finish(after).await,
-                // The item was gone at once, so the request ran after its end.
+                // The item expired immediately, so the request must have run after its expiry time.
                 Holder::Nobody if added => return Ok(refused(RefusalReason::Stale)),
-                // Another write has interfered, so the rules of an ordinary extension decide.
+                // Another write came first, so continue as an ordinary extension.
                 _ => snapshot = after,
             }
         }
@@ -138,10 +140,11 @@ impl Shard {
         Ok(Released::new(was_held, settled))
     }
 
-    /// Puts the owner's tombstone in its place, or where nobody has the lock.
+    /// Writes a tombstone for the owner if it holds the lock, or if the lock is free.
     pub(super) async fn revoke(self: Arc<Self>, request: RevokeRequest) -> Result<Reply, NodeError> {
         let RevokeRequest { name, owner, ttl, deadline, retention, description, .. } = request;
-        // The counter keeps its value. Its item must outlast the tombstone, and holds the description.
+        // A raise to 0 leaves the counter's value unchanged. It is needed because the counter's
+        // item holds the description, and must outlast the tombstone.
         let counter_change = Some(CounterChange::To(Raise::new(0, retention), ttl.get()));
         let vote = Vote::new(self, &name, owner.tombstone())?;
         let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, description, ..vote };
@@ -160,7 +163,8 @@ impl Shard {
             }
 
             let Some(refusal) = vote.refusal(&snapshot)? else {
-                // The tombstone of an earlier revocation must last for this TTL too.
+                // An earlier revocation has already written the tombstone. Extend it to cover this
+                // TTL too.
                 match vote.prolong(snapshot, end).await? {
                     Ok(snapshot) => return vote.finish(snapshot).await,
                     // The request is late, or the tombstone has expired. The next attempt tells which.
@@ -178,7 +182,7 @@ impl Shard {
                 return Ok(refused(RefusalReason::Stale));
             }
 
-            // The tombstone ends no sooner than the lock would have.
+            // The tombstone must last at least as long as the lock that it replaces.
             let end = vote.end_bounds(&snapshot).map_or(end, |lock_end| lock_end.latest.max(end));
             let pipeline = Pipeline::default().swap(&vote.main, &vote.token, vote.sent_end(end), item.cas);
             let (reply, after) = vote.run_and_read(pipeline).await?;
@@ -213,7 +217,8 @@ impl Shard {
             vote.run_and_read(Pipeline::default().get(&vote.auxiliary)).await?;
 
         if !is_marked {
-            // This also has the marker read again. A missing item proves nothing after a flush.
+            // `unmarked` also triggers a new read of the marker. A missing item does not prove that
+            // the lock is free, because the server may have been flushed.
             let changed = vote.shard.unmarked(&vote.session, Effect::None);
             if main.is_none() && vote.session.marker.marker().is_some() {
                 return Err(changed);
@@ -231,12 +236,13 @@ impl Shard {
         Ok(inspection.of_owner(OwnerId::of_stored(owner), counter.description_of(owner).cloned()))
     }
 
-    /// The refusal of an acquire while the server is in quarantine. `None`: it may grant.
+    /// Returns the refusal for an acquire if the server is in quarantine, or `None` if it may grant
+    /// locks.
     async fn quarantine_refusal(&self, session: &Session) -> Result<Option<Reply>, NodeError> {
         self.require_marker(session)?;
         let Marker::Marked { stored, text } = &session.marker else { return Ok(None) };
         if text.marker.floor.is_some() {
-            // The write that ends a quarantine sets the floor.
+            // The quarantine is over, because the floor is set by the write that ends it.
             return Ok(None);
         }
 
@@ -266,11 +272,12 @@ impl Shard {
 }
 
 impl Vote {
-    /// Replies to a revocation that has stored its tombstone, and has then read this snapshot.
+    /// Completes a revocation that has stored its tombstone. `snapshot` was read after that write.
     async fn finish_revocation(&mut self, snapshot: Snapshot) -> Result<Reply, NodeError> {
         self.has_written = true;
         if self.refusal(&snapshot)?.is_some() {
-            // The tombstone was gone at once, so the request ran after its end.
+            // The tombstone expired immediately, so the request must have run after its expiry
+            // time.
             return Ok(refused(RefusalReason::Stale));
         }
 

@@ -1,4 +1,5 @@
-//! The requests without a reply that could still create a lock. A release is not settled while one of them may run.
+//! Tracks unanswered requests that could still create a lock. A release is not settled while one of
+//! them may still run.
 
 use std::collections::HashMap;
 
@@ -7,27 +8,31 @@ use smallvec::SmallVec;
 use super::clock::Process;
 use crate::id::OwnerToken;
 
-/// The requests of this many owners are remembered one by one.
+/// The maximum number of owners whose requests are tracked individually.
 const MAX_OWNERS: usize = 65_536;
 
 /// A request that may still run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Sent {
-    /// The connection's number.
+    /// The number of the connection on which the request was sent.
     pub(super) connection: u64,
     pub(super) process: Process,
-    /// The end of the lock that it creates, by the server's clock.
+    /// The expiry time of the lock that the request would create, on the server's clock.
     pub(super) end: u64,
 }
 
 impl Sent {
-    /// Whether the request can have no effect any more, now that a later one has got its reply on `connection`.
-    /// A request on an earlier connection may still lie in a buffer.
+    /// Whether this request can no longer take effect, given that a later request has been answered
+    /// on `connection`.
+    ///
+    /// That reply proves it only for requests on the same connection. One sent on an earlier
+    /// connection may still be sitting in a buffer.
     pub(super) fn is_over(&self, connection: u64, process: Process, shown: u64) -> bool {
         self.connection == connection || self.is_harmless(process, shown)
     }
 
-    /// Whether its process is dead, or its item would be gone at once. The current `process` has `shown` this time.
+    /// Whether the request went to a process that is gone, or its item would expire immediately.
+    /// `shown` is a time that the current `process` has reported.
     fn is_harmless(&self, process: Process, shown: u64) -> bool {
         self.process != process || self.end <= shown
     }
@@ -44,17 +49,19 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// Records a request before it is sent. The server's clock has reached `shown`.
+    /// Records a request before it is sent. `shown` is a time that the server's clock has already
+    /// reached.
     pub(super) fn record(&mut self, owner: OwnerToken, sent: Sent, shown: u64) {
         let may_run = |earlier: &Sent| !earlier.is_harmless(sent.process, shown);
         if self.lacks_room_for(&owner) {
             self.by_owner.retain(|_, requests| requests.iter().any(may_run));
         }
 
-        // A request must not be forgotten, so those beyond the limit share one entry with the latest end.
+        // A request must never be forgotten, so those beyond the limit share one entry, which has
+        // the latest of their expiry times.
         if self.lacks_room_for(&owner) {
             let end = self.others.map_or(sent.end, |others| others.end.max(sent.end));
-            // No connection has the number 0, so only its end settles such a request.
+            // Connection numbers start at 1, so a later reply never settles this entry.
             self.others = Some(Sent { end, connection: 0, ..sent });
             return;
         }
@@ -80,7 +87,7 @@ impl Pending {
         }
     }
 
-    /// The requests that may be this owner's.
+    /// This owner's pending requests, plus the merged entry for those beyond the limit.
     pub(super) fn of(&self, owner: &OwnerToken) -> Requests {
         let mut requests = self.by_owner.get(owner).cloned().unwrap_or_default();
         requests.extend(self.others);

@@ -1,4 +1,5 @@
-//! Period records: one item for each name. Its end is an absolute time, so it may be more than 30 days away.
+//! Period records, stored as one item per name. The item's expiry is an absolute time, so it can be
+//! more than 30 days away.
 
 use std::sync::Arc;
 
@@ -10,7 +11,7 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::period::parse;
 use crate::node::{Effect, NodeError, NodeErrorKind, PeriodRecord, PeriodRequest};
 
-/// The attempts of a write that meets concurrent ones.
+/// The maximum number of attempts when other clients keep changing the record concurrently.
 const MAX_ATTEMPTS: usize = 8;
 
 impl Shard {

@@ -23,8 +23,8 @@ use crate::protections::Protections;
 use crate::protocol::safety::balancer::Sightings;
 use crate::telemetry;
 
-/// The longest TTL. memcached takes a longer relative one for a date in 1970, so clients that send relative
-/// ends could not use it.
+/// The longest TTL, 30 days. memcached interprets a longer relative TTL as a date in 1970, so
+/// clients that send relative TTLs could not use it.
 pub(super) const MAX_TTL: Duration = Duration::from_secs(super::clock::MAX_RELATIVE_END);
 
 /// One server.
@@ -46,21 +46,23 @@ pub(super) struct Shard {
     sightings: Mutex<Sightings<Process>>,
 }
 
-/// The server's marker as it was last read. It is stored as bytes, if there is one.
+/// The server's marker as it was last read, together with its raw bytes if the item exists.
 pub(super) type Marker = MarkerState<Option<Vec<u8>>>;
 
 /// A connection to a server that has been validated.
 #[derive(Debug, Clone)]
 pub(super) struct Session {
     pub(super) connection: Arc<Connection>,
-    /// Counts connections. A marker that is read again makes a new session on the same connection.
+    /// The number of the underlying connection. Reading the marker again creates a new session with
+    /// the same number.
     pub(super) number: u64,
     pub(super) process: Process,
-    /// Identifies the process. It includes the address, because servers in containers share pid and start time.
+    /// Identifies the process. It includes the address, because servers in containers can have the
+    /// same pid and start time.
     pub(super) process_at_address: Incarnation,
     pub(super) version: String,
     pub(super) quirks: Quirks,
-    /// A random number that the server keeps. Only the restart guard stores one.
+    /// The server's random id. It exists only if the restart guard is used.
     pub(super) id: Option<String>,
     pub(super) marker: Marker,
 }
@@ -70,7 +72,7 @@ impl Session {
         self.marker.incarnation(|| Some(self.process_at_address))
     }
 
-    /// Where fencing counters begin.
+    /// The minimum for fencing counters, or 0 if the marker has none.
     pub(super) fn floor(&self) -> u64 {
         self.marker.marker().and_then(|marker| marker.floor).unwrap_or(0)
     }
@@ -135,7 +137,7 @@ impl Shard {
         NodeError::not_applied(&self.node, NodeErrorKind::Unreachable, detail)
     }
 
-    /// Sends, and waits for the replies.
+    /// Sends a pipeline, and waits for its replies.
     pub(super) async fn run(&self, session: &Session, pipeline: Pipeline) -> Result<Exchange, NodeError> {
         match session.connection.call(pipeline, &*self.env).await {
             Outcome::Replied(exchange) => Ok(exchange),
@@ -156,14 +158,16 @@ impl Shard {
         }
     }
 
-    /// Replies after a mismatched one cannot be trusted, so the connection is closed.
+    /// Closes the connection after an unexpected reply, because later replies cannot be trusted.
+    /// Returns the error for the request.
     pub(super) fn unexpected(&self, session: &Session) -> NodeError {
         session.connection.control.send(ControlRequest::Close);
         let detail = "the replies do not match the requests; is this memcached?";
         NodeError::maybe_applied(&self.node, NodeErrorKind::Protocol, detail)
     }
 
-    /// Has the marker read again because it is not the expected one, and returns the error for the request.
+    /// Triggers a new read of the marker after finding an unexpected one. Returns the error for the
+    /// request.
     pub(super) fn unmarked(&self, session: &Session, effect: Effect) -> NodeError {
         session.connection.control.send(ControlRequest::SetUp);
         let detail =
@@ -171,7 +175,7 @@ impl Shard {
         NodeError::new(&self.node, NodeErrorKind::NotReady, effect, detail)
     }
 
-    /// The server's memory is full: it changes nothing.
+    /// The error for a write that the server refused because its memory is full.
     pub(super) fn full(&self, effect: Effect) -> NodeError {
         let detail =
             "the server has no memory left for another item, and eviction is off; give it more memory (-m)"
@@ -179,7 +183,7 @@ impl Shard {
         NodeError::new(&self.node, NodeErrorKind::ReadOnly, effect, detail)
     }
 
-    /// The end of a lock with this TTL, in the server's seconds.
+    /// The expiry time of a lock with this TTL, in the server's seconds.
     pub(super) fn end(&self, ttl: Ttl) -> Result<u64, NodeError> {
         if ttl.get() > MAX_TTL {
             let detail =
@@ -199,7 +203,7 @@ impl Shard {
         Ok(end)
     }
 
-    /// Takes the server's time out of its statistics.
+    /// Updates the clock estimate with a time that the server has reported.
     pub(super) fn note_time(&self, shown: u64, exchange: &Exchange) {
         self.clock().read(shown, exchange.sent, exchange.received);
     }

@@ -1,4 +1,5 @@
-//! A vote on memcached takes several commands. These tests interfere between them, on a scripted server.
+//! A vote on memcached takes several commands. These tests use a scripted server to inject faults
+//! between those commands.
 
 mod fixture;
 mod markers;

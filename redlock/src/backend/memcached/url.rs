@@ -6,7 +6,7 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::login::Login;
 use crate::backend::common::url::{ServerUrl, decode};
 
-/// No error repeats the input: whatever is misplaced in it may be a password.
+/// Parses a URL. Errors never quote the input, because any malformed part could be a password.
 pub(super) fn parse(text: &str) -> Result<MemcachedConfig, MemcachedConfigError> {
     let bad = |reason: &str| MemcachedConfigError::Url { reason: reason.to_owned() };
     let url = ServerUrl::parse(text).map_err(|error| bad(&error.to_string()))?;
@@ -82,8 +82,10 @@ mod tests {
             let error = MemcachedConfig::from_url(url).unwrap_err();
             assert!(!format!("{error} {error:?}").contains("hunter2"), "{error:?}");
         }
+
         let config = MemcachedConfig::from_url("memcached://u:hunter2@h").unwrap();
         assert!(!format!("{config:?}").contains("hunter2"));
+
         for addresses in [&[][..], &["a", "a:11211"], &["u:hunter2@h"], &["a", "b:x"], &["a/b"]] {
             let error = MemcachedConfig::sharded(addresses).unwrap_err();
             assert!(!error.to_string().contains("hunter2"), "{error}");

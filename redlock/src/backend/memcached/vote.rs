@@ -1,14 +1,14 @@
-//! The steps of one request. Each is a pipeline on the same connection, and ends by reading the result (a
-//! [`Snapshot`]).
+//! The steps of one request. Each step is a pipeline on the same connection, and ends by reading a
+//! [`Snapshot`] of the result.
 //!
-//! A snapshot has the lock, its fencing counter and the server's marker. It is read *after* whatever the same
-//! pipeline has stored. A grant is returned only after a snapshot has shown the owner's token and the expected
-//! marker. A server that was restarted or flushed before the lock was stored has no marker, so its grant does
-//! not count.
+//! A snapshot contains the lock, its fencing counter and the server's marker. It is read *after*
+//! any write in the same pipeline. A grant is returned only after a snapshot has shown both the
+//! owner's token and the expected marker. A server that was restarted or flushed before the lock
+//! was stored has no marker, so its grant does not count.
 //!
-//! A restarted server begins its CAS values anew, so an old value may belong to another owner's item. That is
-//! why the owner is compared after every read, and why a read and the `cas` or `md` after it use one
-//! connection, which leads to one process.
+//! A restarted server reuses CAS values, so an old value may belong to another owner's item. We
+//! therefore compare the owner after every read. We also send a read and the `cas` or `md` that
+//! follows it on the same connection, so both reach the same process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,14 +29,14 @@ use crate::node::{
 };
 use crate::protocol::safety::coarse_clock::{lead, token_time};
 
-/// How often a change is tried when others change the item in between.
+/// The maximum number of attempts when other clients keep changing the item concurrently.
 pub(super) const MAX_ATTEMPTS: usize = 16;
 
 /// The items of a lock as they were read.
 pub(super) struct Snapshot {
     /// The item with the owner token. `None`: the lock is free.
     pub(super) main: Option<Item>,
-    /// `None`: there is none, or it was not read.
+    /// The fencing counter's item. `None` if it is missing or was not read.
     pub(super) counter: Option<Item>,
     /// Whether the marker is the one that the session has validated, or none is required.
     pub(super) is_marked: bool,
@@ -44,7 +44,7 @@ pub(super) struct Snapshot {
     min_seconds: u64,
 }
 
-/// A request about a lock while it runs.
+/// The context of a lock request that is in progress.
 pub(super) struct Vote {
     pub(super) shard: Arc<Shard>,
     pub(super) session: Arc<Session>,
@@ -57,11 +57,11 @@ pub(super) struct Vote {
     pub(super) token: String,
     pub(super) ttl: Duration,
     pub(super) deadline: Instant,
-    /// `None`: the counter stays as it is.
+    /// The change to make to the fencing counter, if any.
     pub(super) counter_change: Option<CounterChange>,
-    /// The owner's description of itself, kept with the counter. `None`: the stored one stays.
+    /// The owner's description, which is stored with the counter. `None` keeps the stored one.
     pub(super) description: Option<Description>,
-    /// Whether anything was stored that may have taken effect.
+    /// Whether this request has made a write that may have taken effect.
     pub(super) has_written: bool,
 }
 
@@ -71,12 +71,13 @@ pub(super) enum Holder {
     Owner,
     /// The lock has no item.
     Nobody,
-    /// Another owner, and the refusal that follows from it.
+    /// Another owner, with the refusal to return.
     Other(Reply),
 }
 
 impl Vote {
-    /// A request that only reads or deletes. One that stores something also needs a TTL and a deadline.
+    /// Creates a request without a TTL or deadline, which is enough to read or delete. The caller
+    /// must set both if the request stores anything.
     pub(super) fn new(shard: Arc<Shard>, name: &LockName, owner: OwnerToken) -> Result<Self, NodeError> {
         let session = shard.session()?;
         let main = keys::main(&shard.config.prefix, name);
@@ -95,7 +96,8 @@ impl Vote {
         })
     }
 
-    /// The end as it is sent. Without the safeguard it is relative, and counts from when the request runs.
+    /// The expiry to send to the server. It is normally absolute. If a test disables the
+    /// `stale_deadline` safeguard, it is relative to when the request runs.
     pub(super) fn sent_end(&self, end: u64) -> u64 {
         if self.shard.protections.stale_deadline() { end } else { millis_up(self.ttl).div_ceil(1_000) }
     }
@@ -111,14 +113,15 @@ impl Vote {
 
     pub(super) async fn run(&mut self, pipeline: Pipeline) -> Result<Exchange, NodeError> {
         match self.shard.run(&self.session, pipeline).await {
-            // An earlier pipeline may have stored something, which stays whatever becomes of this one.
+            // An earlier pipeline may have stored something, so the effect is unknown even if this
+            // one had none.
             Err(error) if self.has_written => Err(NodeError { effect: Effect::Unknown, ..error }),
             result => result,
         }
     }
 
-    /// Sends a pipeline of at most one request, followed by the reads of a snapshot. Returns the reply to that
-    /// request, and the snapshot.
+    /// Sends `pipeline`, which has at most one command, followed by the reads for a snapshot.
+    /// Returns that command's reply, and the snapshot.
     pub(super) async fn run_and_read(
         &mut self,
         mut pipeline: Pipeline,
@@ -140,7 +143,7 @@ impl Vote {
         }
         let mut exchange = self.run(pipeline).await?;
 
-        // The replies are taken from the last to the first.
+        // Pop the replies in reverse order.
         let replies = &mut exchange.replies;
         let is_canary_lost = if canary.is_some() { self.pop_item(replies)?.is_none() } else { false };
         let marker = if is_guarded { self.pop_item(replies)? } else { None };
@@ -151,7 +154,8 @@ impl Vote {
         let is_marked = match (&self.session.marker, marker) {
             (Marker::Unguarded, _) => true,
             (Marker::Marked { stored, .. }, Some(marker)) if !is_canary_lost && marker.value == *stored => {
-                // The marker's end is known, so its remaining time shows the server's clock.
+                // The marker always expires at `MAX_END`, so its remaining TTL reveals the server's
+                // time.
                 if let Some(left) = marker.left {
                     self.shard.note_time(MAX_END.saturating_sub(left), &exchange);
                 }
@@ -170,13 +174,14 @@ impl Vote {
         self.item(reply)
     }
 
-    /// Whether these earlier requests can have no effect any more. Call it after a reply.
+    /// Whether none of these earlier requests can still take effect. Call this only after a reply
+    /// on the current connection.
     pub(super) async fn are_over(&mut self, requests: &[Sent]) -> Result<bool, NodeError> {
         let connection = self.session.number;
         let process = self.session.process;
         let are_over_at = |shown| requests.iter().all(|sent| sent.is_over(connection, process, shown));
 
-        // The server is asked for its time only where the result depends on it.
+        // Ask the server for its time only if the last known time does not settle the question.
         let known = self.shard.clock().min_seconds();
         if are_over_at(known) {
             return Ok(true);
@@ -220,17 +225,18 @@ impl Vote {
                 self.remember_end(&snapshot, end);
                 Ok((true, snapshot))
             }
-            // A lack of memory matters only if the lock is free.
+            // Running out of memory is an error only if the lock is free. Otherwise the `add` would
+            // have failed anyway.
             Some(Response::Refused(_)) if snapshot.main.is_none() => Err(self.shard.full(Effect::None)),
             Some(Response::NotStored | Response::Refused(_)) => Ok((false, snapshot)),
             _ => Err(self.unexpected()),
         }
     }
 
-    /// Deletes the lock if the owner has it, and returns whether it had it.
+    /// Deletes the lock if this owner holds it, and returns whether it did.
     pub(super) async fn free(&mut self) -> Result<bool, NodeError> {
         for _ in 0..MAX_ATTEMPTS {
-            // A release needs no marker.
+            // Do not check the marker, because a release is safe even after data loss.
             let mut replies = self.run(Pipeline::default().get(&self.main)).await?.replies;
             let Some(item) = self.pop_item(&mut replies)? else { return Ok(false) };
             if !self.is_ours(&item) && self.shard.protections.release_owner_check() {
@@ -239,7 +245,7 @@ impl Vote {
 
             match self.delete(item.cas).await? {
                 Response::Deleted => return Ok(true),
-                // Another request of the same owner has changed it, or it is gone.
+                // The item has changed or disappeared since the read, so read it again.
                 Response::Changed | Response::Missing => {}
                 _ => return Err(self.unexpected()),
             }
@@ -263,7 +269,8 @@ impl Vote {
         }
     }
 
-    /// Why the owner does not have the lock. `None`: it has the lock. Fails if the marker has changed.
+    /// Returns `None` if the owner holds the lock, and otherwise the refusal. Fails if the marker
+    /// has changed.
     pub(super) fn refusal(&self, snapshot: &Snapshot) -> Result<Option<Reply>, NodeError> {
         if !snapshot.is_marked {
             return Err(self.shard.unmarked(&self.session, self.effect()));
@@ -326,7 +333,8 @@ impl Vote {
         Err(self.contended())
     }
 
-    /// The end to store, so that the lock lasts until `wanted` and is not shortened. `None`: it lasts that long already.
+    /// The expiry to store so that the lock lasts until `wanted`, without shortening it. Returns
+    /// `None` if it already lasts that long.
     fn extended_end(&self, snapshot: &Snapshot, wanted: u64) -> Option<u64> {
         if !self.shard.protections.never_shorten() {
             return Some(wanted);
@@ -335,7 +343,8 @@ impl Vote {
         self.end_bounds(snapshot)?.prolonged(wanted)
     }
 
-    /// The bounds of the lock's present end. `None`: it has no item, or no end.
+    /// The range in which the lock's current expiry lies. `None` if the item is missing or never
+    /// expires.
     pub(super) fn end_bounds(&self, snapshot: &Snapshot) -> Option<EndBounds> {
         let item = snapshot.main.as_ref()?;
         let max_seconds = self.shard.clock().max_seconds(self.shard.env.now());
@@ -344,10 +353,11 @@ impl Vote {
         Some(EndBounds::new(item.left?, snapshot.min_seconds, max_seconds, remembered))
     }
 
-    /// Remembers the `end` that the pipeline of this snapshot has stored.
+    /// Remembers that the write just before this snapshot stored the expiry `end`.
     ///
-    /// An item with the owner's token is the one that was stored, because one client sends the requests of an owner,
-    /// and one at a time. That does not hold for a tombstone, which any client may write.
+    /// If the snapshot shows the owner's token, it shows that very write, because all of an owner's
+    /// requests come from one client, one at a time. That is not true of a tombstone, which any
+    /// client may write.
     fn remember_end(&self, snapshot: &Snapshot, end: u64) {
         let Some(item) = &snapshot.main else { return };
         let is_absolute = self.sent_end(end) == end;
@@ -360,17 +370,18 @@ impl Vote {
         Write { process: self.session.process, owner: self.owner, cas }
     }
 
-    /// Updates the fencing counter, and grants.
+    /// Updates the fencing counter, and returns the grant.
     ///
-    /// Lock and counter are two items, which no transaction holds together. None is needed, for three
-    /// reasons. The counter only rises, and only by `cas`. It is raised after the lock was stored, while a
-    /// snapshot has just shown that the owner has the lock. The grant is returned only when the new value is
-    /// stored.
+    /// The lock and its counter are separate items, and memcached has no transactions. None is
+    /// needed, for three reasons. The counter only increases, and only through `cas`. It is raised
+    /// after the lock was stored, right after a snapshot has shown that the owner holds the lock.
+    /// And the grant is returned only once the new value is stored.
     ///
-    /// So a later owner, whose lock was stored later, reads this value or a greater one. A `cas` that arrives
-    /// after the next owner has counted fails by its CAS value, and is not repeated, since the snapshot then
-    /// shows another owner. A `cas` that arrives between the end of the lock and the next owner's read only
-    /// raises the counter; its own reply comes too late to count.
+    /// A later owner stores its lock later, and so reads this value or a greater one. If our `cas`
+    /// arrives after the next owner has raised the counter, it fails because the CAS value has
+    /// changed. We do not retry it, because the snapshot then shows another owner. If our `cas`
+    /// arrives after our lock has expired but before the next owner's read, it merely raises the
+    /// counter, and its reply comes too late to count as a grant.
     pub(super) async fn finish(&mut self, mut snapshot: Snapshot) -> Result<Reply, NodeError> {
         let Some(change) = self.counter_change else { return Ok(self.granted(None)) };
 
@@ -388,7 +399,8 @@ impl Vote {
                 return Ok(self.granted(Some(next.value)));
             }
 
-            // The lock is stored already, so this is an error and not a refusal.
+            // The lock is already stored, so return an error with a possible effect rather than a
+            // refusal.
             if self.is_late() {
                 let detail = "the request's deadline passed before its fencing counter was stored";
                 return Err(NodeError::maybe_applied(&self.shard.node, NodeErrorKind::Timeout, detail));
@@ -397,7 +409,8 @@ impl Vote {
             // The server's counter bound must cover the value before it is stored.
             counter::note_top(&self.shard, &self.session, next.value).await?;
 
-            // A counter that is stored only for its description keeps the end that it has.
+            // Never shorten the counter's TTL, for example when rewriting it only to update the
+            // description.
             let lasts = change.stored_for(next.value, now).max(left);
             let end = self.shard.clock().end(self.shard.env.now(), lasts).min(MAX_END);
             let text = counter::text(next.value, &self.token, description);
@@ -424,7 +437,8 @@ impl Vote {
         Err(self.contended())
     }
 
-    /// The next value of a counter that is kept for `left`. `now` is a lower bound of the server's time.
+    /// Computes the counter's next value. `left` is its remaining TTL, and `now` is a lower bound
+    /// on the server's time.
     fn next_counter(
         &self,
         change: CounterChange,
@@ -434,12 +448,15 @@ impl Vote {
     ) -> Option<Next> {
         let protections = &self.shard.protections;
         let (change, now) = match change {
-            // Without the restart guard no floor replaces a lost counter, so the time alone must exceed it.
+            // Without the restart guard, there is no floor to restart a lost counter from. The new
+            // value comes from the clock alone, and must exceed the lost one.
             CounterChange::Up(fence, ttl) if !self.shard.config.is_guarded() => {
                 let lead = lead(counter.value, protections);
                 let fence = Fence { hint: fence.hint.saturating_add(lead), ..fence };
 
-                // Counters expire by the server's time, so a slow wall clock must not admit smaller hints.
+                // Never use a time earlier than the server's. Counters expire by the server's
+                // clock, so a slow wall clock could otherwise produce a token below an expired
+                // counter.
                 let time = self.token_time().max(now);
                 (CounterChange::Up(fence, ttl), time.saturating_add(lead))
             }
@@ -459,12 +476,13 @@ impl Vote {
         let grant = counter.map_or_else(Grant::default, Grant::with_counter);
         let grant = Grant { process: Some(self.session.process_at_address), ..grant };
 
-        // Each of several servers can lose its data alone, so no single incarnation stands for them.
+        // Each shard can lose its data independently, so a sharded node has no single incarnation.
         let incarnation = if self.shard.config.is_sharded() { None } else { self.session.incarnation() };
         Reply::Granted(self.session.marker.sign(grant, incarnation))
     }
 
-    /// There is no token left. What this request has stored is removed again.
+    /// Refuses the request because the counter is exhausted, and deletes the lock if this request
+    /// wrote it.
     async fn give_up_exhausted(&mut self, snapshot: Snapshot) -> Result<Reply, NodeError> {
         if self.has_written
             && let Some(item) = snapshot.main
@@ -513,7 +531,7 @@ impl Vote {
         self.shard.unexpected(&self.session)
     }
 
-    /// Others have changed the item each time.
+    /// The error for giving up after too many concurrent changes to the item.
     pub(super) fn contended(&self) -> NodeError {
         let detail = "gave up after repeated write conflicts on the lock's item; try again";
         NodeError::maybe_applied(&self.shard.node, NodeErrorKind::NotReady, detail)

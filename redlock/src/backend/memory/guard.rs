@@ -1,5 +1,4 @@
-//! The marker and the clock of a table, like those of a server, for simulations of nodes that lose their
-//! data.
+//! Simulates a server's marker and clock, for simulations of nodes that lose their data.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -19,11 +18,11 @@ pub(super) struct ServerState {
     /// When the process started, by its own clock.
     started: Instant,
     marker: Option<Marker>,
-    /// The configuration in a marker that a restart has made invalid.
+    /// The configuration from the previous marker, if a restart has invalidated it.
     earlier: Option<NodeSetConfig>,
     /// How far the node's clock was set ahead of its environment's, in microseconds.
     ahead: i64,
-    /// No other process of any node has this number, as with the `run_id` of Redis.
+    /// A process id that is unique across all nodes, like the `run_id` of Redis.
     process: u64,
 }
 
@@ -49,7 +48,7 @@ impl ServerState {
         self.ahead = self.ahead.saturating_add(micros);
     }
 
-    /// The node's time when its environment's is `now`.
+    /// Converts the environment's time `now` to the node's time.
     pub(super) fn time(&self, now: Instant) -> Instant {
         let ahead = Duration::from_micros(self.ahead.unsigned_abs());
         if self.ahead < 0 { now.saturating_sub(ahead) } else { now.saturating_add(ahead) }
@@ -59,7 +58,7 @@ impl ServerState {
         self.marker.map_or(MemoryStatus::Unmarked(self.earlier), MemoryStatus::Marked)
     }
 
-    /// Adds to a grant its incarnation and the node set config.
+    /// Adds the node's process, incarnation and node set configuration to a grant.
     pub(super) fn sign(&self, (reply, record): Decision<Reply>) -> Decision<Reply> {
         let Reply::Granted(grant) = reply else { return (reply, record) };
 
@@ -85,9 +84,11 @@ impl ServerState {
 }
 
 impl MemoryNode {
-    /// Restarts with all data, like a Redis with `trustAof`. The rule of that setting decides whether the marker stays
-    /// valid. `signed_at` is the node's time of the last signature in the AOF, in microseconds. `dropped_commands`
-    /// is the number of errors that the replay reports.
+    /// Simulates a restart that keeps all data, like a Redis with `trustAof`. The rules of that
+    /// setting decide whether the marker stays valid.
+    ///
+    /// `signed_at` is the node's time at the last signature in the AOF, in microseconds.
+    /// `dropped_commands` is the number of errors that the replay reports.
     #[cfg(feature = "testing")]
     pub fn restart_from_aof(&self, signed_at: Option<u64>, dropped_commands: u64) {
         use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
@@ -128,7 +129,8 @@ impl MemoryNode {
         self.guarded && self.protections.marker_check() && table.server.marker.is_none()
     }
 
-    /// The refusal of an acquire while the node has no marker or is in quarantine. `None`: it may grant.
+    /// Returns the refusal for an acquire if the node has no marker or is in quarantine, or `None`
+    /// if it may grant locks.
     pub(super) fn quarantine_refusal(&self, table: &Table, now: Instant) -> Option<Refusal> {
         if self.is_unmarked(table) {
             return Some(Refusal::new(RefusalReason::Quarantined, None));
@@ -142,12 +144,12 @@ impl MemoryNode {
         Some(Refusal::new(RefusalReason::Quarantined, marker.grants_nothing_for(now.as_micros())))
     }
 
-    /// No fencing counter is above this.
+    /// An upper bound on all fencing counters, including those that have been forgotten.
     pub(super) fn counter_bound(&self) -> u64 {
         let table = lock(&self.table);
         let highest_stored = table.records.values().map(|record| record.counter).max().unwrap_or(0);
 
-        // Forgotten counters were not further ahead of the node's time than this.
+        // A counter that has been forgotten was at most this far ahead of the node's time.
         let highest_forgotten = self.node_time(&table).as_micros().saturating_add(MAX_LEAD_MICROS);
         highest_stored.max(highest_forgotten).max(table.server.floor())
     }
@@ -162,13 +164,14 @@ impl MemoryNode {
         table.server.status()
     }
 
-    /// The marker after `request`. `None`: nothing changes.
+    /// Applies `request` to the marker. Returns the new marker, or `None` if it does not change.
     fn changed_marker(&self, server: &ServerState, request: &MarkRequest, now: Instant) -> Option<Marker> {
         let config = request.charter;
 
         match request.mark {
             Mark::Quarantine { incarnation, lasts } => {
-                // The uptime must not count, because a flush can lose locks at any time.
+                // Start the quarantine now, not at the server's startup, because a flush can lose
+                // locks at any time.
                 let from = if self.protections.quarantine_from_marker() { now } else { server.started };
                 Some(Marker::new(incarnation, config, from.saturating_add(lasts).as_micros(), None))
             }
@@ -208,7 +211,8 @@ impl MemoryNode {
                 Some(Marker::new(incarnation, config, now.as_micros(), Some(floor)))
             }
             Mark::Raise { floor } => {
-                // A node in quarantine gets no floor, because that would admit it.
+                // Raise only an existing floor. Setting one on a quarantined node would end its
+                // quarantine.
                 let marker = server.marker?;
                 let floor = marker.floor.map(|old| old.max(floor));
                 Some(Marker { charter: config, floor, ..marker })
@@ -217,12 +221,13 @@ impl MemoryNode {
     }
 }
 
-/// A quarantine lasts until a floor is stored, even if its time is over.
+/// Whether the node is in quarantine. A quarantine lasts until a floor is stored, even after its
+/// end time.
 fn is_quarantined(marker: &Marker) -> bool {
     marker.floor.is_none()
 }
 
-/// Whether the node is in a quarantine whose time has been over for at least `delay`.
+/// Whether the node is still in quarantine, although the end time passed at least `delay` ago.
 fn may_end_quarantine(marker: &Marker, delay: Duration, now: Instant) -> bool {
     let delay = micros(delay);
     is_quarantined(marker) && now.as_micros() >= marker.until.saturating_add(delay)

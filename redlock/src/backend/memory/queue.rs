@@ -9,9 +9,9 @@ use crate::node::{AcquireRequest, LockMode, QueuePlace, Refusal, RefusalReason, 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
     queues: BTreeMap<LockName, BTreeMap<Ticket, Entry>>,
-    /// The tickets that have found a queue full, until they leave.
+    /// The tickets of waiters that found their queue full. Each is listed until its waiter leaves.
     overflow: BTreeMap<LockName, BTreeSet<Ticket>>,
-    /// The places that were left, each until it may be forgotten.
+    /// The places that waiters have recently left, with the time until which each is remembered.
     left: BTreeMap<QueuePlace, Instant>,
     next_sweep: Instant,
 }
@@ -23,18 +23,20 @@ struct Entry {
     is_granted: bool,
 }
 
-/// Whether an end lies ahead. One that is too far ahead was written before the clock was set back.
+/// Whether an entry has not expired yet. An expiry that is too far in the future means that the
+/// clock was set back, and counts as expired.
 fn is_live(ends: Instant, now: Instant) -> bool {
     now < ends && ends <= now.saturating_add(QueuePlace::MAX_LIFETIME)
 }
 
-/// Only two readers can have a name together.
+/// Whether two modes exclude each other. Only readers can share a lock.
 fn modes_conflict(first: LockMode, second: LockMode) -> bool {
     first == LockMode::Exclusive || second == LockMode::Exclusive
 }
 
 impl Queues {
-    /// Applies the queue to the decision on an acquire. It can only turn that into a refusal.
+    /// Applies the queue's rules to the decision on an acquire, and updates the waiter's entry. The
+    /// queue can turn a grant into a refusal, but never the reverse.
     pub(super) fn apply(
         &mut self,
         request: &AcquireRequest,
@@ -47,7 +49,7 @@ impl Queues {
             return decision;
         }
 
-        // Only a holder is a reason to queue. Other refusals stay as they are.
+        // A waiter is not queued if it was refused for any reason other than a held lock.
         if matches!(&decision.0, Reply::Refused(refusal) if refusal.reason != RefusalReason::Held) {
             return decision;
         }
@@ -65,7 +67,8 @@ impl Queues {
         decision
     }
 
-    /// The refusal behind an earlier live entry. A reader waits only for writers; without a place, for all of them.
+    /// Refuses the request if a live entry is ahead of it in the queue. A reader waits only for
+    /// writers, and a reader without a place waits for every queued writer.
     fn refusal(&self, request: &AcquireRequest, now: Instant) -> Option<Refusal> {
         let earlier = match (&request.place, request.mode) {
             (Some(place), _) => self.queues.get(&place.queue)?.range(..place.ticket),
@@ -78,7 +81,7 @@ impl Queues {
 
         let refusal = Refusal::behind(ahead, entry.ends.saturating_since(now));
         if !has_capacity {
-            // A refusal without a ticket shows the waiter that it has got no entry.
+            // The queue is full. Omitting the ticket tells the waiter that it did not get an entry.
             return Some(Refusal { ahead: None, ..refusal });
         }
 
@@ -100,7 +103,7 @@ impl Queues {
         }
     }
 
-    /// Stops counting an entry as a waiter. It keeps its rank.
+    /// Marks an entry as granted. It no longer counts as a waiter, but keeps its position.
     fn mark_granted(&mut self, place: &QueuePlace) {
         let Some(queue) = self.queues.get_mut(&place.queue) else { return };
         if let Some(entry) = queue.get_mut(&place.ticket) {
@@ -108,14 +111,16 @@ impl Queues {
         }
     }
 
-    /// Lists a waiter behind a full queue. Returns the ticket that it must watch, or `None` if there is capacity.
+    /// Adds a waiter to the overflow list of a full queue. Returns the ticket that it must watch,
+    /// or `None` if the queue has room.
     pub(super) fn overflow(&mut self, place: &QueuePlace, now: Instant) -> Option<Ticket> {
         let entries = self.queues.get(&place.queue)?.range(..place.ticket);
         let mut earlier: BTreeSet<Ticket> =
             entries.filter(|(_, entry)| is_live(entry.ends, now)).map(|(&ticket, _)| ticket).collect();
         let first = *earlier.first()?;
 
-        // Tickets ahead of the whole queue are dead, or will get an entry with their next acquire.
+        // Drop the tickets that are older than the queue's first entry. Their waiters are either
+        // dead, or will get an entry with their next acquire.
         let listed = self.overflow.entry(place.queue.clone()).or_default();
         *listed = listed.split_off(&first);
 
@@ -139,7 +144,8 @@ impl Queues {
             listed.remove(&place.ticket);
         }
 
-        // A follower may begin its watch after this waiter has left.
+        // Remember the departure, because a later waiter may start watching this one after it has
+        // left.
         self.left.insert(place.clone(), now.saturating_add(QueuePlace::MAX_LIFETIME));
     }
 
@@ -152,7 +158,7 @@ impl Queues {
         entries.filter(|entry| !entry.is_granted && is_live(entry.ends, now)).count()
     }
 
-    /// Removes what has expired, at most once in a lifetime.
+    /// Removes expired state, at most once per [`QueuePlace::MAX_LIFETIME`].
     fn sweep(&mut self, now: Instant) {
         if is_live(self.next_sweep, now) {
             return;

@@ -1,7 +1,8 @@
 //! The readers of a memory node.
 //!
-//! The record of a shared name has [`SHARED_OWNER`] as its owner until the last entry ends, so writers are
-//! refused by the ordinary rules. For a reader, the same rules run on a record that shows only its own entry.
+//! While a lock is shared, its record has [`SHARED_OWNER`] as its owner until the last reader's
+//! entry expires, so the ordinary rules refuse writers. A reader's request goes through the same
+//! rules, applied to a record that shows only that reader's entry.
 
 use super::{MemoryNode, Table};
 use crate::backend::common::rules::{Decision, Record, Rules};
@@ -30,7 +31,8 @@ impl MemoryNode {
                 return decide(table, rules, record);
             }
 
-            // The reader meets the writer's record, so the ordinary rules refuse it.
+            // If a writer holds the lock, pass the real record, so that the ordinary rules refuse
+            // the reader.
             let has_writer = record.holder(rules.now).is_some_and(|(holder, _)| holder != SHARED_OWNER);
             if has_writer && rules.protections.reader_exclusion() {
                 return decide(table, rules, record);
@@ -59,7 +61,8 @@ fn take_own_record(readers: &mut Vec<Reader>, owner: OwnerToken, record: &Record
 }
 
 impl Table {
-    /// The entries that have not expired. They count only while the name's record shows it as shared.
+    /// The readers whose entries have not expired. There are none unless the name's record is
+    /// marked as shared.
     fn live_readers(&self, name: &LockName, now: Instant) -> impl Iterator<Item = &Reader> {
         let readers = match self.readers.get(name) {
             Some(readers) if self.is_shared(name) => readers.as_slice(),
@@ -73,7 +76,8 @@ impl Table {
         self.records.get(name).is_some_and(|record| record.owner == Some(SHARED_OWNER))
     }
 
-    /// Stores the other readers and the entry in `own`, if it has one. Returns the record of the name.
+    /// Stores `readers`, plus the reader in `own` if it still holds the lock. Returns the name's
+    /// new record.
     fn store_readers(
         &mut self,
         name: &LockName,

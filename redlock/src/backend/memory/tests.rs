@@ -1,4 +1,5 @@
-//! Exact limits and internals, on a clock that the test sets. The conformance suite checks the contract of `Node`.
+//! Tests exact limits and internals, with a manual clock. The conformance suite checks the contract
+//! of `Node`.
 
 #[cfg(feature = "testing")]
 mod guard;
@@ -33,7 +34,7 @@ impl Env for Clock {
         self.now().as_nanos() / 1_000
     }
 
-    /// Looks at the clock when it is polled; wakes nobody.
+    /// Checks the clock on each poll, and never wakes the task.
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
         let now = Arc::clone(&self.0);
         Box::pin(std::future::poll_fn(move |_| match now.load(Ordering::Relaxed) >= at.as_nanos() {
@@ -166,7 +167,7 @@ fn names_that_expire_do_not_fill_the_memory() {
         assert_eq!(bench.node.acquire_now(&request), granted());
         bench.clock.pass(Duration::from_micros(10));
     }
-    // A thousand are held at any time.
+    // About a thousand locks are held at any one time.
     let table = lock(&bench.node.table);
     assert!(table.records.len() <= 2_048, "{} records", table.records.len());
     assert!(table.records.capacity() <= 8_192, "room for {}", table.records.capacity());

@@ -15,7 +15,7 @@ pub(super) const MARKER: &str = "#redlock:marker";
 pub(super) const CANARY: &str = "#redlock:canary:0000000000000007";
 pub(super) const TOP: &str = "#redlock:top";
 
-/// Far ahead of the server's time.
+/// A fencing token that is far ahead of the server's time.
 pub(super) const HIGH_TOKEN: u64 = 2 * START_MICROS;
 
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -33,7 +33,7 @@ pub(super) struct Fixture {
     server: Arc<Mutex<Server>>,
 }
 
-/// A test must not pass without the faults that it has armed.
+/// Fails the test if a fault that it set up was never triggered.
 impl Drop for Fixture {
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -47,7 +47,7 @@ impl Drop for Fixture {
 }
 
 impl Fixture {
-    /// The node begins to connect at the test's next wait.
+    /// Starts a server and a node. The node begins to connect when the test next awaits.
     pub(super) async fn start(configure: impl FnOnce(MemcachedConfig) -> MemcachedConfig) -> Self {
         let server = Arc::new(Mutex::new(Server::default()));
         let env = Arc::clone(&lock(&server).env);
@@ -90,7 +90,8 @@ impl Fixture {
         self.server().awaited.extend(awaited.clone());
         self.server().hook = Some(Box::new(move |server, command| {
             if awaited.take_if(|awaited| awaited == command).is_some() {
-                // Any earlier entry belongs to an event that this one has replaced.
+                // Remove only our own entry. Any earlier one belongs to an event that this hook
+                // replaced before it ran, and must fail the test.
                 server.awaited.pop();
                 event(server);
             }
@@ -112,7 +113,8 @@ impl Fixture {
         eventually(|| self.shard().session().is_ok()).await;
     }
 
-    /// The deadline is the present time, so the request is late as soon as the clock moves.
+    /// Runs a vote whose deadline is the current time, so it becomes late as soon as the clock
+    /// advances.
     pub(super) async fn vote(&self, vote: Vote) -> Result<Reply, NodeError> {
         self.vote_until(vote, self.env.now()).await
     }

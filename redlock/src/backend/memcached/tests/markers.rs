@@ -2,7 +2,7 @@ use super::fixture::*;
 
 const QUARANTINE: Mark = Mark::Quarantine { incarnation: INCARNATION, lasts: MAX_TTL };
 
-/// A flush that spares the marker, because that is read all the time.
+/// Simulates a flush that deletes the canary but spares the marker, which is read constantly.
 fn flush(server: &mut Server) {
     server.flushes += 1;
     server.remove(CANARY);

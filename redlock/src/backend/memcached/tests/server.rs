@@ -1,4 +1,5 @@
-//! The commands of memcached that the backend uses, with a hook before each.
+//! A fake memcached that implements the commands that the backend uses, and runs a hook before
+//! each.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -26,12 +27,13 @@ pub(super) struct Server {
     pub(super) lead_seconds: i64,
     pub(super) flushes: u64,
     pub(super) connections: usize,
-    /// The reply to the next command, which then does not run. An empty one closes the connection.
+    /// If set, this reply is sent instead of running the next command. An empty string closes the
+    /// connection.
     pub(super) next_reply: Option<&'static str>,
-    /// The name and the key of each command, without the echoes.
+    /// A log of the commands received, as name and key. Echoes are left out.
     pub(super) commands: Vec<String>,
     pub(super) hook: Option<Hook>,
-    /// The commands that an event is still waiting for.
+    /// The commands that have an event set up, but have not arrived yet.
     pub(super) awaited: Vec<String>,
     writes: u64,
 }
@@ -95,7 +97,7 @@ impl Server {
         }
     }
 
-    /// The process has started at half of the start time. This version needs a canary.
+    /// Reports a process that started at `START_SECONDS / 2`, with a version that needs a canary.
     fn stats(&self) -> String {
         let uptime = self.time().saturating_sub(START_SECONDS / 2);
         let fields =

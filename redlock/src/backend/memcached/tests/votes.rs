@@ -2,7 +2,8 @@ use super::fixture::*;
 use crate::backend::memcached::ends::Write;
 use crate::env::lock;
 
-/// Each vote that succeeds without interference, and whether the owner has the lock before it.
+/// Every kind of vote that succeeds when undisturbed, and whether the owner holds the lock
+/// beforehand.
 const VOTES: [(Vote, bool); 8] = [
     (Vote::Acquire, false),
     (Vote::Acquire, true),
@@ -14,15 +15,15 @@ const VOTES: [(Vote, bool); 8] = [
     (Vote::Revoke, true),
 ];
 
-/// A vote with an event before one of its commands.
+/// The outcome of one vote that had an event injected before one of its commands.
 struct Run {
     fixture: Fixture,
     vote: Vote,
     was_held: bool,
     reply: Result<Reply, NodeError>,
-    /// The commands of the vote without the event, from the place of the event.
+    /// The commands that the undisturbed vote sends from the point of the event onwards.
     planned: Vec<String>,
-    /// The commands that followed the event.
+    /// The commands that were actually sent after the event.
     sent: Vec<String>,
 }
 
@@ -35,7 +36,8 @@ impl Run {
         self.planned.contains(&format!("mg {key}"))
     }
 
-    /// The engine releases only after a grant or an unknown effect.
+    /// Asserts that any change to the lock was reported. The engine releases a lock only after a
+    /// grant or an error with an unknown effect.
     fn assert_no_hidden_lock(&self) {
         let is_reported =
             self.is_granted() || matches!(&self.reply, Err(error) if error.effect == Effect::Unknown);
@@ -166,7 +168,8 @@ async fn no_write_is_begun_after_the_deadline() {
     before_each_command(
         |server, _| server.env.advance(SECOND),
         |run| {
-            // The update of the counter bound is a part of the counter's write.
+            // Updating the counter bound is the first step of writing the counter, so that write
+            // may still follow.
             let is_writing_counter = run.sent[0].ends_with(TOP);
             assert!(is_writing_counter || !run.sent[1..].iter().any(|command| is_write(command)));
             run.assert_no_hidden_lock();
@@ -347,7 +350,8 @@ async fn missing_lock_proves_nothing_after_a_flush() {
     assert_eq!(fixture.node.standing(), MemoryStatus::Unmarked(None), "the engine judges the reply by this");
 }
 
-/// All revokers write the same value, so the item that is read back may have another's end.
+/// All revokers write the same value, so the item that is read back may have been written by
+/// another client, with a different expiry.
 #[tokio::test]
 async fn end_of_a_tombstone_is_not_remembered() {
     let fixture = prepare(false).await;
