@@ -69,11 +69,11 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// One etcd ensemble (3.4 or later) as a node.
 ///
 /// The node connects at startup and stays connected. Each request first goes to the member that
-/// replied last. If that member does not reply within a few typical round trips (12 to 250 ms, and
-/// at most a fifth of the time until the deadline), the request is sent to the other members as
-/// well. A hung member therefore delays only one request, by a fraction of its timeout. A member
-/// that fails, or reports that it cannot serve, is avoided for a randomised backoff of at most 2 s,
-/// as long as there are others. All reads are linearizable.
+/// replied last. If that member does not reply within a few typical round trips (or a fifth of the
+/// time until the deadline if that is less, but always 12 to 250 ms), the request is sent to the
+/// next member as well. A hung member therefore delays requests only briefly, and only until
+/// another member has replied. A member that fails, or reports that it cannot serve, is avoided for
+/// a randomised backoff of at most 2 s, as long as there are others. All reads are linearizable.
 ///
 /// A connection that stays silent for about a second, for example after a gateway has restarted, is
 /// replaced. The node tests its connections with gRPC's health check, which does not require a
@@ -108,8 +108,9 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 ///   created for that request. When an acquisition fails or is abandoned, the node tries to revoke
 ///   its lease in the background for up to half a minute. A lease that cannot be revoked expires
 ///   with its TTL.
-/// * Every request times out at its deadline or after the node timeout, whichever comes first. That
-///   timeout is at least 2 s, and for an extension at least a third of the TTL.
+/// * Every request times out at its deadline or after the node timeout, whichever comes first. This
+///   backend raises a shorter node timeout to 2 s, and for an extension to a third of the TTL if
+///   that is longer.
 /// * A request still takes effect if its caller stops waiting. The lock then lasts until it is
 ///   released or its TTL expires.
 ///

@@ -99,7 +99,8 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// differ by less than the age of the lost counter. And no clock may be set back.
 ///
 /// A wall clock that is more than 4 s from the server's time is ignored. So even if a client's
-/// clock is wrong, its token exceeds all tokens that were issued at least 12 s earlier.
+/// clock is wrong, its token exceeds all tokens that were issued at least 12 s earlier, provided
+/// that no clock was set back.
 ///
 /// # What memcached cannot do
 /// memcached is a cache, so it may lose data. This table shows the consequences and what to do about them:

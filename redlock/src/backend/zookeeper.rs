@@ -98,7 +98,7 @@ use state::ZooKeeperState;
 /// While the connection is broken, requests fail. The holder's validity counts from before its
 /// request was sent, so it ends before the session can expire. When a connection breaks or goes
 /// silent, the node opens a new session, retrying at intervals of up to 2 s. The new session first
-/// **fences off** the old one. Each session has a marker znode whose version every transaction
+/// **fences off** the old one. Each session has a marker znode whose version every write to a lock
 /// checks, and the new session changes the version of the old marker. A lock that belongs to the
 /// old session moves to the new one atomically with its next extension. The old session is not
 /// closed until its locks have expired.
@@ -137,9 +137,9 @@ use state::ZooKeeperState;
 ///
 /// # Requests
 /// Each request takes two round trips. The first sends a `sync` and the reads together, and the
-/// second is a transaction that checks the versions that were read. A lock created by a late
-/// request does not stay forever ([`LateRequests::EndsInTime`]): the node that requested it removes
-/// it when its time is up, or it disappears with the session. Once a release is confirmed, none of
+/// second is a transaction that checks the versions that were read. A lock that a late request
+/// creates still ends in time ([`LateRequests::EndsInTime`]): the node that requested it removes it
+/// when its time is up, or it disappears with the session. Once a release is confirmed, none of
 /// that owner's earlier requests can take effect.
 ///
 /// Dropping a request's future leaves it running until its deadline.
@@ -200,8 +200,9 @@ impl ZooKeeperNode {
         Ok(Arc::new(Self { shared, _tasks: tasks }))
     }
 
-    /// Runs a request, and gives up at `deadline` or after the default timeout. Requests for the
-    /// same lock name run in order. A request without a name runs concurrently with all others.
+    /// Runs a request, and gives up at `deadline`, or after the default timeout if that is `None`.
+    /// Requests for the same lock name run in order. A request without a name runs concurrently
+    /// with all others.
     ///
     /// The returned future keeps the node, and therefore its session, alive.
     fn run<T: Send + 'static, F: Future<Output = Result<T, NodeError>> + Send + 'static>(

@@ -88,7 +88,8 @@ impl Admission {
         admission
     }
 
-    /// Waits until no outstanding reply can change which cluster the addresses agree on.
+    /// Waits until there are enough results to decide which cluster to use, if any. A later reply
+    /// can still change that decision.
     pub(super) async fn until_decided(&self) {
         self.until(Survey::is_decided).await;
     }

@@ -2,8 +2,7 @@
 //!
 //! Requests go first to the member that replied last. If it does not reply within a few typical
 //! round trips, the request is *hedged*: a copy goes to the next member, and the first reply wins.
-//! A hung member therefore delays one request by a fraction of its timeout, and later requests not
-//! at all.
+//! A hung member therefore delays requests only briefly, and only until another member has replied.
 //!
 //! Hedging is safe because running a request twice is harmless. Transactions check the current
 //! state before they write, and if several copies create a lease, all but one are revoked.
@@ -136,7 +135,8 @@ impl Ensemble {
     /// Runs `request`, trying the members in turn until one replies. The request must be safe to
     /// run twice.
     ///
-    /// `deadline` determines how soon the next member is tried. The caller must enforce it.
+    /// This does not give up at `deadline`, so the caller must apply its own timeout. A close
+    /// deadline only shortens the wait before the next member is tried.
     pub(super) async fn call<T, F>(
         &self,
         deadline: Instant,

@@ -152,7 +152,7 @@ impl EtcdState {
     }
 
     /// Reports the number of members, and checks each configured one. Returns a reason for each
-    /// member that is not serving.
+    /// member that is not serving, or has not replied in time.
     async fn check_members(
         &self,
         until: Instant,

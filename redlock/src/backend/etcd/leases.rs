@@ -94,7 +94,7 @@ impl Leases {
         owned.others.iter().map(|other| other.id).collect()
     }
 
-    /// Records that the lock was found on `lease`, which this process did not create.
+    /// Records that a read found the lock on `lease`, which another process may have created.
     pub(super) fn found(&self, holder: &Holder, lease: Lease, now: Instant) {
         let mut table = lock(&self.table);
         table.prune(now);
@@ -108,8 +108,8 @@ impl Leases {
         }
     }
 
-    /// Records that the owner has given up the lock. Returns all its leases, which the caller
-    /// should revoke.
+    /// Records that the owner has released or lost the lock. Returns all its leases, which the
+    /// caller should revoke.
     pub(super) fn released(&self, holder: &Holder) -> Vec<i64> {
         self.unset_current(holder);
 

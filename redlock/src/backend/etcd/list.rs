@@ -10,7 +10,7 @@ use super::{EtcdNode, MIN_SCAN_TIMEOUT, keys};
 use crate::id::{Instant, LockName};
 use crate::node::{NamePage, NodeFuture};
 
-/// The maximum number of keys per page, because etcd limits the size of a reply.
+/// The maximum number of keys per page, because the gRPC client limits the size of a reply.
 const PAGE_SIZE: i64 = 2_000;
 
 #[derive(Clone, Copy)]

@@ -16,7 +16,8 @@ use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
-/// How soon a member may be retried despite its backoff, if no other member is available.
+/// How soon an unreachable or disconnected member may be retried despite its backoff, if all other
+/// members are in backoff too.
 const EARLY_PAUSE: Duration = Duration::from_millis(200);
 
 /// One member's address and connection state.

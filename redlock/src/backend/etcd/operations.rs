@@ -217,7 +217,7 @@ impl LockRequest {
             let reply = self.txn(txn::create(&self.keys, owner, id, count, description.as_ref())).await?;
 
             // This very reply may have revealed data loss and started the quarantine. If so,
-            // refuse. Dropping the lease then removes any key that we have just created.
+            // refuse. If we have just created the lock, dropping its lease removes it again.
             let created = txn::created(&reply)?;
             if !created.shows_rival(owner)
                 && let Some(refusal) = self.shared.quarantine.refusal()

@@ -238,7 +238,7 @@ impl EtcdState {
         lock(&self.timeline).record(at_request, position, has_written);
     }
 
-    /// Runs a transaction. It may run more than once, because of hedging.
+    /// Runs a transaction. It may run more than once, because it can be sent to several members.
     pub(super) async fn txn(&self, txn: Txn, until: Instant) -> Result<TxnResponse> {
         self.txn_counted(txn, until).await.map(|(reply, _)| reply)
     }
@@ -365,8 +365,9 @@ impl EtcdState {
 
     /// Revokes leases in the background, with retries.
     ///
-    /// `holder` is `None` for the leftover ids of a hedged grant. Those leases never had keys. They
-    /// may not exist, but a hung member may still grant them later.
+    /// `holder` is `None` for the ids left over from a lease request that was hedged, failed or was
+    /// abandoned. Those leases never had keys. They may not exist, but a hung member may still
+    /// grant them later.
     fn revoke_in_background(self: &Arc<Self>, holder: Option<Holder>, mut ids: Vec<i64>) {
         if ids.is_empty() {
             return;

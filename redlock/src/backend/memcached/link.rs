@@ -28,16 +28,17 @@ use crate::protocol::safety::balancer::Destination;
 /// The name of this connection step in timeout messages.
 const READ_MARKER: &str = "the read of the marker";
 
-/// How many connections may be used for the first reading of the clock. A slow reading is repeated,
-/// so that a single stall does not fail the startup.
+/// The maximum number of attempts at the first reading of the clock. A slow reading is repeated, so
+/// that a single stall does not fail the startup.
 const MAX_FIRST_READINGS: u32 = 3;
 
 /// Why a connection ended.
 enum End {
     /// The connection broke, or the server cannot be used.
     Failed(Failure),
-    /// We have reached a new server process, and need another connection to read its clock (see
-    /// [`super::clock`]), or to confirm that the address does not also lead to other processes.
+    /// Another connection to this server process is needed, either for a first reading of its clock
+    /// (see [`super::clock`]), or to confirm that the address does not also lead to other
+    /// processes.
     NewProcess(Process),
 }
 

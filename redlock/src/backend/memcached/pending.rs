@@ -61,7 +61,8 @@ impl Pending {
         // the latest of their expiry times.
         if self.lacks_room_for(&owner) {
             let end = self.others.map_or(sent.end, |others| others.end.max(sent.end));
-            // Connection numbers start at 1, so a later reply never settles this entry.
+            // No connection has the number 0, so a later reply is not enough to settle this entry.
+            // It is settled once its expiry time has passed, or its process is gone.
             self.others = Some(Sent { end, connection: 0, ..sent });
             return;
         }

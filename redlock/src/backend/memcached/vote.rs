@@ -236,7 +236,7 @@ impl Vote {
     /// Deletes the lock if this owner holds it, and returns whether it did.
     pub(super) async fn free(&mut self) -> Result<bool, NodeError> {
         for _ in 0..MAX_ATTEMPTS {
-            // Do not check the marker, because a release is safe even after data loss.
+            // A release does not need the marker, because it deletes only this owner's lock.
             let mut replies = self.run(Pipeline::default().get(&self.main)).await?.replies;
             let Some(item) = self.pop_item(&mut replies)? else { return Ok(false) };
             if !self.is_ours(&item) && self.shard.protections.release_owner_check() {
@@ -454,9 +454,9 @@ impl Vote {
                 let lead = lead(counter.value, protections);
                 let fence = Fence { hint: fence.hint.saturating_add(lead), ..fence };
 
-                // Never use a time earlier than the server's. Counters expire by the server's
-                // clock, so a slow wall clock could otherwise produce a token below an expired
-                // counter.
+                // Use at least `now`, our lower bound on the server's time. Counters expire by the
+                // server's clock, so a slow wall clock could otherwise produce a token below an
+                // expired counter.
                 let time = self.token_time().max(now);
                 (CounterChange::Up(fence, ttl), time.saturating_add(lead))
             }

@@ -49,7 +49,7 @@ impl Queues {
             return decision;
         }
 
-        // A waiter is not queued if it was refused for any reason other than a held lock.
+        // Only a held lock is a reason to queue, so return any other refusal unchanged.
         if matches!(&decision.0, Reply::Refused(refusal) if refusal.reason != RefusalReason::Held) {
             return decision;
         }

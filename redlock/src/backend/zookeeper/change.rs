@@ -247,8 +247,8 @@ impl Attempt<'_> {
     fn noted_end(&self) -> Option<Instant> {
         match self.seen.lock {
             Some(_) => self.shared.leases.end(&self.request.name, self.request.owner),
-            // The lock is being created, so any recorded expiry comes from an earlier attempt at
-            // this same request, and was never granted.
+            // The lock is being created, so ignore any recorded expiry. It belongs to a lock that
+            // is gone, or to an attempt that was never granted.
             None => None,
         }
     }

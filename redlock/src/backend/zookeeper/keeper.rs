@@ -151,8 +151,8 @@ async fn open<'a>(
 ) -> Result<Chosen<'a>, Failure> {
     lock(broken).take_if(|old| has_heartbeat_gap(shared, &old.session));
 
-    // Ping the old session now. That takes fewer round trips than a failing survey, so a reply will
-    // be here when we need it.
+    // Ping the old session now. That takes fewer round trips than a failing survey, so any reply
+    // should have arrived by the time the survey fails.
     let old = lock(broken).as_ref().map(|old| Arc::clone(&old.session)).filter(|old| old.is_connected());
     let ping = old.as_ref().map(|old| old.client.check_stat(&old.marker));
 

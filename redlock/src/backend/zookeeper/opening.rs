@@ -135,8 +135,8 @@ pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) ->
 }
 
 /// Fences off this node's earlier sessions by changing the versions of their markers. Every write
-/// checks that version, so their pending writes fail from now on. The markers themselves disappear
-/// when their sessions end, which may take a while.
+/// to a lock checks that version, so any that they still have in flight will fail. The markers
+/// themselves disappear when their sessions end, which may take a while.
 async fn fence_off(shared: &ZooKeeperState, client: &Client, own: &str) -> Result<(), Failure> {
     let former: Vec<_> = shared.former().iter().filter(|marker| *marker != own).cloned().collect();
     for marker in former {

@@ -62,7 +62,8 @@ pub(super) struct NameState {
     /// The counter and the version of its znode. `None` if the znode does not exist.
     pub(super) counter: Option<(Counter, i32)>,
     pub(super) lock: Option<StoredLock>,
-    /// Whether the name's znode is ephemeral, which means that it is a lock of another prefix.
+    /// Whether the name's znode is ephemeral, which means that it is a lock or a waiter of another
+    /// prefix.
     pub(super) is_anothers_lock: bool,
     /// The parent znode. It is read only if the name could be mistaken for another prefix's lock.
     pub(super) above: Option<Above>,

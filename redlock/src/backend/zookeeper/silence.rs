@@ -180,8 +180,9 @@ async fn others(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -
 
 /// Whether a new session would be served sooner than the current one.
 ///
-/// While the server is stalled, this never completes. That reduces the load, because the caller
-/// repeats a pending test less often than one that returns `false`.
+/// If the server reports a backlog and shows no progress, the future stays pending instead of
+/// returning `false`. That reduces the load, because the caller repeats a pending test less often
+/// than one that returns `false`.
 async fn is_overtaken(
     shared: &ZooKeeperState,
     session: &Session,

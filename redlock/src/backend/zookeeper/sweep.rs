@@ -25,7 +25,7 @@ const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a removal, unless a full batch is due. Each removal forces the acquires in
 /// flight to retry.
 const REMOVAL_COOLDOWN: Duration = Duration::from_secs(15);
-/// The delay before checking a name again that is still in use.
+/// The delay until the next check of a name that is still in use.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The average interval at which a client lists all names, to find counters that other clients have
 /// left behind.

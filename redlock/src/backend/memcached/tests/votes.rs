@@ -36,8 +36,8 @@ impl Run {
         self.planned.contains(&format!("mg {key}"))
     }
 
-    /// Asserts that any change to the lock was reported. The engine releases a lock only after a
-    /// grant or an error with an unknown effect.
+    /// Asserts that the vote has not stored or extended the lock without reporting it. The engine
+    /// releases a lock only after a grant or an error with an unknown effect.
     fn assert_no_hidden_lock(&self) {
         let is_reported =
             self.is_granted() || matches!(&self.reply, Err(error) if error.effect == Effect::Unknown);
