@@ -37,6 +37,7 @@
 //! lives in the caller's future, and dropping it releases every node that got a request.
 //!
 //! # Threads
+//! [`manual::threads`](crate::manual::threads) lists the library's threads. The engine uses these:
 //! - The caller's task, on any executor, runs its acquisition, extension or release. It also sends the requests, unless
 //!   they must wait for capacity.
 //! - `redlock-io` reads replies and runs their callbacks. It also runs all background tasks: the renewal scheduler, the

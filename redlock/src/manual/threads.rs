@@ -9,6 +9,7 @@
 //! | `redlock-side` | fred and ZooKeeper's client, which log by themselves | one per client |
 //! | `redlock-helper` | name lookups and directories | two per client, and more on demand, up to 64 each for the I/O and side threads. They keep running |
 //! | `redlock-watch` | detects overruns | one per client that has an [overrun hook](Election::on_overrun) |
+//! | `redlock-abort` | ends the process on time, even if the log or stderr blocks | one for each [abort](Election::abort_on_overrun) |
 //! | `redlock-call` | a callback, or the read of a secret | one for the duration of each call |
 //! | `redlock-log` | writes background log lines | one per process |
 //!

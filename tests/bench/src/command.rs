@@ -140,7 +140,9 @@ pub fn main() -> Result<()> {
         }
         println!("{section}");
         if let Some(document) = &document {
-            document.write(name, &section)?;
+            // Chapters can be rewritten separately, so each names the version that it has measured.
+            let version = format!("Measured with redlock {}.", env!("CARGO_PKG_VERSION"));
+            document.write(name, &section.text(version))?;
         }
     }
     match (document, machine) {

@@ -27,7 +27,7 @@ pub fn description() -> Result<String> {
         format!(
             "- {}, {}",
             version("rustc", "")?,
-            crates(&["redlock-quorum", "fred", "tokio", "futures", "rslock", "redis"])?
+            crates(&["fred", "tokio", "futures", "rslock", "redis"])?
         ),
     ];
     Ok(lines.join("\n"))

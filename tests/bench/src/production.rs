@@ -1,4 +1,4 @@
-//! Free locks, contended locks and cold starts on the recommended set-up, beside rslock and etcd's own lock API.
+//! Free locks, contended locks and cold starts on the recommended setup, beside rslock and etcd's own lock API.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -314,7 +314,7 @@ fn describe(effort: &Effort, holds_millis: &[f64]) -> Section {
     };
     let about_etcd = match cfg!(feature = "etcd") {
         true => {
-            "\"etcd\" is its own lock API on three members, with a reused lease. The set-up favours it: clients reach its leader \
+            "\"etcd\" is its own lock API on three members, with a reused lease. The setup favours it: clients reach its leader \
                  over the shortest round trip, and links between members have no delay."
         }
         false => "**etcd was left out**: it needs the feature `etcd`.",
