@@ -25,4 +25,6 @@ pub mod cancellation;
 pub mod errors;
 pub mod observability;
 pub mod platforms;
+pub mod stores;
 pub mod threads;
+pub mod waiting;

@@ -28,20 +28,50 @@
 //! Nothing is queued if every client has its own environment, nor on a thread that
 //! has created one of the test environments for tokio or virtual time.
 //!
-//! Use a non-blocking writer in production. "A log that stalls" in `docs/monitoring.md` explains what happens
-//! without one. As in any instrumented code, a subscriber that panics again while a span closes during unwinding
+//! Use a non-blocking writer in production, or accept [the risks of a stalled log](#a-log-that-stalls).
+//! As in any instrumented code, a subscriber that panics again while a span closes during unwinding
 //! aborts the process. If your subscriber writes a line when the DEBUG span of an acquisition closes, a stall there
 //! acts like a pause of your thread: the guard may be invalid by the time that you get it.
 //!
 //! With the `metrics` feature, the library also records metrics through the
 //! [`metrics`](https://docs.rs/metrics) facade. Install the recorder **before** [`LocksBuilder::build`],
 //! which registers all metrics; a recorder that is installed later receives nothing. **The recorder must not
-//! block.**
+//! block.** Election metrics are registered by [`Locks::election`]. Several `Locks` in one process share the
+//! same metrics. Without a recorder, metrics have no measurable overhead.
 //!
 //! Owner tokens, passwords and URLs never appear. Lock names appear only in events and spans, never in
 //! metrics. `docs/monitoring.md` lists the metrics, warnings and errors. The other events and the spans are
 //! [below](#info-and-debug-events).
 //!
+//! # A log that stalls
+//! A full pipe or a stuck disk can stall a subscriber whose writer blocks. While it stalls or panics,
+//! locks on independent Redis servers and memcached are still renewed. On every store, `is_valid()`
+//! and the overrun hook stay on time, and so does `lost()` as long as its runtime keeps running.
+//! However:
+//!
+//! * A call that logs can block its thread, like your own lines. A campaign blocked this way keeps
+//!   its leadership, unless it has a heartbeat timeout.
+//! * A store's client library can stall too: on ZooKeeper, during a Sentinel or Cluster failover, and
+//!   at DEBUG on etcd or with TLS. The lock can then be lost.
+//! * Waiters may start polling.
+//!
+//! # Limits of the warning "node needs attention"
+//! `docs/runbook.md` says what to do about each `reason`. A warning begins and ends within a minute,
+//! or after five minutes if the value is close to its threshold.
+//!
+//! * **`certificate`:** after a renewal, the warning can last another hour if the server keeps its
+//!   connections. If you remove the server, it can last 2.5 hours.
+//! * **`memory` on Redis:** the warning applies to a server that does not evict, or whose policy is
+//!   `volatile-*` while few of its keys have a TTL. With such a policy, a server can fill up without
+//!   a warning if its many keys with a TTL are much smaller than its other data.
+//! * **`memory` on memcached:** the threshold is 72 %, because the server pads items and can be full
+//!   at 80 %. It can still fill up without a warning if its items are very small, or if their sizes
+//!   change.
+//! * **`connections`:** the count includes replicas and other Cluster members. memcached keeps about
+//!   25 of its `-c` for itself.
+//! * **`clock`:** the permitted offset follows each client's TTL: it is 51 ms for 10 s, and 151 ms for
+//!   30 s. So short jobs can lose a vote while a leader with a TTL of 30 s does not warn.
+//!
 #![doc = include_str!("../telemetry/events.md")]
 
-use crate::LocksBuilder;
+use crate::{Locks, LocksBuilder};

@@ -14,3 +14,31 @@
 //! The Windows clock counts standby, hibernation and connected standby, according to Microsoft's [Acquiring
 //! high-resolution time
 //! stamps](https://learn.microsoft.com/windows/win32/sysinfo/acquiring-high-resolution-time-stamps).
+//!
+//! # What the checks cover
+//! On x86-64, the tests have run on Debian 12, and their first tier also on Debian 13. `./run-tests`
+//! knows the package managers of Fedora, Arch and Alpine, but has not run there. The other systems
+//! are only checked from x86-64 Linux:
+//!
+//! * **macOS:** `cargo check` does not link, and the TLS libraries' C code is skipped. The `run` and
+//!   `elect` tests exercise their macOS code on Linux, with `REDLOCK_BUILD_PORTABLE=1`.
+//! * **Arm:** an emulator on x86-64 does not reproduce Arm's weaker memory ordering. No archive was
+//!   built for Arm.
+//! * **Windows:** `cargo check` does not link or run anything.
+//!
+//! # Sandboxes
+//! | system | limit | what to do |
+//! |---|---|---|
+//! | a filter that forbids `timerfd_create` | No client can start | Allow that call |
+//! | systemd's `ProcSubset=pid`, and gVisor of 2022 | Locks in a directory fail, because they need the boot id | Set `ProcSubset=all`, or use another store |
+//! | a filter that forbids `prctl` | `redlock run` and `elect` exit with 78 | Allow that call, or use the library |
+//! | qemu-user 7.2, and gVisor of 2022 | The processes of `redlock run` and `elect` can outlive the lock. Both warn about that | Start the service with `exec`. To avoid qemu, use an image for the machine's own architecture |
+//!
+//! # Windows
+//! * **Timers** follow the system's tick of up to 16 ms. Shorter pauses and timeouts last until the
+//!   next tick.
+//! * **The feature `file` compiles,** so a team needs only one manifest. Give Windows machines other
+//!   nodes, such as a Redis on `127.0.0.1`. Without nodes, `quick-start` locks in memory.
+//! * **Paths in a configuration file** need single quotes, as in `caFile = 'C:\certs\ca.pem'`. In
+//!   double quotes, TOML reads a backslash as an escape.
+//! * **A checkout** works without symbolic links. `./run-tests --quick` needs Git Bash.

@@ -62,8 +62,9 @@
 //! row, set [`Lock::renew_at_most`] or [`Election::heartbeat_timeout`].
 //!
 //! ## A waker that blocks
-//! The library's threads call your wakers. While one of them blocks, no lock of that `Locks` is renewed. This happens
-//! with PyO3, whose wakers need the GIL, while a long call keeps the GIL.
+//! The library's threads call your wakers. While one of them blocks, no lock of that `Locks` is renewed, so each
+//! is lost when its validity ends. This happens with PyO3, whose wakers need the GIL, while a long call
+//! keeps the GIL.
 //!
 //! Spawn the future on a runtime such as tokio, and let the other executor await its `JoinHandle`. A thread of
 //! that runtime then calls the waker that may block.
