@@ -16,9 +16,7 @@
 //! stamps](https://learn.microsoft.com/windows/win32/sysinfo/acquiring-high-resolution-time-stamps).
 //!
 //! # What the checks cover
-//! On x86-64, the tests have run on Debian 12, and their first tier also on Debian 13. `./run-tests`
-//! knows the package managers of Fedora, Arch and Alpine, but has not run there. The other systems
-//! are only checked from x86-64 Linux:
+//! The checks for macOS, Arm and Windows all run on x86-64 Linux, so they have these limits:
 //!
 //! * **macOS:** `cargo check` does not link, and the TLS libraries' C code is skipped. The `run` and
 //!   `elect` tests exercise their macOS code on Linux, with `REDLOCK_BUILD_PORTABLE=1`.
