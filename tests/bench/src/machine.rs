@@ -24,11 +24,7 @@ pub fn description() -> Result<String> {
             version("memcached", "")?,
             version("etcd", "")?
         ),
-        format!(
-            "- {}, {}",
-            version("rustc", "")?,
-            crates(&["fred", "tokio", "futures", "rslock", "redis"])?
-        ),
+        format!("- {}, {}", version("rustc", "")?, crates(&["fred", "tokio", "futures", "rslock", "redis"])?),
     ];
     Ok(lines.join("\n"))
 }
