@@ -13,9 +13,11 @@
 //! To change [`LocksBuilder::quorum`], stop all clients, call [`LocksBuilder::init`] once with the
 //! new value, and start them again.
 //!
-//! # A short node timeout
+//! # Short timeouts
 //! On an overloaded machine, a [node timeout](LocksBuilder::node_timeout) below the default fails
 //! every round. etcd and memcached are the first to be affected.
+//!
+//! With a TTL below 1 s, ordinary pauses lose locks. Going below 100 ms gains nothing.
 //!
 //! # Redis 6.0
 //! The ACL rule in `docs/configuration.md` is the same on every version, but on Redis 6.0:
@@ -32,7 +34,7 @@
 //!
 //! # ZooKeeper
 //! A session lasts for `sessionTimeout` or the servers' `maxSessionTimeout`, whichever is shorter.
-//! The latter is 40 s by default, and the TTL must stay below it.
+//! The latter is 40 s by default, which allows a TTL of 22 s.
 //!
 //! If the servers' disks can take more than 0.4 s to flush, calls can exceed the default node timeout
 //! of at most 2 s. Set the node timeout to six times the slowest flush, and the TTL to four times the

@@ -26,6 +26,8 @@
 //! [wait queue](LocksBuilder::wait_queue) is off, they poll, which raises throughput but can starve
 //! others.
 //!
+//! After a fault of the nodes, such a caller returns to the queue with a later attempt.
+//!
 //! # Many names in one call
 //! Acquiring 200 free names in one call takes two round trips, once flow control has widened its
 //! window. With [`Lock::retries`] or a zero wait limit, each name takes its own round trip.
