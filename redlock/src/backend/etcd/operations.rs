@@ -167,8 +167,12 @@ impl EtcdState {
                 new_lease.lease.id,
                 description.as_ref(),
             );
+
+            // The tombstone may be written even if we get no reply, or if the reply is to a second
+            // copy whose comparison failed. Revoking the lease would then free a lock that the
+            // owner still relies on. A lease that stays unused simply expires.
+            new_lease.keep = true;
             if request.txn(txn).await?.succeeded() {
-                new_lease.keep = true;
                 return Ok(granted(None));
             }
         }
