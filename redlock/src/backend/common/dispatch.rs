@@ -12,7 +12,6 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
-use futures::future::{Either, select};
 use tokio::sync::oneshot;
 
 use super::task::until;
@@ -91,29 +90,36 @@ impl Dispatch {
         let give_up_at = give_up_at.min(deadline);
 
         self.env.spawn(Box::pin(async move {
-            let in_turn = Box::pin(async move {
+            let mut in_turn = Box::pin(async {
                 if let Some(turn) = &mut turn {
                     turn.wait().await;
                 }
                 work().await
             });
 
-            let unfinished = match select(in_turn, dispatch.env.sleep_until(give_up_at)).await {
-                Either::Left((reply, _)) => return callback(reply),
-                Either::Right(((), unfinished)) => unfinished,
-            };
+            if let Some(reply) = until(&*dispatch.env, give_up_at, &mut in_turn).await {
+                drop(in_turn);
+                drop(turn);
+                return callback(reply);
+            }
 
             let waited = give_up_at.saturating_since(started);
             let timeout = dispatch.timeout(format!("no reply within {waited:.1?}"));
             if give_up_at >= deadline {
-                drop(unfinished);
-                return callback(Err(timeout));
+                drop(in_turn);
+                callback(Err(timeout));
+            } else {
+                // Keep the work's place in the queue, so that a release sent after the timeout
+                // cannot overtake it.
+                callback(Err(timeout));
+                until(&*dispatch.env, deadline, in_turn).await;
             }
 
-            // Keep the work's place in the queue, so that a release sent after the timeout cannot
-            // overtake it.
-            callback(Err(timeout));
-            until(&*dispatch.env, deadline, unfinished).await;
+            // The request may have timed out before its turn came. The next request waits only for
+            // this one, so leaving now would let it run beside an earlier request.
+            if let Some(turn) = &mut turn {
+                turn.wait().await;
+            }
         }));
     }
 
@@ -152,11 +158,13 @@ struct Turn {
 }
 
 impl Turn {
+    /// Waits until all earlier requests have ended. Cancel safe.
     async fn wait(&mut self) {
-        if let Some(before) = self.before.take() {
-            // Nothing is ever sent. The previous request signals its end by dropping the sender.
-            let _ = before.await;
-        }
+        let Some(before) = &mut self.before else { return };
+
+        // Nothing is ever sent. The previous request signals its end by dropping the sender.
+        let _ = before.await;
+        self.before = None;
     }
 }
 
@@ -248,6 +256,36 @@ mod tests {
         let error = block_on(never).unwrap_err();
         assert_eq!((error.kind, error.effect), (NodeErrorKind::Timeout, crate::node::Effect::Unknown));
         block_on(dispatch.run(Some(name("a")), soon(), async { Ok(()) })).unwrap();
+        let queues = lock(&dispatch.queues);
+        assert_eq!((queues.waiting, queues.last.len()), (0, 0));
+    }
+
+    #[test]
+    fn timeout_in_the_queue_lets_no_request_overtake() {
+        let dispatch = dispatch();
+        let (go, gate) = oneshot::channel::<()>();
+        let mut slow = dispatch.run(Some(name("a")), soon(), gate.map(Ok));
+        assert!((&mut slow).now_or_never().is_none());
+
+        // One request queues before the impatient one times out, and one afterwards.
+        let in_a_moment = Instant::now().saturating_add(Duration::from_millis(50));
+        let mut impatient = dispatch.run(Some(name("a")), in_a_moment, async { Ok(()) });
+        let early_result = (&mut impatient).now_or_never();
+        let mut early = dispatch.run(Some(name("a")), soon(), async { Ok(()) });
+        assert!((&mut early).now_or_never().is_none());
+        early_result.unwrap_or_else(|| block_on(impatient)).unwrap_err();
+        block_on(dispatch.run(Some(name("a")), Instant::now(), async { Ok(()) })).unwrap_err();
+        let mut late = dispatch.run(Some(name("a")), soon(), async { Ok(()) });
+        assert!((&mut late).now_or_never().is_none());
+
+        // Both would have run by the time that a request for another name has.
+        block_on(dispatch.run(Some(name("b")), soon(), async { Ok(()) })).unwrap();
+        assert!((&mut early).now_or_never().is_none());
+        assert!((&mut late).now_or_never().is_none());
+
+        go.send(()).unwrap();
+        block_on(early).unwrap();
+        block_on(late).unwrap();
         let queues = lock(&dispatch.queues);
         assert_eq!((queues.waiting, queues.last.len()), (0, 0));
     }
