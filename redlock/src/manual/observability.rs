@@ -62,8 +62,8 @@
 //! * **`certificate`:** after a renewal, the warning can last another hour if the server keeps its
 //!   connections. If you remove the server, it can last 2.5 hours.
 //! * **`memory` on Redis:** the warning applies to a server that does not evict, or whose policy is
-//!   `volatile-*` while few of its keys have a TTL. With such a policy, a server can fill up without
-//!   a warning if its many keys with a TTL are much smaller than its other data.
+//!   `volatile-*` while at most 16 of its keys, and fewer than half of them, have a TTL. `INFO` does
+//!   not give the sizes of keys, so a server with more such keys can fill up without a warning.
 //! * **`memory` on memcached:** the threshold is 72 %, because the server pads items and can be full
 //!   at 80 %. It can still fill up without a warning if its items are very small, or if their sizes
 //!   change.

@@ -7,9 +7,6 @@ use crate::node::{FindingKind, Forecast, Hazard, Level};
 /// Up to this many keys with a TTL do not indicate a cache, because locks and fencing counters have
 /// a TTL too.
 const FEW_KEYS: u64 = 16;
-/// A server that has not evicted anything yet counts as a cache if at least one key in this many
-/// has a TTL.
-const MAX_KEYS_PER_EXPIRING: u64 = 10;
 
 const NO_CACHE_ADVICE: &str = "its policy evicts only keys with a TTL, and few of its keys have one, \
     so raise maxmemory, or move the data without a TTL elsewhere";
@@ -21,7 +18,6 @@ pub(super) struct Memory<'a> {
     used: u64,
     /// Zero if there is no limit.
     limit: u64,
-    has_evicted: bool,
     /// `None` if the server does not report them.
     keys: Option<KeyCounts>,
 }
@@ -46,7 +42,6 @@ impl<'a> Memory<'a> {
             policy: field(info, "maxmemory_policy")?,
             used: number("used_memory")?.saturating_sub(buffers),
             limit: number("maxmemory")?,
-            has_evicted: number("evicted_keys").is_some_and(|count| count > 0),
             keys: KeyCounts::from_info(info),
         })
     }
@@ -98,11 +93,9 @@ impl<'a> Memory<'a> {
     /// is worse than a missing one.
     fn has_expiring_data(&self) -> bool {
         let Some(keys) = self.keys else { return true };
-        if keys.expiring <= FEW_KEYS {
-            return false;
-        }
+        let permanent = keys.all.saturating_sub(keys.expiring);
 
-        self.has_evicted || keys.expiring >= keys.all / MAX_KEYS_PER_EXPIRING
+        keys.expiring > FEW_KEYS || keys.expiring >= permanent
     }
 }
 
@@ -152,14 +145,16 @@ mod tests {
 
     #[test]
     fn volatile_policy_needs_data_with_a_ttl() {
-        for (evicted, keys, expiring, warns) in [
-            (0, 3, 2, true),
-            (5, 60, 2, true),
-            (0, 100_000, 200, true),
-            (5, 100_000, 200, false),
-            (0, 60, 30, false),
+        for (keys, expiring, warns) in [
+            (5, 2, true),
+            (60, 2, true),
+            // A few large values, which all have a TTL.
+            (18, 15, false),
+            // Large pages with a TTL, beside many tiny counters without one.
+            (21_500, 1_500, false),
+            (60, 30, false),
         ] {
-            let more = format!("evicted_keys:{evicted}\r\n{}", keyspace(keys, expiring));
+            let more = keyspace(keys, expiring);
 
             let warning = memory("volatile-lru", 990, &more).forecast().finding;
 
