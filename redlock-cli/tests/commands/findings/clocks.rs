@@ -62,3 +62,16 @@ fn one_wrong_clock_is_blamed_alone() {
 
     assert_eq!(blamed(&fleet), [fleet.server(2).address()]);
 }
+
+/// The manual's advice for jobs that pass `--ttl`. Their file leaves `maxExpiration` to follow `expiration`.
+#[test]
+fn check_with_the_ttl_of_short_jobs_applies_their_limit() {
+    let fleet = fleet_ahead_by([0, 0, 6]);
+    let doctor = |ttl| {
+        let settings = "expiration = '300s'\ndriftFactor = 0.1";
+        finish(configured(&fleet.admin_urls(), settings, &["doctor", "--ttl", ttl]))
+    };
+
+    doctor("250s").exits(0);
+    doctor("60s").exits(1).prints("synchronise").prints("Locks work");
+}
