@@ -45,8 +45,9 @@ async fn serve_shards(locks: &Locks, my_name: &str, journals: &Journals) -> Resu
     let shard_count = SHARDS;
     let serve_shard = |shard, _: Term| journals.process_items(shard, my_name);
 
-    // The nodes would shorten a long name, and nobody would serve its shards.
-    anyhow::ensure!(my_name.len() <= 64, "the name {my_name} is longer than 64 bytes");
+    // A name that comes back shortened or escaped would leave its shards without a worker.
+    let is_plain = my_name.len() <= 64 && my_name.bytes().all(|byte| byte.is_ascii_graphic());
+    anyhow::ensure!(is_plain, "the name {my_name:?} must be at most 64 visible ASCII characters");
 
     let mut elections = Vec::new();
     let mut workers = Vec::new();
@@ -307,13 +308,14 @@ async fn revoked_replicas_rejoin() -> Result<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn replica_with_a_long_name_is_refused() -> Result<()> {
+async fn replica_whose_name_would_change_is_refused() -> Result<()> {
     let service = PausedService::start().await?;
-    let name = "w".repeat(65);
 
-    let result = timeout(TTL, serve_shards(&service.operator, &name, &service.journals)).await?;
+    for name in [&"w".repeat(65), "host\n"] {
+        let result = timeout(TTL, serve_shards(&service.operator, name, &service.journals)).await?;
+        assert!(result.is_err_and(|error| error.to_string().contains("at most 64 visible ASCII")));
+    }
 
-    assert!(result.is_err_and(|error| error.to_string().contains("longer than 64 bytes")));
     assert!(service.is_served_after(MOVE_LIMIT, &PausedService::REPLICAS).await);
     Ok(())
 }
