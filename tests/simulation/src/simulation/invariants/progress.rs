@@ -316,6 +316,11 @@ fn had_needed_nodes(scene: &Scene, call: &Call, message: &str) -> bool {
         return false;
     }
 
+    // This message blames the caller, which is right only if it has stalled.
+    if message.contains("after its wait limit") && call.stalled_until.is_some() {
+        return false;
+    }
+
     // A lock on a bare quorum is lost before delivery if one of those nodes forgets it.
     let has_loss = members.iter().any(|&node| scene.health.lost[node] >= call.began);
     if has_loss && message.contains("the key is gone") {
