@@ -232,9 +232,12 @@ fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
     if contains_any(&all, &["certificate", "BadCertificate", "HandshakeFailure", "corrupt message", "alert"])
     {
         #[cfg(feature = "_tls")]
-        return crate::backend::common::handshake::failed(NodeErrorKind::Tls, causes).into();
+        let failure = Failure::from(crate::backend::common::handshake::failed(NodeErrorKind::Tls, causes));
         #[cfg(not(feature = "_tls"))]
-        return Failure::unreachable(NodeErrorKind::Tls, format!("TLS failed: {causes}"));
+        let failure = Failure::unreachable(NodeErrorKind::Tls, format!("TLS failed: {causes}"));
+
+        // An alert or a corrupt record can also take the place of the reply to an applied request.
+        return failure.with_unknown_effect();
     }
 
     if contains_any(&all, &["unknown service", "unknown method"]) {

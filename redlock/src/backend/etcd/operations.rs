@@ -26,8 +26,8 @@ use crate::backend::common::refused;
 use crate::id::{FencingToken, Instant, LockName};
 use crate::node::fence::{keep_for, next_counter};
 use crate::node::{
-    AcquireRequest, Description, Effect, ExtendRequest, Fence, Grant, Inspection, NodeErrorKind, OwnerId,
-    Raise, RaiseRequest, RefusalReason, ReleaseRequest, Released, Reply, RevokeRequest,
+    AcquireRequest, Description, ExtendRequest, Fence, Grant, Inspection, NodeErrorKind, OwnerId, Raise,
+    RaiseRequest, RefusalReason, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 
 /// The maximum number of attempts when the lock or its counter keeps changing concurrently.
@@ -369,22 +369,18 @@ impl LockRequest {
             let txn = txn::change(keys, &holder.owner, change, minimum, description.as_ref(), check_owner);
 
             // From here on, the lock may move to the new lease even if we get no reply. Revoking
-            // that lease would delete a lock that the owner still relies on, so keep it until we
-            // know that the move cannot happen.
+            // that lease would delete a lock that the owner still relies on, so keep it whatever
+            // the error. If it stays unused, the next extension or the release revokes it.
             new_lease.keep = true;
-            let changed = self.txn(txn).await.and_then(|reply| txn::changed(&reply, minimum));
-            let lock = match changed {
-                Ok(Changed::Done(counter)) => {
+            let reply = self.txn(txn).await?;
+            let lock = match txn::changed(&reply, minimum)? {
+                Changed::Done(counter) => {
                     // The lock has moved to the new lease, so any later failure must report a
                     // possible effect.
                     let counter = self.settle_counter(counter, raise).await;
                     return self.confirm(new_lease, counter.map_err(Failure::with_unknown_effect)?);
                 }
-                Ok(Changed::Not(lock)) => lock,
-                Err(failure) => {
-                    new_lease.keep = failure.effect != Effect::None;
-                    return Err(failure);
-                }
+                Changed::Not(lock) => lock,
             };
 
             // Another copy of this transaction has moved the lock.

@@ -72,6 +72,32 @@ fn applied_extension_with_an_error_reply_keeps_the_lock() {
 }
 
 #[test]
+fn no_error_ends_the_lock_of_an_applied_extension() {
+    let ensemble = start_unsynced(1);
+    let observer = start(config(&ensemble));
+    let relay = Relay::to(ensemble.member(0).address());
+
+    // The second error claims that the request had no effect.
+    for (error, effect) in
+        [("received fatal alert: BadRecordMac", Effect::Unknown), ("etcdserver: no leader", Effect::None)]
+    {
+        let holder = asking_at(&[&relay.address]);
+        assert!(is_granted(&acquire(&holder, error, 1, 600_000)));
+        relay.answers_once(Answer { to: "Txn", error, carried_out: true });
+
+        // An extension with a description needs no read first.
+        let mut request = extension(error, 1, 600_000);
+        request.description = Some(Description::new("web-3"));
+        let failure = block_on(Arc::clone(&holder).extend(request)).unwrap_err();
+
+        assert_eq!(failure.effect, effect, "{failure}");
+        for _ in 0..50 {
+            assert!(look(&observer, error).held, "{error}");
+        }
+    }
+}
+
+#[test]
 fn applied_revocation_with_an_error_reply_keeps_the_name_taken() {
     let ensemble = start_unsynced(1);
     let holder = start(config(&ensemble));
