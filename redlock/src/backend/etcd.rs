@@ -12,6 +12,7 @@ mod config;
 mod ensemble;
 mod evidence;
 mod examine;
+mod extensions;
 mod failure;
 mod identity;
 mod keys;
@@ -32,17 +33,21 @@ mod url;
 mod wake;
 
 use std::fmt;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures::TryFutureExt;
+use futures::future::{Either, select};
 
 pub use config::{EtcdConfig, EtcdConfigError, TlsFiles};
 
 use ensemble::Ensemble;
+use extensions::Extensions;
 use failure::Failure;
 use keys::Keys;
+use leases::Holder;
 use list::Listed;
 use state::EtcdState;
 use wake::Wakeups;
@@ -56,8 +61,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, EnsembleNode, Examination, ExtendRequest, Identity,
-    Incarnation, Inspection, LateRequests, NamePage, Node, NodeFuture, PeriodRecord, PeriodRequest,
-    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
+    Incarnation, Inspection, LateRequests, NamePage, Node, NodeErrorKind, NodeFuture, PeriodRecord,
+    PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 
@@ -110,7 +115,8 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 ///   with its TTL.
 /// * Every request times out at its deadline or after the node timeout, whichever comes first. This
 ///   backend raises a shorter node timeout to 2 s, and for an extension to a third of the TTL if
-///   that is longer.
+///   that is longer. Later requests for the name wait behind the extension. If one of them is the
+///   owner's release, the extension gets only the ordinary timeout.
 /// * A request still takes effect if its caller stops waiting. The lock then lasts until it is
 ///   released or its TTL expires.
 ///
@@ -164,6 +170,7 @@ pub struct EtcdNode {
     address: Arc<str>,
     shared: Arc<EtcdState>,
     dispatch: Arc<Dispatch>,
+    extensions: Arc<Extensions>,
     wakeups: Arc<Wakeups>,
     /// Whether the next call of `examine` is part of a client's startup, and so should be quick.
     is_starting: AtomicBool,
@@ -195,7 +202,15 @@ impl EtcdNode {
         let wakeups = Arc::new(Wakeups::new(&shared));
         let is_starting = AtomicBool::new(config.takes_locks);
         let upkeep = config.takes_locks.then(|| upkeep::start(&shared, &address));
-        let node = Arc::new(Self { address, shared, dispatch, wakeups, is_starting, _upkeep: upkeep });
+        let node = Arc::new(Self {
+            address,
+            shared,
+            dispatch,
+            extensions: Arc::default(),
+            wakeups,
+            is_starting,
+            _upkeep: upkeep,
+        });
 
         // Probe in the background, only so that the first request finds an open connection.
         let probe = Arc::clone(&node).probe();
@@ -273,8 +288,24 @@ impl Node for EtcdNode {
         let timeout = self.shared.timeout.max(request.ttl.get() / 3);
         let until = request.deadline.min(self.shared.env.now().saturating_add(timeout));
 
+        // Only the ordinary timeout applies once a release is waiting behind the extension.
         let name = request.name.clone();
-        self.run(Some(name), until, |shared, until| shared.extend(request, until))
+        let ordinary_limit = self.until(None);
+        let mut pending = self.extensions.register(Holder { name: name.clone(), owner: request.owner });
+
+        self.run(Some(name), until, move |shared, until| async move {
+            let given_up = pin!(async {
+                pending.released().await;
+                shared.env.sleep_until(ordinary_limit).await;
+            });
+            let extension = pin!(Arc::clone(&shared).extend(request, until));
+
+            if let Either::Right((reply, _)) = select(given_up, extension).await {
+                return reply;
+            }
+            let detail = "no reply before the lock was released";
+            Err(Failure::new(NodeErrorKind::Timeout, detail).with_unknown_effect())
+        })
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
@@ -285,6 +316,8 @@ impl Node for EtcdNode {
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         let name = request.name.clone();
+        self.extensions.announce_release(&Holder { name: name.clone(), owner: request.owner });
+
         let until = self.until(None);
         self.run(Some(name), until, |shared, until| shared.release(request, until))
     }

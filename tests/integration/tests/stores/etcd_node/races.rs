@@ -1,9 +1,11 @@
 //! Something happens between the steps of a request, or between two requests.
 
+use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
-use redlock::node::{Effect, Fence, NodeErrorKind, RevokeRequest};
-use redlock_testkit::asking::{acquisition, from_now, owner, raising, release_behind, ttl};
+use futures::FutureExt as _;
+use redlock::node::{Description, Effect, Fence, NodeErrorKind, RevokeRequest};
+use redlock_testkit::asking::{acquisition, extension, from_now, owner, raising, release_behind, ttl};
 use redlock_testkit::moved_env::MovedEnv;
 
 use super::relay::{Answer, Relay};
@@ -30,6 +32,33 @@ fn races_end_no_lock_and_lower_no_token() {
     fixture.counter_rises_by_its_span_and_lasts_for_its_retention();
     fixture.refusal_hides_no_earlier_copy();
     fixture.release_is_unsettled_while_a_lease_is_left();
+}
+
+#[test]
+fn release_does_not_wait_for_the_long_timeout_of_a_hung_extension() {
+    let server = start_unsynced(1);
+    let relay = Relay::to(server.member(0).address());
+    let node = asking_at(&[&relay.address]);
+    assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
+
+    // This extension may wait for 200 s. With a description, it needs no read first.
+    let (arrived, arrival) = mpsc::channel();
+    let (_resume, resumed) = mpsc::channel::<()>();
+    relay.before_next("Txn", move || {
+        arrived.send(()).unwrap();
+        resumed.recv().unwrap_err();
+    });
+    let mut request = extension("a", 1, 600_000);
+    request.deadline = from_now(200_000);
+    request.description = Some(Description::new("web-3"));
+    let mut hung = Arc::clone(&node).extend(request);
+    assert!((&mut hung).now_or_never().is_none());
+    arrival.recv().unwrap();
+
+    eventually("the release is confirmed", || release(&node, "a", 1).is_ok());
+
+    assert_eq!(block_on(hung).unwrap_err().effect, Effect::Unknown);
+    assert!(!look(&node, "a").held);
 }
 
 impl Fixture {
