@@ -139,7 +139,8 @@ impl LockGroups {
         Lock { inner: self.inner.lock(name) }
     }
 
-    /// The same groups with the async API, which also has the methods that do not wait.
+    /// The same groups with the async API. Use it for the methods that do not wait, which have no
+    /// blocking version.
     pub fn as_async(&self) -> &crate::LockGroups {
         &self.inner
     }

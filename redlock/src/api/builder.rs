@@ -74,14 +74,14 @@ pub(crate) use node_config::backend_of;
 /// | [Changing nodes](#changing-nodes) | [`change_nodes`](Self::change_nodes) |
 ///
 /// # Durations that conflict
-/// Each warning or error below names both settings, and suggests a fix. The library logs the warning
-/// "settings conflict" once per kind of conflict and `Locks`. `redlock run` and `redlock elect` print it even
-/// without `--log`.
+/// Each warning or error below names both settings, and suggests a fix. Each `Locks` logs the
+/// warning "settings conflict" once for each kind of conflict. `redlock run` and `redlock elect`
+/// print it even without `--log`.
 ///
-/// | settings | result | what works |
+/// | settings | result | remedy |
 /// |---|---|---|
-/// | `stop_margin` above half of the TTL | Warning. From about two thirds of the TTL it would stop a healthy leader, so the work gets only half of the TTL to stop | A TTL of twice the margin |
-/// | `at_risk` with a margin from about two thirds of the TTL | Warning. It completes although renewals succeed | A TTL of twice the margin |
+/// | `stop_margin` above half of the TTL | Warning. A margin of about two thirds of the TTL or more would stop a healthy leader, so it is reduced to half of the TTL | A TTL of twice the margin |
+/// | `at_risk` with a margin of about two thirds of the TTL or more | Warning. `at_risk` completes even though renewals succeed | A TTL of twice the margin |
 /// | `renewLimit` with an election | Warning. Each leadership ends after the limit | `Lock::renew_at_most` or `--max-time` for individual locks |
 /// | A TTL above 30 s, with `maxExpiration` read from the nodes | Warning. The lock is valid for only 30 s after each renewal | `--max-ttl` on every client |
 /// | Behind Sentinel, a leader with a TTL below 4 s, and a `takeoverDelay` above half of it | Warning. A replica that hangs can stop the leader | A TTL of 4 s, or a shorter delay |
@@ -89,7 +89,7 @@ pub(crate) use node_config::backend_of;
 /// | The TTL plus `takeoverDelay`, or `hold_at_least`, above `maxExpiration` | Error | Shorter times, or a greater `maxExpiration` |
 /// | `--grace` above about 40 % of the TTL | Error | The TTL that the error names |
 ///
-/// With a `driftFactor` above about 0.1, a margin needs a TTL of three times its length.
+/// With a `driftFactor` above about 0.1, the TTL must be three times the margin.
 #[derive(Clone)]
 #[must_use = "nothing is connected until it is built"]
 pub struct LocksBuilder {
@@ -103,14 +103,15 @@ pub struct LocksBuilder {
     ttl: Option<Duration>,
     max_ttl: Option<Duration>,
     drift_factor: f64,
-    /// Kept while fencing is off, so that the order of calls does not matter.
+    /// Stored even while fencing is off, so that `fencing` and `fencing_retention` can be called in
+    /// any order.
     fencing_retention: Duration,
     settings: Settings,
     env: Option<Arc<dyn Env>>,
     protections: Protections,
 }
 
-/// A node as the caller gave it.
+/// A node in the form in which it was given to the builder.
 #[derive(Clone)]
 enum Source {
     /// A node that the caller has started.
@@ -214,8 +215,9 @@ impl LocksBuilder {
     /// Its methods and futures must not block their thread, because that would stop all renewals. A panic
     /// fails only that request, with an [unknown effect](crate::node::Effect::Unknown).
     ///
-    /// A built-in node that you start yourself does not know the [node timeout](Self::node_timeout). It waits
-    /// for an unresponsive server for the length of its connect timeout.
+    /// A built-in node that you start yourself does not know the
+    /// [node timeout](Self::node_timeout), so it uses its connect timeout to detect an unresponsive
+    /// server.
     pub fn node(mut self, node: Arc<dyn Node>) -> Self {
         self.nodes.push(Source::Ready(node));
         self
@@ -274,8 +276,9 @@ impl LocksBuilder {
     /// The TTL for locks that do not set their own: 10 s by default. The range is 10 ms to
     /// [`max_ttl`](LocksBuilder::max_ttl). See [`Lock::ttl`](crate::Lock::ttl).
     ///
-    /// **The TTL need not cover the work.** Above 30 s it raises `max_ttl`, and a new or restarted node then
-    /// refuses new locks for that long. Limit long work with [`renew_at_most`](Self::renew_at_most) instead.
+    /// **The TTL need not cover the work.** A TTL above 30 s also raises `max_ttl`, and a new or
+    /// restarted node then refuses new locks for that long. Limit long work with
+    /// [`renew_at_most`](Self::renew_at_most) instead.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
         self
@@ -293,14 +296,15 @@ impl LocksBuilder {
         self
     }
 
-    /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those
-    /// that reply stores a value. The default TTL is lowered to it if necessary. This suits tools that are
-    /// given only a list of URLs; services should set the value explicitly. A later call to `max_ttl` undoes
-    /// this one.
+    /// Reads [`max_ttl`](LocksBuilder::max_ttl) from the nodes when connecting. If none of the
+    /// nodes that reply stores a value, it is 30 s. The default TTL is lowered to it if necessary.
+    /// This suits tools that are given only a list of URLs; services should set the value
+    /// explicitly. A later call to `max_ttl` undoes this one.
     ///
-    /// The nodes forget the value if all of them restart, and the next such client then assumes 30 s. A lock
-    /// with a longer TTL is therefore valid, and renewed, as if its TTL were 30 s. The nodes keep it for its
-    /// whole TTL. The first such lock logs the warning "settings conflict".
+    /// If all nodes restart, they forget the value, and the next client that uses this option
+    /// assumes 30 s. To stay safe, a lock with a longer TTL is valid for only 30 s at a time, and
+    /// is renewed accordingly. The nodes still keep it for its whole TTL. The first such lock logs
+    /// the warning "settings conflict".
     ///
     /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one with 30 s.
     pub fn max_ttl_from_nodes(mut self) -> Self {
@@ -311,8 +315,9 @@ impl LocksBuilder {
 
     /// As [`Lock::renew_at_most`](crate::Lock::renew_at_most), for all locks. No limit by default.
     ///
-    /// It also ends each leadership, so a campaign logs the warning "settings conflict". In a program with an
-    /// [election](crate::Election), set the limit on individual locks instead.
+    /// The limit also applies to each leadership, so a campaign logs the warning
+    /// "settings conflict". In a program with an [election](crate::Election), set the limit on
+    /// individual locks instead.
     pub fn renew_at_most(mut self, limit: Duration) -> Self {
         self.settings.renew_limit = Some(limit);
         self
@@ -333,22 +338,27 @@ impl LocksBuilder {
         self
     }
 
-    /// Roughly how often a waiting client retries if too few nodes notify it when the lock becomes free: 20
-    /// ms by default, at least 1 ms. If enough nodes do ([`Node::watch`]), it retries when it is notified. A
-    /// release in this process wakes the next waiter immediately.
+    /// Roughly how often a waiting client polls for the lock: 20 ms by default, at least 1 ms. The
+    /// client polls only if too few nodes can notify it when the lock becomes free
+    /// ([`Node::watch`]). Otherwise it retries when it is notified. A release in this process wakes
+    /// the next waiter immediately.
     ///
-    /// It also sets the length of the gaps that a busy process leaves for other libraries. While its tasks
-    /// keep waiting for a lock with a wait queue, the process leaves that lock free about every 1.75 s (less
-    /// often on distant nodes), for this interval plus two round trips and at most 250 ms. A longer interval
-    /// therefore lowers throughput: at 200 ms the gaps take about a tenth of the time, or a sixth with holds
-    /// of 1 s. A gap ends early if recent holds suggest that a waiting call would miss its limit, unless the
-    /// process gets more calls than the lock can serve. It always lasts at least about two round trips, so that
-    /// others are not starved.
+    /// The interval also sets how long a busy process leaves a lock free, so that clients of other
+    /// libraries can take it. While its tasks keep waiting for a lock that has a wait queue, the
+    /// process leaves such a gap about every 1.75 s, or less often if the nodes are far away. A gap
+    /// lasts for this interval plus two round trips, and at most 250 ms. A longer interval
+    /// therefore lowers throughput: at 200 ms the gaps take about a tenth of the time, or a sixth
+    /// if each holder keeps the lock for 1 s.
+    ///
+    /// A gap ends early if recent hold times suggest that a waiting call would miss its limit,
+    /// unless the process gets more calls than the lock can serve. It always lasts at least about
+    /// two round trips, so that other clients are not starved.
     ///
     /// **Keep the interval short if Redis cannot notify this client**, for example without the permission
-    /// `+client|tracking`. Beside a process that keeps the lock busy, such a waiter may need about 50
-    /// intervals to get its turn: 1 s by default, 10 s at 200 ms, and 50 s at 1 s. With an interval above 2 s
-    /// or above the TTL, its place in the queue can expire between two polls, and it may wait even longer.
+    /// `+client|tracking`. If another process keeps the lock busy, such a waiter may need about 50
+    /// intervals to get its turn: 1 s by default, 10 s at 200 ms, and 50 s at 1 s. With an interval
+    /// above 2 s or above the TTL, its place in the queue can expire between two polls, and it may
+    /// wait even longer.
     pub fn acquire_interval(mut self, interval: Duration) -> Self {
         self.settings.acquire_interval = interval;
         self
@@ -361,10 +371,10 @@ impl LocksBuilder {
     /// several [steps](crate::node::Abilities::steps) for a request, the default is multiplied by the largest
     /// number of steps, up to a quarter of the TTL.
     ///
-    /// That factor is 3 for memcached, and 4 for etcd and ZooKeeper.
+    /// The number of steps is 3 for memcached, and 4 for etcd and ZooKeeper.
     ///
-    /// A connection that is silent for the value that you set (at least 1 s) is replaced. A server that is
-    /// merely slow is given more time.
+    /// If you set this timeout, a connection that stays silent for that long (at least 1 s) is
+    /// replaced. A server that is merely slow is given more time.
     pub fn node_timeout(mut self, timeout: Duration) -> Self {
         self.settings.node_timeout = Some(timeout);
         self
@@ -378,9 +388,10 @@ impl LocksBuilder {
     /// in one process for 100 ms, whichever comes first. A larger number therefore gives this process higher
     /// throughput, and a smaller one is fairer to others.
     ///
-    /// Within this process the order is always FIFO. Every holder has its own token, validity, loss and
-    /// release. Only waiters in the queue are handed a lock: [`try_acquire`](crate::Lock::try_acquire) and
-    /// acquisitions with a [retry limit](crate::Lock::retries) are not.
+    /// Within this process the order is always FIFO. Each holder has its own fencing token and
+    /// validity, and loses or releases the lock independently. The lock is handed only to waiters
+    /// in the local queue, which excludes [`try_acquire`](crate::Lock::try_acquire) and
+    /// acquisitions with a [retry limit](crate::Lock::retries).
     pub fn handoff(mut self, limit: u32) -> Self {
         self.settings.handoff = limit;
         self
@@ -419,10 +430,11 @@ impl LocksBuilder {
     /// `appendonly` or `appendfsync` while the server runs. The client checks them about every 10 s with
     /// `CONFIG GET`, which its ACL must allow.
     ///
-    /// The server must also show that it has replayed its whole AOF. For that, its default user needs the
-    /// permissions `~* +@all`, even if it is `off`, and it must be without clients for less than
-    /// [`max_ttl`](LocksBuilder::max_ttl). Otherwise the restart causes a quarantine. It always does on Redis
-    /// 6.0, and with `aof-load-corrupt-tail-max-size`. Delete the server's data after any repair or restore.
+    /// The server must also show that it has replayed its whole AOF. For that, its default user
+    /// needs the permissions `~* +@all`, even if that user is `off`. The server must also not have
+    /// been without clients for [`max_ttl`](LocksBuilder::max_ttl) or longer. Otherwise the restart
+    /// causes a quarantine. A restart always causes one on Redis 6.0, and with
+    /// `aof-load-corrupt-tail-max-size`. Delete the server's data after any repair or restore.
     pub fn trust_aof(mut self, on: bool) -> Self {
         self.settings.trust_aof = on;
         self
@@ -462,13 +474,14 @@ impl LocksBuilder {
 
 /// # Start and exit
 impl LocksBuilder {
-    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most two
-    /// seconds, and the missing nodes are retried in the background. Until a quorum is available, acquiring
-    /// waits as long as its limits allow. `build` still waits for any address that the other nodes do not
-    /// recognise as a member.
+    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for
+    /// at most two seconds, and the missing nodes are retried in the background. Until a quorum is
+    /// available, acquiring waits as long as its limits allow. `build` still waits for an address
+    /// that the other nodes do not recognise as a member of their fleet.
     ///
-    /// If two host names lead to one server, one may be stale after a restart. Startup then retries for a
-    /// minute before it fails with [`BuildError::SameServer`].
+    /// If two host names resolve to the same server, the DNS record of one of them may be stale
+    /// after a restart. Startup then retries for a minute before it fails with
+    /// [`BuildError::SameServer`].
     pub fn start_without_quorum(mut self) -> Self {
         self.start_without_quorum = true;
         self
@@ -527,8 +540,9 @@ impl LocksBuilder {
         self
     }
 
-    /// The process id that holders and election candidates show, which defaults to this process's. A helper
-    /// process should pass the id of the process that operators should signal. It is for information only.
+    /// The process id that is shown for holders and election candidates. The default is this
+    /// process's id. A helper process should pass the id of the process that operators should
+    /// signal. The id is for information only.
     pub fn holder_pid(mut self, pid: u32) -> Self {
         self.settings.holder_pid = Some(pid);
         self
@@ -544,8 +558,9 @@ impl LocksBuilder {
         self
     }
 
-    /// Limits the number of acquisitions and queries that query the nodes at a time, so that a few tasks
-    /// cause an [overload](crate::AcquireError::is_overloaded). It is clamped to 1 to 2,048.
+    /// Limits how many acquisitions and queries may contact the nodes at a time, so that a test can
+    /// cause an [overload](crate::AcquireError::is_overloaded) with only a few tasks. The value is
+    /// clamped between 1 and 2,048.
     pub fn max_rounds(mut self, rounds: usize) -> Self {
         self.settings.max_rounds = Some(rounds.clamp(1, 2_048));
         self
@@ -560,7 +575,7 @@ impl LocksBuilder {
 
 impl fmt::Debug for LocksBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Addresses may contain passwords.
+        // Print only the number of nodes, because their URLs may contain passwords.
         f.debug_struct("LocksBuilder").field("nodes", &self.nodes.len()).finish_non_exhaustive()
     }
 }

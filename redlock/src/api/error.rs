@@ -20,7 +20,7 @@ use crate::node::RefusalReason;
 use crate::protocol::LostReason;
 use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 
-/// Advice for a TTL that is meant to cover the work, as other libraries need it.
+/// Advice for users who choose a TTL long enough to cover their work, as other libraries require.
 pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so the work can take longer than the TTL: keep \
     the default TTL, and limit the work with renew_at_most (run --max-time), or its frequency with once_per \
     (run --once-per)";
@@ -46,12 +46,12 @@ const GRANT_READ_LATE: &str =
     "the lock was granted, but had too little time left when this task read the replies";
 const LATE_POLL_ADVICE: &str = "do not block its executor, and spawn a future that you cannot keep polling";
 
-/// Explains that the caller's task has missed its wait limit. The votes are from long before that.
+/// Explains that the caller's task was polled long after its wait limit, so the votes are outdated.
 struct PolledLate(Duration);
 
 impl PolledLate {
     fn of(nodes: &[NodeReport]) -> Option<Self> {
-        // A grant that was read too late has a more precise explanation.
+        // If a quorum granted the lock, the more precise explanation is `GRANT_READ_LATE`.
         if is_true_of_quorum(nodes, has_granted) {
             return None;
         }
@@ -75,7 +75,7 @@ fn has_granted(node: &NodeReport) -> bool {
     node.vote == NodeVote::Granted
 }
 
-/// Whether the inspection after the last attempt has found no key on this node.
+/// Whether the inspection after the last attempt found the lock free on this node.
 fn is_free_now(node: &NodeReport) -> bool {
     node.free_in == Some(Duration::ZERO)
 }
@@ -93,7 +93,8 @@ impl fmt::Display for UnavailableCause<'_> {
             return write!(f, "{readiness}{}", QuarantineAdvice(&readiness));
         }
 
-        // No node is at fault. Without any vote, the call has waited for capacity until its limit.
+        // No node is at fault. If there are no votes at all, the call spent its whole wait limit
+        // waiting for capacity.
         if nodes.is_empty() {
             return f.write_str(
                 "this client is overloaded: its tasks request more locks than it can acquire in time; \
@@ -113,12 +114,13 @@ impl fmt::Display for UnavailableCause<'_> {
     }
 }
 
-/// Names the settings behind a quarantine that is long, or that stops the only node.
+/// Suggests which settings to change if a quarantine is unusually long, or blocks the only node.
 struct QuarantineAdvice<'a>(&'a Readiness);
 
 impl fmt::Display for QuarantineAdvice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// More than the drift allowance of a quarantine with the default settings.
+        /// Slightly more than the drift allowance that is added to a quarantine with the default
+        /// settings.
         const MARGIN: Duration = Duration::from_secs(2);
         let quarantines = self.0.obstacles.iter().filter_map(|obstacle| match obstacle.kind {
             ObstacleKind::Quarantined { left, .. } => Some(left),
@@ -128,9 +130,11 @@ impl fmt::Display for QuarantineAdvice<'_> {
             Some(left) if left > DEFAULT_MAX_TTL.get() + MARGIN => {
                 write!(f, ". A quarantine lasts for maxExpiration, which max_ttl or a long TTL raises, so keep both short; {TTL_ADVICE}")
             }
-            // The quarantine has run its time, so something else keeps the node out, such as missing replicas.
+            // The quarantine has elapsed, so something else must be blocking the node, such as
+            // missing replicas.
             Some(Duration::ZERO) => Ok(()),
-            // A store without a marker gets its quarantine also without the restart guard.
+            // Give this advice only for a store with markers. Other stores are quarantined even
+            // without the restart guard.
             Some(_) if self.0.quorum.nodes() == 1 && self.0.has_guarded_node() => f.write_str(
                 ". If a second holder after a restart is harmless, give all clients restartGuard = false (in Rust: restart_guard(false))",
             ),
@@ -147,7 +151,7 @@ impl fmt::Display for Attempts {
     }
 }
 
-/// Formats the holder, if it is known.
+/// Formats the reason why a lock was busy, including its holder if that is known.
 struct BusyCause<'a>(Option<&'a Holding>, &'a [NodeReport]);
 
 impl fmt::Display for BusyCause<'_> {
@@ -160,7 +164,7 @@ impl fmt::Display for BusyCause<'_> {
         let has_earlier_waiter = nodes.iter().any(refuses_for_queue);
         let was_held = nodes.iter().any(has_refused);
         match holding {
-            // Readers alone would not keep another reader out.
+            // Mention the waiter too, because readers alone would not keep another reader out.
             Some(holding) if holding.readers > 0 && has_earlier_waiter => {
                 write!(f, "{holding}, and an earlier waiter is first in the queue")
             }
@@ -197,7 +201,8 @@ impl fmt::Display for BusyDetails<'_> {
                 "this process held it throughout, in another task or in the caller itself \
                     (locks are not re-entrant)",
             ),
-            // A holder that has waited keeps its entry, so such a refusal is no sign of a waiter.
+            // A holder that had to wait keeps its entry in the queue, so a "queued" refusal does
+            // not prove that anybody else is waiting.
             Self(nodes, Some(holding)) if holding.readers == 0 && !nodes.is_empty() => {
                 write_behind_holder(f, nodes)
             }
@@ -248,7 +253,7 @@ struct Holders<'a>(&'a [Holding]);
 
 impl fmt::Display for Holders<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// Further holders are only counted.
+        /// Holders beyond this number are counted, but not listed.
         const MAX_SHOWN_HOLDERS: usize = 3;
 
         for (index, holding) in self.0.iter().take(MAX_SHOWN_HOLDERS).enumerate() {
@@ -266,7 +271,8 @@ impl fmt::Display for Holders<'_> {
 /// A lock was not acquired. Nothing is held, and anything that the attempts left on nodes is being released.
 ///
 /// # Errors of the call itself
-/// The manual's runbook covers the errors that concern an operator. These concern the program:
+/// The manual's runbook covers the errors that an operator can fix. The following ones come from
+/// the way the program uses the library:
 ///
 /// | error | exit code of `redlock run` | what has happened | what to do |
 /// |---|---|---|---|
@@ -305,8 +311,8 @@ pub enum AcquireError {
         /// The maximum.
         max: Duration,
     },
-    /// The duration given to [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than this `Locks`
-    /// allows. A node that was restarted would let others in after that.
+    /// The duration given to [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than
+    /// this `Locks` allows. A restarted node would let others in before that time had passed.
     #[error(
         "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); use --once-per \
          (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration \
@@ -318,7 +324,8 @@ pub enum AcquireError {
         /// The maximum.
         max: Duration,
     },
-    /// A node ends a lock together with its holder, so [`Lock::hold_at_least`](crate::Lock::hold_at_least) has no effect there.
+    /// A node's locks end with their holder, so it cannot support
+    /// [`Lock::hold_at_least`](crate::Lock::hold_at_least).
     #[error(
         "a lock cannot outlast its holder on {node}, so it cannot have a minimum hold time; use another \
          kind of store"
@@ -360,9 +367,9 @@ pub enum AcquireError {
         /// The holder, according to a query after the last attempt; `None` if no quorum of nodes named one
         /// holder.
         holder: Option<Box<Holding>>,
-        /// The nodes' replies in the last round, or in the one before it if the wait limit left them no
-        /// time to reply. Empty if no node was asked, because others in this process were always first or
-        /// held the lock all the time.
+        /// The nodes' replies in the last round, or in the round before if the wait limit left them
+        /// no time to reply. Empty if the call never contacted the nodes, because other callers in
+        /// this process were ahead of it or held the lock the whole time.
         nodes: Vec<NodeReport>,
     },
     /// Other callers held the permits of a semaphore, or were first in its queue, until the wait limit or the last retry.
@@ -381,7 +388,7 @@ pub enum AcquireError {
         waited: Duration,
         /// How many attempts it made.
         attempts: u32,
-        /// The holders of the permits, as far as a query after the last attempt has shown.
+        /// The holders of the permits that a query after the last attempt found.
         holders: Vec<Holding>,
     },
     /// Too few nodes replied or are allowed to grant, so it is not known whether the lock is free.
@@ -401,8 +408,8 @@ pub enum AcquireError {
         /// time to reply. Empty if the client is overloaded.
         nodes: Vec<NodeReport>,
     },
-    /// The node set was changed, and these locks still have the earlier list. They can no longer acquire
-    /// anything, and the locks that they hold end with their validity.
+    /// The node set was changed, and this client still has the earlier list. It can no longer
+    /// acquire locks, and those that it holds are lost when their validity ends.
     #[error("{}", OutdatedNodeSet { ours: *ours, theirs: *theirs })]
     NodeSetChanged {
         /// The number of this client's node set.
@@ -423,8 +430,8 @@ pub enum AcquireError {
     )]
     NoDefault,
     /// [`Lock::acquire_each`](crate::Lock::acquire_each) was given the same lock twice, or
-    /// [`Lock::acquire_all`](crate::Lock::acquire_all) one name from two `Locks` with the same nodes. The
-    /// second would wait for the first forever.
+    /// [`Lock::acquire_all`](crate::Lock::acquire_all) was given the same name from two `Locks`
+    /// with the same nodes. The second acquisition would wait for the first forever.
     #[error(
         "{name} is given twice for the same nodes; leave one out and use its guard for both, or acquire them in \
          separate calls if their prefixes differ"
@@ -496,7 +503,8 @@ pub enum RunError {
 debug_as_message!(RunError);
 
 fn did_not_run(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    // The source names the lock and the cause. Code that prints the whole chain prints it by itself.
+    // Include the source only for `{:#}`. Otherwise code that prints the whole error chain would
+    // show it twice.
     if f.alternate() {
         return write!(f, "the work did not run: {why}");
     }

@@ -19,9 +19,10 @@ pub use source::LockSource;
 /// Locks over several groups of nodes. Every name belongs to one group, so unrelated locks need not share
 /// nodes. Cloning is cheap.
 ///
-/// More nodes in one [`Locks`] tolerate more failures, but do not increase throughput, because every node is
-/// asked about every name. More groups do: each has its own nodes, which are asked only about its own names.
-/// If a group has no quorum, only its own names become unavailable.
+/// Adding nodes to one [`Locks`] lets it tolerate more failures, but does not increase its
+/// throughput, because every node is asked about every name. Adding groups does increase it,
+/// because each group has its own nodes, which are asked only about its own names. If a group has
+/// no quorum, only its own names become unavailable.
 ///
 /// ```
 /// # #[cfg(feature = "memory")]
@@ -45,13 +46,13 @@ pub use source::LockSource;
 /// All clients must use the same group names, and the same nodes and prefix for each group. Build all groups
 /// with the same settings. A configuration file describes one [`Locks`], so use one file for each group.
 ///
-/// To keep related names in one group, lock them under a common name. More groups on the same cores are slower,
-/// because batches shrink.
+/// To keep related names in one group, lock them under a common name. Adding groups that share the
+/// same CPU cores makes locking slower, because requests are sent in smaller batches.
 ///
 /// # Which group a name belongs to
-/// The one with the highest score (rendezvous hashing). The order in which groups are given does not matter,
-/// but their names do: choose names that will not change. The hash is the same in every version of this
-/// library:
+/// A name belongs to the group with the highest score (rendezvous hashing). The order in which
+/// groups are given does not matter, but their names do, so choose names that will not change. The
+/// hash is the same in every version of this library:
 ///
 /// ```text
 /// score(group, name) = mix(fnv1a(name) ^ mix(fnv1a(group)))        all on unsigned 64-bit numbers, wrapping
@@ -76,8 +77,9 @@ pub use source::LockSource;
 /// | `invoice:42` | `a` | `d` |
 /// | `Zürich` | `c` | `d` |
 ///
-/// Names are distributed evenly, up to chance. There are no weights. The hash is not keyed, so somebody who
-/// can choose the names of locks can direct many of them to one group.
+/// Names are distributed evenly, apart from random variation. Groups cannot be weighted. The hash
+/// is not keyed, so somebody who can choose the names of locks can direct many of them to one
+/// group.
 ///
 /// # Changing the groups
 /// A group that is added takes about its share of the names (1 of n + 1) from the others; no other name
@@ -104,10 +106,11 @@ pub use source::LockSource;
 /// one.
 ///
 /// During the change, a lock that is held in two groups is held only while it is valid in both.
-/// [`valid_until`](crate::Held::valid_until) is the earlier end, and [`lost`](crate::Held::lost) reports the
-/// first loss. Such a lock needs a quorum of both groups, and costs one or two more rounds. All clients
-/// acquire the two in the order of the group names, so they cannot deadlock. The first is renewed while the
-/// second is waited for.
+/// [`valid_until`](crate::Held::valid_until) returns the earlier of the two deadlines, and
+/// [`lost`](crate::Held::lost) reports the first loss. Such a lock needs a quorum of both groups,
+/// and costs one or two more rounds. All clients acquire it in the order of the group names, so
+/// they cannot deadlock. The lock in the first group is renewed while the client waits for the
+/// second.
 ///
 /// **Fencing tokens** keep increasing. The token of a lock in two groups is the larger of the two counters.
 /// The lock counts as held only when a quorum of both groups stores at least that value. A name that nobody
@@ -119,7 +122,7 @@ pub use source::LockSource;
 #[derive(Clone)]
 pub struct LockGroups {
     current: Arc<[Group]>,
-    /// The groups before the change, during a change.
+    /// The previous groups. Set only during a change.
     old: Option<Arc<[Group]>>,
 }
 
@@ -150,13 +153,15 @@ impl LockGroups {
         Ok(Self { current: groups.into(), old: None })
     }
 
-    /// Creates locks for the transition from the groups `old` to the groups `new`. A name that moves is
-    /// locked in both of its groups, or in neither. [Changing the groups](LockGroups#changing-the-groups)
-    /// describes the steps to take. A group that is in both must be clones of one [`Locks`].
+    /// Creates locks for the transition from the groups `old` to the groups `new`. A name that
+    /// moves is locked in both of its groups, or in neither.
+    /// [Changing the groups](LockGroups#changing-the-groups) describes the steps to take. A group
+    /// that appears in both `old` and `new` must use clones of the same [`Locks`].
     ///
     /// # Errors
-    /// [`GroupsError::DifferentLocks`] if they are not clones. [`GroupsError::AlreadyChanging`] if `old` or
-    /// `new` is itself a transition. Otherwise as [`LockGroups::new`].
+    /// [`GroupsError::DifferentLocks`] if a group uses different `Locks` in `old` and `new`.
+    /// [`GroupsError::AlreadyChanging`] if `old` or `new` is itself a transition. Otherwise as
+    /// [`LockGroups::new`].
     pub fn changing(old: &Self, new: &Self) -> Result<Self, GroupsError> {
         if old.old.is_some() || new.old.is_some() {
             return Err(GroupsError::AlreadyChanging);
@@ -181,14 +186,15 @@ impl LockGroups {
         let (new, old) = self.owners(name);
         match old {
             None => new.locks.lock(name),
-            // All clients must use the same order, whichever of the groups is the old one.
+            // Acquire in the order of the group names, so that all clients use the same order
+            // regardless of which group is the old one.
             Some(old) if old.name < new.name => old.locks.lock(name).and_in(new.locks.lock(name)),
             Some(old) => new.locks.lock(name).and_in(old.locks.lock(name)),
         }
     }
 
-    /// The group that a name belongs to. During a [change](LockGroups::changing): the group that it will
-    /// belong to.
+    /// The group that a name belongs to. During a [change](LockGroups::changing), this is the group
+    /// that it will belong to afterwards.
     pub fn group_of(&self, name: impl AsRef<[u8]>) -> &str {
         &self.owners(name.as_ref()).0.name
     }
@@ -220,7 +226,7 @@ impl LockGroups {
         crate::api::blocking::LockGroups::new(self.clone())
     }
 
-    /// The group that a name belongs to, and the one that it leaves.
+    /// The group that a name belongs to, and its old group if the name is moving.
     fn owners(&self, name: &[u8]) -> (&Group, Option<&Group>) {
         let new = owner_among(&self.current, name);
         let Some(old_groups) = &self.old else { return (new, None) };
@@ -282,7 +288,7 @@ fn validate(groups: &[&Group]) -> Result<(), GroupsError> {
         }
     }
 
-    // A name that moves must keep its rising tokens.
+    // All groups must agree on fencing, so that a name's tokens keep increasing when it moves.
     if let Some(on) = groups.iter().find(|group| group.locks.has_fencing())
         && let Some(off) = groups.iter().find(|group| !group.locks.has_fencing())
     {

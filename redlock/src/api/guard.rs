@@ -21,25 +21,25 @@ use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Event, Length, Outcome};
 use crate::telemetry::{LockEvent, events};
 
-/// A view of a held lock. It is cheap to clone, and neither renews nor releases the lock: the [`LockGuard`]
-/// does.
+/// A view of a held lock that is cheap to clone. It does not renew or release the lock, which is
+/// the job of the [`LockGuard`].
 #[derive(Clone)]
 pub struct Held {
-    /// One hold, or one in each of two groups of nodes while [groups change](crate::LockGroups::changing). The
-    /// lock is held only as long as all of them last.
+    /// Usually a single hold. While [groups change](crate::LockGroups::changing), a lock may have
+    /// one in each of two groups, and is held only as long as both last.
     pub(crate) holds: SmallVec<[Hold; 1]>,
-    /// The start of its period in each group, if it has one.
+    /// The start of the lock's period in each group. `None` if the lock has no period.
     starts: Option<Arc<[Start]>>,
 }
 
 impl Held {
-    /// The smallest value among the holds. There is always at least one.
+    /// The minimum of `value_of` over all holds. There is always at least one hold.
     fn min_of<T: Ord>(&self, value_of: impl Fn(&Hold) -> T) -> T {
         let first = value_of(&self.holds[0]);
         self.holds[1..].iter().map(value_of).fold(first, T::min)
     }
 
-    /// Completes with the first of these futures, one for each hold.
+    /// Creates a future for each hold, and returns the output of the first one that completes.
     async fn first_of<'a, F: Future + Unpin>(&'a self, of: impl Fn(&'a Hold) -> F) -> F::Output {
         select_all(self.holds.iter().map(of)).await.0
     }
@@ -74,7 +74,8 @@ impl Held {
     /// The time until which the holder may act. Each renewal moves this time forward. It is read from a local
     /// clock that includes suspend time, and has no meaning on another machine.
     ///
-    /// After a loss or a release it no longer changes: check [`Held::is_valid`]. In a forked child it lies in the past.
+    /// After a loss or a release it no longer changes, so check [`Held::is_valid`] too. In a forked
+    /// child it is in the past.
     pub fn valid_until(&self) -> Instant {
         self.min_of(Hold::valid_until)
     }
@@ -110,7 +111,8 @@ impl Held {
                 return combined;
             }
 
-            // A change of one hold may leave the combined state as it is.
+            // Wait for any hold to change, and then check again, because the combined state may
+            // still be the same.
             let changes = self.holds.iter().zip(states).map(|(hold, state)| hold.changed_from(state));
             select_all(changes).await;
         }
@@ -123,10 +125,11 @@ impl Held {
     /// from a majority of nodes that the lock is gone. Its timer runs on a thread of the library and counts
     /// suspend time. The task that awaits it must still be scheduled.
     ///
-    /// While the whole process gets no CPU time (`SIGSTOP`, a paused virtual machine), nothing in it can
-    /// react. When it resumes, [`Held::is_valid`] is immediately false, and this future completes when it is
-    /// polled. But a step may follow a check that was made before the pause. Only the protected resource can
-    /// reject such a step, by checking the [fencing token](Held::fencing_token).
+    /// While the whole process is paused (`SIGSTOP`, a paused virtual machine), nothing in it can
+    /// react. When it resumes, [`Held::is_valid`] is immediately false, and this future completes
+    /// when it is polled. However, the holder may still act on a check that it made before the
+    /// pause. Only the protected resource can reject such an action, by checking the
+    /// [fencing token](Held::fencing_token).
     ///
     /// Cancel safe and level-triggered: after a loss it completes immediately.
     pub async fn lost(&self) -> Option<LostReason> {
@@ -142,7 +145,8 @@ impl Held {
     /// Completes when less than `margin` of the validity is left, because renewals are failing, or when the
     /// lock is lost or released. This is the signal to stop working.
     ///
-    /// Use at most half of the TTL. A margin that a healthy lock reaches logs the warning "settings conflict".
+    /// Use at most half of the TTL. If the margin is so long that even a healthy lock reaches it,
+    /// the warning "settings conflict" is logged.
     ///
     /// Cancel safe and level-triggered. A later renewal can still succeed and end the risk.
     pub async fn at_risk(&self, margin: Duration) {
@@ -150,7 +154,8 @@ impl Held {
         self.first_of(|hold| hold.at_risk(margin)).await;
     }
 
-    /// Whether renewals still start. A renewal limit or a stall ends them.
+    /// Whether the lock is still being renewed. Renewal stops at the renewal limit, or after a
+    /// stall.
     pub(crate) fn is_renewed(&self) -> bool {
         self.holds.iter().all(|hold| hold.lease.inspect(|machine, now| machine.may_renew(now)))
     }
@@ -159,7 +164,8 @@ impl Held {
         self.holds[0].lease.now()
     }
 
-    /// Ends the renewal permanently, because the holder's work has stalled. The validity stays as it is.
+    /// Stops renewing the lock permanently, because the holder's work has stalled. The current
+    /// validity is unchanged.
     pub(crate) fn stall(&self) {
         for hold in &self.holds {
             hold.lease.step(Event::Stall);
@@ -173,7 +179,8 @@ impl Held {
         }
     }
 
-    /// The time by which the keys outlast the validity, if the clocks agree.
+    /// How long the keys stay on the nodes after the validity ends, assuming that the clocks run at
+    /// the same rate.
     pub(crate) fn drift_allowance(&self) -> Duration {
         self.min_of(|hold| hold.lease.driver.drift.allowance(hold.ttl))
     }
@@ -184,9 +191,9 @@ impl Held {
     /// Cancel safe: if the future is dropped, the nodes may keep the lock for longer, but only for this holder.
     ///
     /// # Errors
-    /// After [`ExtendError::Failed`] everything is as before, [`Held::valid_until`] included.
-    /// [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held; an extension
-    /// never brings it back.
+    /// [`ExtendError::Failed`] leaves everything unchanged, including [`Held::valid_until`].
+    /// [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held; an
+    /// extension never brings it back.
     pub async fn extend(&self) -> Result<Instant, ExtendError> {
         let ends = join_all(self.holds.iter().map(|hold| hold.extend(Length::FullTtl))).await;
 
@@ -214,10 +221,10 @@ impl Held {
         results.into_iter().collect()
     }
 
-    /// Ends the period that this holder has started with [`once_per`](crate::Lock::once_per), so that a
-    /// failed job is due again. Call it when the work has stopped, and before the release: otherwise the next
-    /// caller may skip the job. It does nothing for a lock without a period. With several locks, each guard
-    /// gives back its own.
+    /// Ends the period that this holder started with [`once_per`](crate::Lock::once_per), so that a
+    /// failed job is due again. Call it after the work has stopped but before releasing the lock,
+    /// or else the next caller may skip the job. It does nothing for a lock without a period. If
+    /// several locks were acquired together, each guard gives back only its own period.
     ///
     /// It never ends the period of a later holder, however late the request arrives, so it is safe to call
     /// after the lock was lost, and can be repeated. It usually takes one round to the nodes.
@@ -269,17 +276,17 @@ impl fmt::Debug for Held {
 #[doc(alias = "watchdog")]
 pub struct LockGuard {
     held: Held,
-    /// One for each hold.
+    /// The lease of each hold in `held`.
     leases: SmallVec<[Ownership; 1]>,
 }
 
-/// The guard's relation to the lease of one hold.
+/// Whether the guard still owns the lease of one hold.
 enum Ownership {
     /// The guard has yet to release the lease, or the release is not confirmed.
     Owned(Box<LeaseGuard>),
     /// The lease was released, handed over, or left to its work tokens.
     Released,
-    /// The release has found that the lock was lost.
+    /// The release found that the lock had already been lost.
     NotHeld,
 }
 
@@ -290,7 +297,7 @@ impl Ownership {
 
         *self = match previous {
             Self::Owned(lease) => match lease.hand_off(hold) {
-                // Work tokens also take a lease that is lost.
+                // Work tokens take over a lease even if it is lost, so check for a loss here.
                 Ok(()) if matches!(hold.state(), LockState::Lost(_)) => Self::NotHeld,
                 Ok(()) => Self::Released,
                 Err(kept) => Self::Owned(kept),
@@ -299,7 +306,8 @@ impl Ownership {
         };
     }
 
-    /// Hands the lease over, or else releases it on the nodes. A repeated call returns the same final result.
+    /// Hands the lease over if possible, and otherwise releases it on the nodes. Once the result is
+    /// final, further calls return the same result.
     async fn release(&mut self, hold: &Hold) -> Result<(), ReleaseError> {
         self.hand_off(hold);
 
@@ -315,7 +323,7 @@ impl Ownership {
         match result {
             Ok(()) => *self = Self::Released,
             Err(ReleaseError::NotHeld { .. }) => *self = Self::NotHeld,
-            // The lease stays, so that the caller can try again.
+            // Keep the lease, so that the caller can try again.
             Err(ReleaseError::Unconfirmed { .. }) => {}
         }
 
@@ -331,8 +339,8 @@ impl LockGuard {
         }
     }
 
-    /// The last step of every acquisition. Before it, a drop or a shutdown releases the lock whatever its minimum
-    /// hold time.
+    /// Marks the locks as delivered to the caller, which is the last step of every acquisition.
+    /// Until then, a drop or a shutdown releases a lock regardless of its minimum hold time.
     pub(crate) fn deliver(guards: &[Self]) -> Result<(), AcquireError> {
         for hold in guards.iter().flat_map(Self::holds) {
             let outcome = hold.lease.step(Event::Deliver);
@@ -353,14 +361,15 @@ impl LockGuard {
         }
     }
 
-    /// Counts the renewal limits and minimum hold times from now, whatever the guards have waited for since their
-    /// grants. Fails if one of the locks is not held any more.
+    /// Restarts the renewal limits and minimum hold times, so that the time spent waiting since
+    /// each grant does not count. Fails if one of the locks is no longer held.
     pub(crate) fn restart_times(guards: &[Self]) -> BoxFuture<'_, Result<(), ExtendError>> {
         Box::pin(async move {
             let holds: Vec<&Hold> = guards.iter().flat_map(Self::holds).collect();
             try_join_all(holds.iter().copied().map(Hold::restart_times)).await?;
 
-            // One lock may have been lost during the round for another.
+            // Check all locks again, because one may have been lost while another was being
+            // extended.
             holds.iter().try_for_each(|hold| hold.state().held())
         })
     }
@@ -370,7 +379,7 @@ impl LockGuard {
         self.held.holds.iter()
     }
 
-    /// Records the start of its period. Call it before the guard is shared.
+    /// Records the start of the lock's period in each group. Call it before the guard is shared.
     pub(crate) fn set_starts(&mut self, starts: Arc<[Start]>) {
         self.held.starts = Some(starts);
     }
@@ -396,9 +405,9 @@ impl LockGuard {
     /// Releases the lock after the work is done. Unlike [`release`](LockGuard::release) it does not return an
     /// error, so nobody can mistake a failed release for failed work and repeat the work.
     ///
-    /// Problems are logged as events. WARN, "lock was not held any more when it was released", includes the
-    /// reason. An event at INFO says that the nodes have not confirmed the release yet; it continues in the
-    /// background.
+    /// Problems are logged instead. If the lock was already lost, the warning "lock was not held
+    /// any more when it was released" gives the reason. If the nodes have not confirmed the release
+    /// yet, that is logged at INFO, and the release continues in the background.
     ///
     /// Cancel safe: if the future is dropped, the release continues in the background.
     #[doc(alias = "unlock")]
@@ -406,7 +415,8 @@ impl LockGuard {
         let lease = Arc::clone(&self.held().holds[0].lease);
         let result = self.release().await;
 
-        // The release itself has already logged an unconfirmed release, and a loss that only it has noticed.
+        // Log only a loss that was known before the release. The release itself logs a loss that it
+        // discovers, and a missing confirmation.
         if let Err(ReleaseError::NotHeld { reason: Some(reason), .. }) = result
             && lease.may_log(LockEvent::NotHeld)
         {
@@ -421,9 +431,10 @@ impl LockGuard {
     /// [`finish`](LockGuard::finish) instead: a failed release does not undo what was done under the lock.
     /// After [`ReleaseError::Unconfirmed`] the lock was most likely held to the end.
     ///
-    /// If the lock is handed to another waiter in this process, this returns `Ok` immediately. The lock is
-    /// released on the nodes when the last of those holders releases it. The same applies while a [work
-    /// token](crate::Working) lives.
+    /// If the lock is handed to another waiter in this process, this returns `Ok` immediately, and
+    /// the last of those holders releases it on the nodes. Likewise, if a
+    /// [work token](crate::Working) exists, this returns immediately, and the last token releases
+    /// the lock.
     ///
     /// Takes one round trip, at most [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     ///
@@ -461,7 +472,7 @@ impl LockGuard {
     #[inline(never)]
     fn release_leases(&mut self) -> impl Future<Output = Result<(), ReleaseError>> {
         precompiled(async move {
-            // The usual lock has one lease, and needs no allocation for a join.
+            // Most locks have a single lease, so avoid the allocation that a join needs.
             if let [lease] = &mut self.leases[..] {
                 return lease.release(&self.held.holds[0]).await;
             }
@@ -477,17 +488,19 @@ impl LockGuard {
     /// Stops renewing the lock without releasing it. Use it if the work may still take effect, for example
     /// after a request has timed out. It does not block.
     ///
-    /// Nobody gets the lock before the [remaining](Held::remaining) validity has passed, not even a task of this
-    /// process. That is usually at least two thirds of the TTL; call [`extend`](Held::extend) first for all of it. A
-    /// [takeover delay](crate::Lock::takeover_delay) adds to it. A reader keeps only writers out.
-    /// [`shutdown`](crate::Locks::shutdown) neither releases the lock nor waits for it.
+    /// Nobody gets the lock before the [remaining](Held::remaining) validity has passed, not even a
+    /// task in this process. That is usually at least two thirds of the TTL. To get a full TTL,
+    /// call [`extend`](Held::extend) first. Any [takeover delay](crate::Lock::takeover_delay) is
+    /// added to this time. A reader keeps only writers out. [`shutdown`](crate::Locks::shutdown)
+    /// neither releases the lock nor waits for it.
     ///
     /// Views and metrics count the lock as released immediately. The call cannot undo a loss, or an earlier
     /// [`try_release`](LockGuard::try_release).
     ///
-    /// On stores whose locks [end with their holder](crate::node::Abilities::outlives_holder), the connection stays
-    /// open until the expiry, even if the `Locks` is dropped. If the process exits earlier, the store decides.
-    /// ZooKeeper then keeps the lock until the session times out, which is after the validity.
+    /// On stores whose locks [end with their holder](crate::node::Abilities::outlives_holder), the
+    /// connection stays open until the lock expires, even if the `Locks` is dropped. If the process
+    /// exits before that, the outcome depends on the store. ZooKeeper keeps the lock until the
+    /// session times out, which happens after the validity has ended.
     ///
     /// memcached and etcd count whole seconds, so the lock stays up to 3 s longer there. That also applies to
     /// [`hold_at_least`](crate::Lock::hold_at_least).
@@ -501,7 +514,8 @@ impl LockGuard {
     }
 }
 
-/// The result of releasing a lock in several groups. "Not held" is more important than "not confirmed".
+/// Combines the results of releasing a lock in several groups. `NotHeld` takes precedence over
+/// `Unconfirmed`.
 fn combine_releases(results: Vec<Result<(), ReleaseError>>) -> Result<(), ReleaseError> {
     let mut combined = Ok(());
     for result in results {

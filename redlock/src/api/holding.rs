@@ -1,4 +1,4 @@
-//! Describes the holder of a lock for people.
+//! Formats the holder of a lock as human-readable text.
 
 use std::fmt;
 use std::time::Duration;
@@ -99,7 +99,7 @@ impl fmt::Display for Holding {
     }
 }
 
-/// Formats a duration for people: `4.2 s`, `3 min 5 s`, `2 h 10 min`, `5 d 3 h`.
+/// Formats a duration in human-readable form: `4.2 s`, `3 min 5 s`, `2 h 10 min`, `5 d 3 h`.
 pub(crate) struct Seconds(pub(crate) Duration);
 
 impl fmt::Display for Seconds {

@@ -1,7 +1,7 @@
-//! A lock by name, and how it is acquired.
+//! A named lock, and the ways to acquire it.
 //!
-//! This file has all public options of [`Lock`], and `acquire`, `try_acquire` and `run`. Three more public methods stand
-//! beside their code:
+//! This file contains all public options of [`Lock`], as well as `acquire`, `try_acquire` and
+//! `run`. The submodules do the rest, and define three more public methods:
 //!
 //! | module | public methods | job |
 //! |---|---|---|
@@ -9,11 +9,11 @@
 //! | `period` | `reset_period` | Starts and resets the period of `once_per` |
 //! | `request` | | Validates the options, and passes them to the engine |
 //! | `failure` | | Builds the error of a failed acquisition |
-//! | `ordered` | | Gives each of several locks its limits |
+//! | `ordered` | | Passes several locks to the engine, each with its wait limit |
 //! | `duplicates` | | Finds and merges locks that one call names twice |
 //! | `two_groups` | | Holds one name in two groups of nodes while groups change |
-//! | `conflicts` | | Warns of durations that defeat each other |
-//! | `priority` | | Ranks the candidate of an election in the wait queue |
+//! | `conflicts` | | Warns about durations that conflict with each other |
+//! | `priority` | | Sets an election candidate's priority in the wait queue |
 
 pub(super) mod conflicts;
 mod duplicates;
@@ -77,27 +77,29 @@ pub struct Lock {
     max_retries: Option<u32>,
     wait_limit: Option<Duration>,
     renew_limit: Option<Duration>,
-    /// How many times it may be handed over within this process; `None` to use the setting of its `Locks`.
+    /// How many times the lock may be handed over within this process. `None` uses the setting of
+    /// its `Locks`.
     handoff: Option<u32>,
-    /// How much longer than its validity the nodes keep a lock that was lost.
+    /// How long the nodes keep a lost lock after its validity has ended.
     takeover_delay: Duration,
-    /// The minimum hold time, which outlasts an earlier release.
+    /// The minimum hold time. The nodes keep the lock this long even if it is released earlier.
     at_least: Option<Duration>,
-    /// The minimum time between two starts.
+    /// The minimum time between two starts of the job.
     once_per: Option<Duration>,
-    /// The rank of an election's candidate in the wait queue of the nodes.
+    /// An election candidate's priority in the nodes' wait queue.
     priority: u64,
     purpose: Purpose,
     kind: LockKind,
-    /// Text that describes the holder to people.
+    /// A human-readable description of the holder.
     description: Option<Arc<str>>,
-    /// The same name in another group of nodes, while groups change. It is held in both, or in neither.
+    /// The lock with the same name in a second group of nodes, set while the groups are being
+    /// changed. The caller holds both locks or neither.
     second: Option<Box<Self>>,
 }
 
 impl Lock {
     pub(crate) fn new(client: Arc<ClientState>, name: Result<LockName, InvalidName>) -> Self {
-        // The names of semaphores' permits are reserved.
+        // Reject the names that are reserved for semaphore permits.
         let name = match name {
             Ok(name) if slot::is_reserved(&name) => Err(InvalidName::Reserved),
             other => other,
@@ -115,7 +117,7 @@ impl Lock {
         }
     }
 
-    /// A lock without `Locks`: acquiring it fails.
+    /// Creates a lock that does not belong to any `Locks`. Acquiring it fails.
     pub(crate) fn without_locks(name: Result<LockName, InvalidName>) -> Self {
         let ttl = DEFAULT_TTL.get();
         Self {
@@ -137,7 +139,8 @@ impl Lock {
         }
     }
 
-    /// Keeps its acquisitions out of the latency of locks.
+    /// Marks this as an election's lock, so that campaigns are left out of the latency metric for
+    /// locks.
     pub(crate) fn for_campaigns(self) -> Self {
         self.with(|lock| lock.purpose = Purpose::Campaign)
     }
@@ -150,8 +153,8 @@ impl Lock {
     /// the TTL has passed. A short TTL gives faster failover, but costs more renewals and tolerates only
     /// short outages of the nodes.
     ///
-    /// If the lock was [handed over](crate::LocksBuilder::handoff) by a holder in this process, the nodes may
-    /// still keep it for that holder's TTL, if that is longer.
+    /// If the lock was [handed over](crate::LocksBuilder::handoff) by a holder in this process that
+    /// had a longer TTL, the nodes may still keep it for that longer TTL.
     #[doc(alias = "lease")]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.with(|lock| lock.ttl = ttl)
@@ -165,9 +168,9 @@ impl Lock {
     /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
     /// the time in the local queue. No limit by default.
     ///
-    /// A limit of zero makes one attempt, as [`try_acquire`](Lock::try_acquire) does. Any other limit below a
-    /// round trip to the nodes cannot succeed, and a free lock is then reported as
-    /// [unavailable](AcquireError::is_unavailable).
+    /// A limit of zero makes one attempt, as [`try_acquire`](Lock::try_acquire) does. With any
+    /// other limit that is shorter than a round trip to the nodes, the call cannot succeed, and
+    /// reports even a free lock as [unavailable](AcquireError::is_unavailable).
     ///
     /// After the limit the nodes are queried once more, so that the error can say who holds the lock, or that
     /// the nodes are down. This takes one round trip, at most one
@@ -183,15 +186,17 @@ impl Lock {
     /// An acquisition with a retry limit does not wait in the FIFO queue of this process. It makes an attempt
     /// about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval).
     ///
-    /// With at least one retry, it has a place in the [wait queue](crate::LocksBuilder::wait_queue) of the
-    /// nodes. Taking its turn there does not count as an attempt. The last attempt overtakes earlier waiters
-    /// if they leave the lock unused, for example because they have died. Finding that out takes up to three
-    /// more round trips and 20 ms. A call that reaches its wait limit first does not overtake anyone, so a
-    /// dead waiter can keep it out for up to 2 s.
+    /// With at least one retry, the call joins the nodes'
+    /// [wait queue](crate::LocksBuilder::wait_queue). Taking the lock when its turn comes in that
+    /// queue does not count as an attempt. The last attempt overtakes earlier waiters if they leave
+    /// the lock unused, for example because they have died. Detecting that takes up to three more
+    /// round trips and 20 ms. A call that reaches its wait limit before its last attempt does not
+    /// overtake anyone, so a dead waiter can block it for up to 2 s.
     ///
-    /// Under heavy contention, a call sleeps through some of its attempts, but never the last. Skipped
-    /// attempts still count. Heavy contention means more than 128 tasks in this process, or clients that keep
-    /// splitting the votes of nodes without a wait queue.
+    /// Under heavy contention, a call skips some of its attempts, but never the last. Skipped
+    /// attempts still count towards the limit. Contention is heavy if more than 128 tasks in this
+    /// process poll the lock, or if clients keep splitting the votes of nodes that have no
+    /// wait queue.
     pub fn retries(self, retries: u32) -> Self {
         self.with(|lock| lock.max_retries = Some(retries))
     }
@@ -227,9 +232,9 @@ impl Lock {
         self.with(|lock| lock.takeover_delay = delay)
     }
 
-    /// How long others are kept out, counted from when the caller gets the lock, however early it is
-    /// released. This makes a job run only once in that time, even if several machines start it within a few
-    /// seconds:
+    /// Keeps others out for at least this long, even if the lock is released earlier. The time
+    /// counts from when the caller gets the lock. This makes a job run only once in that time, even
+    /// if several machines start it within a few seconds:
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -250,22 +255,23 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// Use [`try_acquire`](Lock::try_acquire) or a short [`wait_at_most`](Lock::wait_at_most): a caller that
-    /// waited longer would run the job again. The nodes are asked for this time when the lock is acquired, so
-    /// it applies even if the process is killed. It may last up to a TTL longer. The validity still counts
-    /// from the TTL, and the lock is renewed as long as the guard lives. It is not [handed
-    /// over](Lock::handoff).
+    /// Use [`try_acquire`](Lock::try_acquire) or a short [`wait_at_most`](Lock::wait_at_most),
+    /// because a caller that waited longer would run the job again. The minimum hold time is sent
+    /// to the nodes when the lock is acquired, so it applies even if the process is killed. Others
+    /// may be kept out for up to a TTL longer. The validity is still based on the TTL, and the lock
+    /// is renewed as long as the guard exists. The lock is not [handed over](Lock::handoff).
     ///
-    /// The maximum is [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl), since a node that was
-    /// restarted keeps others out for that long. ZooKeeper ends a lock together with its holder, and does not
-    /// support this. For hours or days, or for less than a TTL, use [`once_per`](Lock::once_per).
+    /// The maximum is [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl), because a restarted
+    /// node keeps others out only for that long. ZooKeeper does not support this option, because
+    /// its locks end with their holder. For hours or days, or for less than a TTL, use
+    /// [`once_per`](Lock::once_per).
     pub fn hold_at_least(self, time: Duration) -> Self {
         let at_least = if time.is_zero() { None } else { Some(time) };
         self.with(|lock| lock.at_least = at_least)
     }
 
-    /// Lets a job start at most once per `period`, which may be hours or days: 10 ms to 365 days, whatever
-    /// [`max_ttl`](crate::LocksBuilder::max_ttl) is.
+    /// Lets a job start at most once per `period`. The period may be from 10 ms to 365 days,
+    /// regardless of [`max_ttl`](crate::LocksBuilder::max_ttl).
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -286,15 +292,18 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// The caller takes the lock as usual, and stores the start on a quorum of nodes before it gets the guard.
-    /// Until the period ends, [`try_acquire`](Lock::try_acquire) returns `None`. The other methods wait for the
-    /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
-    /// the period. The wait limit ends only the wait for the lock: a start that was cut short could use up the period.
+    /// The caller takes the lock as usual, and records the job's start on a quorum of nodes before
+    /// it gets the guard. Until the period ends, [`try_acquire`](Lock::try_acquire) returns `None`.
+    /// The other methods wait for the lock but not for the period: they fail with
+    /// [`AcquireError::NotDue`]. Callers without `once_per` ignore the period. The wait limit
+    /// applies only to the wait for the lock. It does not interrupt the recording of the start,
+    /// because that could use up the period without running the job.
     ///
     /// The period is measured from the job's start, so make it shorter than the schedule: 20 hours for a
     /// daily job. A job that fails or is killed still consumes its period, unless it [gives it
     /// back](crate::Held::give_back_period) or somebody calls [`reset_period`](Lock::reset_period). An
-    /// acquisition that fails or is cancelled takes its start back, if it can still reach the nodes.
+    /// acquisition that fails or is cancelled removes its record of the start, if it can still
+    /// reach the nodes.
     ///
     /// This guarantee is weaker than the lock's: the job can start again if every node that replies has lost
     /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
@@ -306,15 +315,15 @@ impl Lock {
     /// |---|---|
     /// | The job is cancelled or revoked, or its client dies just before it | The period is used up, until a reset |
     /// | No quorum replies | An error, never a skip |
-    /// | Nodes restart empty | Each skipped attempt copies the record to them, even in quarantine; `redlock wait` does not. If all lose it between two attempts, the job is due. Persistence prevents that for restarts |
-    /// | Sentinel or a Cluster fails over | A start that was not replicated can be lost. In a planned Sentinel failover, the client repeats it on the new master, which must accept writes before the lock expires or the client exits |
-    /// | A node misses that a period was reset or given back | The job is due as long as one replying node has recorded it |
-    /// | Clocks differ or are set | The period follows the median clock of the nodes, and is as exact as they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks count |
-    /// | A directory's machine reboots | The record stays, unless the directory is in memory, as that of `--local` usually is |
+    /// | Nodes restart empty | Each attempt that skips the job copies the record back to them, even during their quarantine; `redlock wait` does not. If all nodes lose the record between two attempts, the job is due. With persistence, the record survives a restart |
+    /// | Sentinel or a Cluster fails over | A start that was not replicated can be lost. In a planned Sentinel failover, the client records the start again on the new master, provided that this master accepts writes before the lock expires or the client exits |
+    /// | A node misses that a period was reset or given back | The job is due as long as one of the nodes that reply has recorded the end of the period |
+    /// | Clocks differ or are changed | The period follows the median of the nodes' clocks, so its precision depends on how well they agree (memcached: within 2 s). etcd has no clock, so the clients' clocks are used |
+    /// | The machine of a lock directory reboots | The record survives unless the directory is in memory, which is usually the case with `--local` |
     /// | Callers give different periods | The period of the last start counts |
     /// | `acquire_all`, `acquire_each` | All periods start, or none. Each guard gives back its own |
     /// | Groups change | The record is read and written in both groups. Keep `LockGroups::changing` for one whole period |
-    /// | `hold_at_least` | Applies to a run, not to a skip. A reset waits for it, and so does the retry of a failed job |
+    /// | `hold_at_least` | Applies only if the job runs, not if it is skipped. A reset and the retry of a failed job both wait for the minimum hold time |
     /// | Shared locks, semaphores, elections | They have no periods. A reader keeps the job out like any holder |
     /// | Metrics | A skip counts as an acquisition, because it holds the lock for a moment |
     #[doc(alias = "throttle")]
@@ -345,25 +354,29 @@ impl Lock {
     ///   those of all later ones. Among readers, tokens are unordered.
     /// * A new reader yields to a writer in the [wait queue](crate::LocksBuilder::wait_queue), even with
     ///   [`try_acquire`](Lock::try_acquire). Readers can starve a writer that does not use that queue.
-    /// * There is no upgrade, downgrade or re-entry. A task that reads and acquires the name again waits for
-    ///   itself: always as a writer, and as a reader if a writer is waiting.
-    /// * [128](crate::node::ReaderEntry::MAX_PER_NAME) readers fit on a node. Further ones wait in their
-    ///   process, in order. There is no ordering between processes.
+    /// * There is no upgrade, downgrade or re-entry. A task that holds the lock as a reader and
+    ///   acquires it again waits for itself. That always happens if the second request is
+    ///   exclusive. If it is shared, it happens when a writer is waiting.
+    /// * A node has room for [128](crate::node::ReaderEntry::MAX_PER_NAME) readers of a lock.
+    ///   Further readers wait in their own process, in order. There is no ordering between
+    ///   processes.
     /// * [`hold_at_least`](Lock::hold_at_least) and [`takeover_delay`](Lock::takeover_delay) keep only writers out.
     ///
     /// All nodes must be Redis or memory nodes. Otherwise acquiring fails immediately with
     /// [`AcquireError::SharingUnsupported`](crate::AcquireError::SharingUnsupported).
     ///
     /// # Many readers
-    /// Each request of a reader rewrites the entries of all readers. Redis stores 200 bytes of a reader's
-    /// description, host and process id included. Readers beyond the limit can notice a free entry 0.5 s late, or
-    /// later on slow nodes. A process keeps its share of the entries while it has readers waiting.
+    /// Each reader has an entry on the nodes, and each request from a reader rewrites all of these
+    /// entries. Redis stores the first 200 bytes of a reader's description, including its host and
+    /// process id. Readers that wait because all entries are taken may notice a free one 0.5 s
+    /// late, or later on slow nodes. While a process has readers waiting, it keeps its share of the
+    /// entries.
     ///
     /// # With other features
     /// | feature | behaviour |
     /// |---|---|
     /// | writers in the same process | Readers wait on the nodes, like another process. There is no handoff to or from a reader |
-    /// | `hold_at_least`, `takeover_delay` | The entry counts as a reader until it expires |
+    /// | `hold_at_least`, `takeover_delay` | A reader's entry still counts as a reader until it expires |
     /// | `acquire_all`, `acquire_each` | Modes can be mixed. For one name in both modes, `acquire_all` takes it exclusively, and `acquire_each` fails |
     /// | groups, a change of the node set | As for a writer. While a name moves, a reader holds it in both groups |
     /// | an election on the same name | The leader is a writer. Candidates wait for readers, and observers see no leader meanwhile |
@@ -397,16 +410,18 @@ impl Lock {
     /// Waits until the lock is held. There is no time limit unless [`wait_at_most`](Lock::wait_at_most) or
     /// [`retries`](Lock::retries) sets one.
     ///
-    /// Waiters of one `Locks` get the lock in FIFO order, except those with a retry limit. On Redis,
-    /// processes are served in order too ([`LocksBuilder::wait_queue`](crate::LocksBuilder::wait_queue)). If
-    /// this process itself has held the lock for a TTL while it waits, an event says so (WARN, "acquisition
-    /// waits for a lock that this process holds itself"): the waiting task may hold it itself.
+    /// Waiters of one `Locks` get the lock in FIFO order, except those with a retry limit. On
+    /// Redis, processes are served in order too
+    /// ([`LocksBuilder::wait_queue`](crate::LocksBuilder::wait_queue)). If this process holds the
+    /// lock for a TTL while the call waits, the waiting task may be the holder itself. The call
+    /// then logs the warning "acquisition waits for a lock that this process holds itself".
     ///
-    /// The call also waits through outages, in which no quorum replies, or too many nodes are in quarantine.
-    /// If that lasts longer than a TTL, an event says why (INFO, "acquisition waits for nodes");
-    /// [`Locks::readiness`](crate::Locks::readiness) reports the same at any time. Problems that waiting
-    /// cannot solve cause an immediate error if they keep a quorum from granting: a missing permission, a
-    /// wrong password, a key that holds something else, a TTL that the nodes cannot grant.
+    /// The call also waits through outages, in which no quorum replies or too many nodes are in
+    /// quarantine. If an outage lasts longer than a TTL, its cause is logged (INFO,
+    /// "acquisition waits for nodes"). [`Locks::readiness`](crate::Locks::readiness) reports the
+    /// cause at any time. The call fails immediately if a quorum cannot grant because of a problem
+    /// that waiting cannot solve: a missing permission, a wrong password, a key that holds
+    /// something else, or a TTL that the nodes cannot grant.
     ///
     /// A future that is kept but no longer polled blocks the later waiters of its `Locks`, as with any fair mutex.
     /// It can also [delay other processes](crate::manual::threads#a-call-that-is-not-polled) for up to two TTLs.
@@ -458,7 +473,9 @@ impl Lock {
             let started = lock.now()?;
             let deadline = lock.wait_deadline(started);
 
-            // The code for several locks restarts these times, and acquires again if the lock is lost meanwhile.
+            // The minimum hold time and the renewal limit must count from the end of the wait. The
+            // code for several locks already restarts them, and starts over if the lock is lost
+            // meanwhile.
             if lock.has_times_to_restart() {
                 let guards = acquire_in_order(&[&lock], Some((started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
@@ -476,12 +493,18 @@ impl Lock {
 
     /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else holds it.
     ///
-    /// It usually takes one round trip. Clients that ask at the same moment can split the votes. They retry
-    /// after short random pauses, up to 16 times, so that one of them wins. If a node of the holder is down, it can
-    /// take a few [node timeouts](crate::LocksBuilder::node_timeout) to tell the holder from such clients.
-    /// When it first finds too few nodes connected, it waits up to 2 s for them, because they may be restarting.
-    /// In an [overloaded](AcquireError::is_overloaded) client it waits for its turn to ask, for up to a second or two
-    /// node timeouts. [`wait_at_most`](Lock::wait_at_most) and [`retries`](Lock::retries) have no effect.
+    /// It usually takes one round trip, but can take longer in these cases:
+    ///
+    /// * Clients that ask at the same moment can split the votes. They retry after short random
+    ///   pauses, up to 16 times, so that one of them wins.
+    /// * If one of the nodes that granted the holder's lock is down, it can take a few
+    ///   [node timeouts](crate::LocksBuilder::node_timeout) to tell a held lock from a split vote.
+    /// * When the call first finds too few nodes connected, it waits up to 2 s for them, because
+    ///   they may be restarting.
+    /// * If the client is [overloaded](AcquireError::is_overloaded), the call waits for its turn to
+    ///   contact the nodes, for up to one second, or two node timeouts if that is longer.
+    ///
+    /// [`wait_at_most`](Lock::wait_at_most) and [`retries`](Lock::retries) have no effect.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire).
     ///
@@ -533,10 +556,10 @@ impl Lock {
     /// `work` receives a view of the held lock, to pass on or to check before a side effect. If the work panics,
     /// the lock is released.
     ///
-    /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them. Give each a
-    /// token from [`Held::working`], which keeps the lock until it is dropped. A loop must also
-    /// check for a stop request and for enough [remaining](Held::remaining) time before each step,
-    /// as [`Working`](crate::Working) shows.
+    /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them.
+    /// Give each a token from [`Held::working`], which keeps the lock until the token is dropped.
+    /// Before each step, a loop must also check for a stop request and for enough
+    /// [remaining](Held::remaining) time, as [`Working`](crate::Working) shows.
     ///
     /// Returns once a majority of the nodes has confirmed the release. A failed release is not an error.
     ///
@@ -558,13 +581,16 @@ impl Lock {
         }
     }
 
-    /// Whether a time can begin before the caller gets the guard: a minimum hold time begins with the request, and
-    /// the renewal limit in the first of two groups with its grant.
+    /// Whether the minimum hold time or the renewal limit can start counting before the caller gets
+    /// the guard, and must therefore be restarted.
+    ///
+    /// A minimum hold time starts with the request. For a lock in two groups, the first group's
+    /// renewal limit starts as soon as that group grants.
     fn has_times_to_restart(&self) -> bool {
         self.at_least.is_some() || (self.second.is_some() && self.renew_limit.is_some())
     }
 
-    /// The end of a wait that began at `started`, if it has a limit.
+    /// The deadline of a wait that began at `started`, or `None` if there is no wait limit.
     fn wait_deadline(&self, started: Instant) -> Option<Instant> {
         self.wait_limit.map(|limit| started.saturating_add(limit))
     }
@@ -605,15 +631,17 @@ fn remaining_wait(limit: Duration, waited: Duration) -> Duration {
         return Duration::ZERO;
     }
 
-    // A limit that is used up must not become zero, which grants a whole attempt.
+    // Keep an exhausted limit above zero, because a limit of zero would allow one more full
+    // attempt.
     limit.saturating_sub(waited).max(Duration::from_nanos(1))
 }
 
-/// Runs work under a lock, and drops it if the lock is lost first.
+/// Runs `work` under a lock, and drops the work if the lock is lost before it finishes.
 pub(crate) async fn run_under<T>(guard: LockGuard, work: impl Future<Output = T>) -> Result<T, RunError> {
     tokio::pin!(work);
     tokio::select! {
-        // The loss is checked first: work that ends after it does not count.
+        // Check for a loss first, because work that finishes after the loss must not count as a
+        // success.
         biased;
         Some(reason) = guard.lost() => Err(RunError::Lost(reason)),
         value = &mut work => {

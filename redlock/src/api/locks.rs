@@ -35,14 +35,14 @@ use crate::telemetry::events;
 /// wait until those locks expire. To avoid that, call [`Locks::shutdown`] at the end of a program, or let the
 /// last drop wait ([`LocksBuilder::linger`]).
 ///
-/// Build it after a `fork()`, because threads and connections stay with the parent. In a child, acquiring
-/// fails with [`AcquireError::Forked`](crate::AcquireError::Forked). Guards that the parent had acquired are
-/// [lost](crate::LostReason::Forked) there from the beginning; dropping one in the child does not release the
-/// parent's lock.
+/// Build it after a `fork()`, because threads and connections stay with the parent. In the child,
+/// acquiring fails with [`AcquireError::Forked`](crate::AcquireError::Forked), and guards inherited
+/// from the parent are immediately [lost](crate::LostReason::Forked). Dropping such a guard in the
+/// child does not release the parent's lock.
 #[derive(Clone)]
 pub struct Locks {
     pub(crate) client: Arc<ClientState>,
-    /// The queries that the observers of elections share.
+    /// Lets the observers of an election share their queries.
     pub(super) feeds: Arc<Feeds>,
 }
 
@@ -58,9 +58,9 @@ impl Locks {
         Lock::new(Arc::clone(&self.client), LockName::new(name))
     }
 
-    /// A lock with this name that at most `permits` clients hold at the same time: 1 to
-    /// [`Semaphore::MAX_PERMITS`]. This does not contact any node. An invalid name or number is reported when
-    /// a permit is acquired.
+    /// Returns a semaphore: a lock that at most `permits` clients can hold at the same time.
+    /// `permits` must be from 1 to [`Semaphore::MAX_PERMITS`]. This does not contact any node. An
+    /// invalid name or number is reported when a permit is acquired.
     pub fn semaphore(&self, name: impl AsRef<[u8]>, permits: u32) -> Semaphore {
         Semaphore::new(self.lock(name), permits)
     }
@@ -74,17 +74,19 @@ impl Locks {
         Election::new(self, name.as_ref())
     }
 
-    /// The clock, timers and random source that this `Locks` uses. Code on top of it can use them too, and
-    /// then runs on virtual time in tests.
+    /// The clock, timers and random source that this `Locks` uses. Your own code can use them too,
+    /// so that it runs on virtual time in tests.
     pub fn env(&self) -> &Arc<dyn Env> {
-        // The client does not depend on a caller's tasks.
+        // Bypass the supervisor, so that a panic in one of the caller's tasks does not mark the
+        // client as broken.
         match self.client.driver.supervisor.get() {
             Some(supervisor) => &supervisor.inner,
             None => self.supervised_env(),
         }
     }
 
-    /// The environment for tasks that this client needs.
+    /// The environment for the client's own background tasks. If one of them panics or is dropped,
+    /// `lost_task` reports it.
     pub(crate) fn supervised_env(&self) -> &Arc<dyn Env> {
         &self.client.driver.env
     }
@@ -113,7 +115,8 @@ impl Locks {
     }
 
     /// The default TTL: how long nodes keep a lock without renewal ([`LocksBuilder::ttl`]). With
-    /// [`LocksBuilder::max_ttl_from_nodes`] it is the part of it that a holder may rely on: 30 s at most.
+    /// [`LocksBuilder::max_ttl_from_nodes`], this returns only the part of the TTL that a holder
+    /// may rely on, which is at most 30 s.
     pub fn ttl(&self) -> Duration {
         let (valid, _) = self.client.settings.split_ttl(self.client.settings.ttl);
         valid.get()
@@ -129,9 +132,9 @@ impl Locks {
         self.client.driver.nodes()
     }
 
-    /// Checks the nodes: their identities, how they are configured, and whether they are consistent with each
-    /// other. This does not modify them. A node that does not reply takes a few seconds, and is reported as a
-    /// finding.
+    /// Checks the nodes: their identities, how they are configured, and whether they are consistent
+    /// with each other. This does not modify them. A node that does not reply delays the result by
+    /// a few seconds, and is reported as a finding.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     pub fn preflight(&self) -> impl Future<Output = Report> + Send + use<> {
@@ -150,7 +153,7 @@ impl Locks {
         async move {
             let Some(why) = locks.lost_task() else { return locks.preflight().await.readiness() };
 
-            // An obstacle belongs to a node, so the client's own fault is reported for each of them.
+            // Obstacles are reported per node, so attribute the client's own fault to every node.
             let obstacles = locks.nodes().iter().map(|node| {
                 let address = node.address().into();
                 Obstacle::failed(&NodeError::not_applied(&address, NodeErrorKind::Unsupported, why))
@@ -159,12 +162,13 @@ impl Locks {
         }
     }
 
-    /// The nodes whose settings differ from those of this client, if they leave no quorum. Contacts no node.
+    /// Reports the nodes whose settings differ from this client's, if the remaining nodes do not
+    /// form a quorum. Does not contact any node.
     pub(crate) fn settings_conflict(&self) -> Option<Readiness> {
         let driver = &self.client.driver;
         let restart_guard = driver.restart_guard.as_ref()?;
 
-        // A list that mixes two fleets is a conflict, whatever their sizes.
+        // A list with nodes from two fleets is always a conflict, even if one fleet has a quorum.
         if restart_guard.is_mixed(driver.nodes()) {
             return Some(Readiness::new(
                 driver.quorum,
@@ -183,9 +187,10 @@ impl Locks {
 
     /// Shows who holds a lock. This sends one read-only query to every node.
     ///
-    /// Returns as soon as no further reply could change [`LockView::holder`] or [`LockView::is_free`], at
-    /// the latest after [`LocksBuilder::node_timeout`]. To wait for all nodes, use [`LocksBuilder::view`].
-    /// In a burst of calls, it first waits for its turn.
+    /// Returns as soon as no further reply could change [`LockView::holder`] or
+    /// [`LockView::is_free`], at the latest after [`LocksBuilder::node_timeout`]. To wait for all
+    /// nodes, use [`LocksBuilder::view`]. If many calls are made at once, the query may first have
+    /// to wait for its turn.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
@@ -247,9 +252,10 @@ impl Locks {
     /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. Use it on a
     /// hung holder whose machine you cannot log in to. Returns the holder, or `None` if nobody held the lock.
     ///
-    /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its next renewal, about a
-    /// third of its TTL later. Nobody else gets the lock before the holder's validity would have ended, so this takes up
-    /// to a TTL. memcached rounds the ends of the lock and of its tombstone up, which adds up to 8 s.
+    /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its
+    /// next renewal, about a third of its TTL later. Nobody else gets the lock before the holder's
+    /// validity would have ended, so this takes up to a TTL. On memcached it takes up to 8 s
+    /// longer, because the expiry times of the lock and of its tombstone are rounded up.
     ///
     /// On a [shared](Lock::shared) lock it revokes all current readers. New readers can still join.
     ///
@@ -272,9 +278,10 @@ impl Locks {
         }
     }
 
-    /// Stops acquiring, and waits until all guards are dropped and all releases are done, but for at most
-    /// `timeout`. It gives a node half a second and a few round trips to reconnect, from its first failed
-    /// request or probe. After that it does not wait for a minority of nodes.
+    /// Stops acquiring, and waits until all guards are dropped and all releases are done, but for
+    /// at most `timeout`. A node that is down gets half a second plus a few round trips to
+    /// reconnect, counted from its first failed request or probe. After that, the shutdown stops
+    /// waiting for such nodes if they are a minority.
     ///
     /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
     /// That includes acquisitions in flight: their grants are released and their places in the wait
@@ -286,15 +293,16 @@ impl Locks {
     /// A [work token](crate::Working) counts as an open guard, so choose a timeout that outlasts its work.
     ///
     /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
-    /// [`Election::run`](crate::Election::run) returns when their work has ended.
-    /// The future of the work is dropped after its [`grace`](crate::Election::grace), however long `timeout` is.
-    /// Holders of ordinary locks are not told to stop, so cancel their endless work first.
+    /// [`Election::run`](crate::Election::run) returns when their work has ended. The work's future
+    /// is dropped after the election's [`grace`](crate::Election::grace), even if `timeout` is
+    /// longer. Holders of ordinary locks are not told to stop, so cancel any endless work of theirs
+    /// first.
     ///
     /// This applies to all clones and cannot be undone. Cancel safe: if the future is dropped, acquiring
     /// stays disabled, and open guards are still renewed.
     pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
         if self.client.driver.is_forked() {
-            // Everything that is open belongs to the parent.
+            // Any open guards and pending releases belong to the parent process.
             return ShutdownReport { open_guards: 0, unsettled: 0, unprotected_work: 0 };
         }
 
@@ -309,7 +317,8 @@ impl Locks {
                 - earlier_overruns,
         };
 
-        // Open guards expire. A release would let others in while their holders may still act.
+        // Let the locks of open guards expire. Releasing them would let others in while their
+        // holders may still be acting.
         client.renewal.freeze();
         if report.open_guards > 0 || report.unsettled > 0 {
             events::shutdown_incomplete(report.open_guards, report.unsettled);
@@ -318,7 +327,7 @@ impl Locks {
         report
     }
 
-    /// Completes once acquiring has stopped.
+    /// Completes once this client no longer accepts acquisitions.
     pub(crate) async fn closed(&self) {
         self.client.closed().await;
     }
@@ -336,9 +345,9 @@ impl Locks {
 
     /// The same locks with a blocking API, for code without an async runtime.
     ///
-    /// Do not use it on a worker thread of an async runtime. A blocked worker stalls its other tasks; if one
-    /// of them holds the lock that is waited for, it is never released. In async code use these locks
-    /// directly, or the blocking ones inside `tokio::task::spawn_blocking`.
+    /// Do not use it on a worker thread of an async runtime. A blocked worker cannot run its other
+    /// tasks, so the call deadlocks if one of them holds the lock. In async code, use the async
+    /// API, or call the blocking one inside `tokio::task::spawn_blocking`.
     pub fn blocking(&self) -> crate::api::blocking::Locks {
         crate::api::blocking::Locks::new(self.clone())
     }
@@ -358,20 +367,22 @@ impl fmt::Debug for Locks {
     }
 }
 
-/// The work that was still open when [`Locks::shutdown`] returned. All zero means that nothing was.
+/// Counts what was still unfinished when [`Locks::shutdown`] returned. All fields are zero after a
+/// clean shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ShutdownReport {
     /// Locks whose guard or [work token](crate::Working) was not dropped. They expire on the nodes.
     pub open_guards: usize,
-    /// Releases that a quorum, or a node that is up, has yet to confirm. They continue in the background, and
-    /// the locks expire after their TTL at the latest.
+    /// Releases that are still unconfirmed, either by a quorum or by a node that is up. They
+    /// continue in the background, and the locks expire after their TTL at the latest.
     pub unsettled: usize,
-    /// Locks that were not kept until their [work tokens](crate::Working) were dropped, so that their work may
-    /// overlap with the next holder.
+    /// Locks that were not kept for as long as their [work tokens](crate::Working) existed. Their
+    /// work may overlap with the next holder's.
     ///
-    /// Either a token was still alive at the timeout, and its lock also counts in `open_guards`, or the token was
-    /// dropped during the shutdown but after the loss of its lock, for example because it outlasted a leader's
+    /// This happens in two cases. Either a token still existed at the timeout, in which case its
+    /// lock also counts in `open_guards`. Or the token was dropped during the shutdown, but after
+    /// its lock was lost, for example because it outlasted a leader's
     /// [`grace`](crate::Election::grace).
     pub unprotected_work: usize,
 }

@@ -22,9 +22,13 @@ pub use error::NodeSetError;
 pub enum NodeChange {
     /// Adds a node.
     Add(String),
-    /// Removes a node. It may be dead: a node that cannot be reached is assumed to be permanently gone. If it
-    /// comes back with its data, clients with the old list could form a quorum with it again. If the others
-    /// do not form a majority, shut it down before the change: otherwise the opposite change can run on it.
+    /// Removes a node, which may be dead. A node that cannot be reached is assumed to be
+    /// permanently gone. If it comes back with its data, clients with the old list could form a
+    /// quorum with it again.
+    ///
+    /// If the other nodes do not form a majority of the old set, shut this node down before the
+    /// change. Otherwise it could be used for the opposite change, which keeps this node and
+    /// removes another.
     Remove(String),
 }
 
@@ -34,9 +38,9 @@ pub enum NodeChange {
 ///    of the old one. This is safe because majorities of two sets that differ by one node always intersect.
 /// 2. Restart the clients one by one, with the new list and number. A client keeps its locks until it is
 ///    restarted.
-/// 3. [`finish`](NodeSetChange::finish): clients of the old set are refused permanently, and cannot renew
-///    either. Once everything that they were granted has ended, the new set is in force, and may be changed
-///    again.
+/// 3. [`finish`](NodeSetChange::finish): clients of the old set are refused permanently, and cannot
+///    renew their locks either. Once all of their locks have ended, the new set is in force, and
+///    may be changed again.
 /// 4. [`copy_periods`](NodeSetChange::copy_periods), if you use [`once_per`](crate::Lock::once_per).
 ///
 /// All state is on the nodes, so after an interruption anybody can check the
@@ -104,9 +108,9 @@ impl NodeSetChange {
         call.progress().await.map_err(|refusal| self.error(refusal, call.failed))
     }
 
-    /// Roughly how long [`open`](NodeSetChange::open) will take. Zero, unless the new set has no quorum
-    /// without the added node, for example when one node becomes two. Then `open` waits for that node's
-    /// quarantine. Read-only and cancel safe.
+    /// Roughly how long [`open`](NodeSetChange::open) will take. This is zero unless the new set
+    /// needs the added node for a quorum, for example when going from one node to two. In that case
+    /// `open` waits for the added node's quarantine. Read-only and cancel safe.
     ///
     /// # Errors
     /// As [`progress`](NodeSetChange::progress).
@@ -119,8 +123,9 @@ impl NodeSetChange {
     /// its quarantine. Nodes that cannot be reached are skipped if the others are a quorum of the new set;
     /// [`finish`](NodeSetChange::finish) handles them later.
     ///
-    /// If the new set has no quorum without the added node, that node is opened first. The others follow when
-    /// its quarantine is over; [`time_to_open`](NodeSetChange::time_to_open) says how long this takes.
+    /// If the new set needs the added node for a quorum, that node is opened first. The others
+    /// follow when its quarantine is over; [`time_to_open`](NodeSetChange::time_to_open) says how
+    /// long this takes.
     ///
     /// Idempotent. Not cancel safe: if the future is dropped, some nodes may be open and others not. Locks
     /// stay safe in this state.
@@ -132,12 +137,13 @@ impl NodeSetChange {
         call.open().await.map_err(|refusal| self.error(refusal, call.failed))
     }
 
-    /// Deletes the plan that an interrupted [`open`](NodeSetChange::open) has left for the new number, whichever
-    /// change that was. Returns whether there was one. No other change may run meanwhile.
+    /// Deletes the plan that an interrupted [`open`](NodeSetChange::open) left on the nodes for the
+    /// new set's number, even if it belongs to a different change. Returns whether there was such a
+    /// plan. No other change may run meanwhile.
     ///
-    /// Every node of the old set must reply, or be [permanently gone](NodeSetChange::without). Once one of
-    /// them is open, clients may have the new list. In that case, finish the change and undo it with the next
-    /// one.
+    /// Every node of the old set must reply, or be [permanently gone](NodeSetChange::without). A
+    /// change cannot be abandoned once one of these nodes is open, because clients may already have
+    /// the new list. In that case, finish the change, and then undo it with another one.
     ///
     /// Idempotent. Not cancel safe: if the future is dropped, some nodes may still have the plan.
     ///
@@ -148,9 +154,9 @@ impl NodeSetChange {
         call.abandon().await.map_err(|refusal| self.error(refusal, call.failed))
     }
 
-    /// Shuts out the clients of the old set, waits until everything that they were granted has ended, and
-    /// puts the new set in force. This takes slightly longer than [`wait`](NodeSetChange::wait), and more if
-    /// nodes lose their data meanwhile.
+    /// Shuts out the clients of the old set, waits until all of their locks have ended, and puts
+    /// the new set in force. This takes slightly longer than [`wait`](NodeSetChange::wait), and
+    /// longer still if nodes lose their data meanwhile.
     ///
     /// Clients that were not restarted can no longer acquire anything, and lose their locks at the end of
     /// their validity.
@@ -169,16 +175,18 @@ impl NodeSetChange {
     }
 
     /// Copies the records of [`once_per`](crate::Lock::once_per) to every node that replies, and returns the
-    /// number of running periods. Without this, several changes can remove all nodes that have a record, and
-    /// its job runs again. Call it after [`finish`](NodeSetChange::finish), while a removed node is still up.
-    /// It covers all prefixes that share the nodes.
+    /// number of running periods. Without this, a series of changes can remove all nodes that have
+    /// a record, so that its job runs again too early. Call it after
+    /// [`finish`](NodeSetChange::finish), while a removed node is still up. It covers all prefixes
+    /// that share the nodes.
     ///
     /// Idempotent and cancel safe.
     ///
     /// # Errors
-    /// [`PeriodError`] if too few nodes reply, if a node of the new set may lack a record, or if the nodes
-    /// cannot list the records. Redis needs the permission `+scan`, and memcached cannot list. In that case,
-    /// let each job make one attempt, which copies its own record.
+    /// [`PeriodError`] if too few nodes reply, if a node of the new set may lack a record, or if
+    /// the nodes cannot list the records. Redis needs the permission `+scan` for that, and
+    /// memcached cannot list its items. If listing is not possible, let each job make one attempt,
+    /// which copies that job's record.
     pub async fn copy_periods(&self) -> Result<usize, PeriodError> {
         self.change.copy_periods().await
     }
@@ -196,7 +204,7 @@ impl fmt::Debug for NodeSetChange {
 
 impl fmt::Debug for NodeChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // A URL may contain a password.
+        // Omit the node, because its URL may contain a password.
         f.write_str(match self {
             Self::Add(_) => "Add",
             Self::Remove(_) => "Remove",

@@ -1,5 +1,5 @@
-//! A process-wide default `Locks`. Modelled on `SetMaker`, `GetMaker`, `Make` and `Close` of the Go framework
-//! due.
+//! A process-wide default `Locks`. Modelled on `SetMaker`, `GetMaker`, `Make` and `Close` in the Go
+//! framework `due`.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -15,7 +15,7 @@ fn current() -> MutexGuard<'static, Option<Locks>> {
     crate::env::lock(&DEFAULT)
 }
 
-/// Makes these the locks that [`lock`] uses in the whole process. Call it once, when the program starts. A
+/// Sets the process-wide default, which [`lock`] uses. Call it once, when the program starts. A
 /// library should take a [`Locks`] as an argument instead, because a process has only one default.
 ///
 /// An earlier default is closed and returned. From then on, acquiring a lock from it fails with
@@ -51,7 +51,8 @@ pub fn set_default(locks: Locks) -> Option<Locks> {
     }
     let before = current.replace(locks)?;
 
-    // Close the old one while the mutex is still held. Otherwise the program could hold one name on both.
+    // Close the old default before unlocking the mutex. Otherwise the program could acquire the
+    // same name on both the old and the new default.
     before.client.close();
     drop(current);
 
@@ -70,7 +71,7 @@ pub fn default_locks() -> Option<Locks> {
 /// [`AcquireError::NoDefault`](crate::AcquireError::NoDefault). The lock keeps the default that was set when
 /// it was created.
 pub fn lock(name: impl AsRef<[u8]>) -> Lock {
-    // The conversion is the caller's code, so it must not run under the mutex.
+    // `as_ref` runs the caller's code, so call it before locking the mutex.
     let name = name.as_ref();
 
     match &*current() {

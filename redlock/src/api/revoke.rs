@@ -9,7 +9,8 @@ use crate::engine::revoke::Failure;
 use crate::id::{InvalidName, LockName, debug_as_message};
 use crate::node::NodeError;
 
-/// The end of a lock was not confirmed. Its holder may still be acting.
+/// A revocation failed, or could not confirm that the lock has ended. The holder may still be
+/// acting.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RevokeError {
@@ -22,7 +23,7 @@ pub enum RevokeError {
         /// The address of the node.
         node: Arc<str>,
     },
-    /// The holder uses another library, and would not notice.
+    /// The holder uses another library, and would not notice the revocation.
     #[error(
         "{name} is held by a client of another library, which cannot be told to stop; its lock ends when it stops renewing it"
     )]
@@ -35,11 +36,11 @@ pub enum RevokeError {
     TooFewNodes {
         /// The lock.
         name: LockName,
-        /// How many nodes have taken the lock from its holder.
+        /// How many nodes have revoked the lock. This is always 0, because nothing was changed.
         reached: usize,
-        /// How many must.
+        /// How many nodes must take part.
         needed: usize,
-        /// Why the others have not.
+        /// The errors of the nodes that could not take part.
         nodes: Vec<NodeError>,
     },
     /// The holder may have been told to stop, but too few nodes confirm that its lock has ended.
@@ -51,11 +52,11 @@ pub enum RevokeError {
     Unconfirmed {
         /// The lock.
         name: LockName,
-        /// Why nodes do not confirm it.
+        /// The errors of the nodes that did not confirm it.
         nodes: Vec<NodeError>,
     },
-    /// The lock was revoked, but ends too late to wait for: after more than a minute, and after more than three times
-    /// the [TTL](crate::LocksBuilder::ttl) of this client.
+    /// The lock was revoked, but the call does not wait for it to end. That would take more than a
+    /// minute, and more than three times this client's [TTL](crate::LocksBuilder::ttl).
     #[error("{name} was revoked, but stays taken for another {}: it has a long TTL or a minimum hold time, \
          which a revocation never shortens", Seconds(*remaining))]
     TooLong {

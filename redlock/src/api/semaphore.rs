@@ -29,8 +29,9 @@ use crate::id::slot;
 /// Each permit is a full lock: it is renewed, can be lost, and has a fencing token. Everything that applies
 /// to a [`Lock`] applies to it too.
 ///
-/// * **The number of permits** belongs in the configuration, because all clients should use the same number.
-///   While they differ, the largest is the limit, until the last holder of a higher slot has ended.
+/// * **The number of permits** belongs in the configuration, because all clients should use the
+///   same number. If clients use different numbers, the largest one is the effective limit. A lower
+///   number takes effect only when the last holder of a higher slot is gone.
 /// * `semaphore("a", 1)` and `lock("a")` do not exclude each other.
 /// * Waiters with the same number of permits are served in order, as those of a [`Lock`] are. While several permits
 ///   are free, a later caller may take one of them first.
@@ -133,7 +134,7 @@ pub struct Permit {
 
 impl Permit {
     pub(crate) fn new(guard: LockGuard) -> Self {
-        // Nobody else gives out such names, so there always is a slot.
+        // Only semaphores can use permit names, so the name always contains a slot.
         let slot = guard.name().permit().map_or(0, |(_, slot)| slot);
         Self { guard, slot }
     }
@@ -144,8 +145,9 @@ impl Permit {
     /// **Slots do not divide work.** A released slot is reused, so three callers that come one
     /// after another may all get slot 0.
     ///
-    /// [Fencing tokens](Held::fencing_token) increase among the holders of one slot. A resource that several
-    /// slots write to must keep the highest token of each.
+    /// [Fencing tokens](Held::fencing_token) increase only among the holders of one slot. If
+    /// several slots write to the same resource, it must track the highest token of each slot
+    /// separately.
     pub fn slot(&self) -> u32 {
         self.slot
     }

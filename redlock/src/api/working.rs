@@ -1,4 +1,4 @@
-//! A token for work that a dropped future does not stop.
+//! Work tokens, which keep a lock for work that continues after its future is dropped.
 
 use std::fmt;
 use std::panic::Location;
@@ -13,7 +13,8 @@ use crate::protocol::LostReason;
 /// Marks work that runs under a lock, in another thread or task. Created by [`Held::working`] or
 /// [`Term::working`](crate::Term::working).
 ///
-/// Dropping a future does not stop a thread or task that it has spawned. Move a token there, and bind it to a name:
+/// Dropping a future does not stop a thread or task that it has spawned. Move a token into that
+/// thread or task, and bind it to a name:
 ///
 /// ```no_run
 /// # fn write_archive() {}
@@ -28,12 +29,15 @@ use crate::protocol::LostReason;
 /// # }
 /// ```
 ///
-/// A loop must also end when its owner has gone, so it should check [`Held::is_stop_requested`] or await
-/// [`Held::stop_requested`]. **Do not loop on [`Held::is_valid`] or wait for [`Held::lost`]:** the token itself keeps the
-/// lock valid, so that work would never end.
+/// A loop must also end when the lock's guard is gone, so it should check
+/// [`Held::is_stop_requested`] or await [`Held::stop_requested`]. **Do not loop on
+/// [`Held::is_valid`] or wait for [`Held::lost`].** The token itself keeps the lock valid, so such
+/// a loop would never end.
 ///
-/// In an outage, the stop is requested only when the lock is lost, and the next holder can start right then. So also
-/// check that [`Held::remaining`] covers the next step. With a TTL of at least three steps, it does while renewals succeed.
+/// In an outage, the stop is requested only when the lock is lost, and the next holder can start at
+/// that same moment. So also check that [`Held::remaining`] is long enough for the next step. If
+/// the TTL is at least three times as long as a step, that check passes as long as renewals
+/// succeed.
 ///
 /// ```no_run
 /// # fn consume_next() {}
@@ -55,30 +59,34 @@ use crate::protocol::LostReason;
 /// # }
 /// ```
 ///
-/// While a token lives:
+/// While a token exists:
 ///
-/// * **The lock is renewed, and neither released nor handed off.** The guard may be dropped or released, and `run`
-///   may return or be cancelled. None of them waits for the token. The last token releases the lock in the background.
-///   After [`let_expire`](crate::LockGuard::let_expire), it leaves the lock to expire instead.
-/// * [`Locks::shutdown`](crate::Locks::shutdown) waits for it and counts it as an open guard, even after a loss.
-/// * After a loss, its keys stay on the nodes until they expire.
+/// * **The lock is renewed, and neither released nor handed off.** The guard may be dropped or
+///   released, and `run` may return or be cancelled. None of these waits for the token. Dropping
+///   the last token releases the lock in the background, or leaves it to expire if
+///   [`let_expire`](crate::LockGuard::let_expire) was called.
+/// * [`Locks::shutdown`](crate::Locks::shutdown) waits for the token and counts it as an open
+///   guard, even after a loss.
+/// * If the lock is lost, its keys stay on the nodes until they expire.
 /// * A leadership has [further rules](crate::Term::working).
 ///
 /// A token cannot prevent a loss, or interrupt a step that is running. Protect your data with the
-/// [fencing token](Held::fencing_token). For a job without steps, a [takeover delay](crate::Lock::takeover_delay) as long
-/// as the job keeps other clients out in an outage.
+/// [fencing token](Held::fencing_token). If a job cannot be divided into steps, set a
+/// [takeover delay](crate::Lock::takeover_delay) as long as the job, which keeps other clients out
+/// during an outage.
 ///
 /// # Tokens that live too long
-/// Only a limit that you have set ends the renewal: [`Lock::renew_at_most`](crate::Lock::renew_at_most), the timeout
-/// of a shutdown, or a leader's [`grace`](crate::Election::grace) or
-/// [heartbeat timeout](crate::Election::heartbeat_timeout). Otherwise, a token that is never dropped keeps the lock
-/// until the process ends. Once tokens have outlived their guard by a TTL, the warning "lock is kept only by a work
-/// token" names the places in your code that took them.
+/// Renewal stops only at a limit that you have set:
+/// [`Lock::renew_at_most`](crate::Lock::renew_at_most), the timeout of a shutdown, or a leader's
+/// [`grace`](crate::Election::grace) or [heartbeat timeout](crate::Election::heartbeat_timeout).
+/// Otherwise, a token that is never dropped keeps the lock until the process ends. Once tokens have
+/// outlived their guard by a TTL, the warning "lock is kept only by a work token" shows where in
+/// your code they were created.
 #[must_use = "the work counts as ended as soon as its token is dropped"]
 pub struct Working {
     name: LockName,
     _origin: Origin,
-    /// One for each hold.
+    /// The work record of each hold.
     _work: Vec<Arc<Work>>,
 }
 
@@ -91,7 +99,8 @@ impl Held {
         let work: Vec<_> = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
         self.keep_until_stopped();
 
-        // A loss between these two steps has released the keys.
+        // If the lock was lost between the two calls above, its keys were released, so the work
+        // must not start.
         if !self.is_valid() {
             return None;
         }
@@ -101,15 +110,17 @@ impl Held {
         Some(Working { name: self.name().clone(), _origin: origin, _work: work })
     }
 
-    /// Completes when spawned work should stop: with the reason if the lock was lost, or with `None` if its owner
-    /// has gone. The owner has gone once the guard is dropped, released or left to expire. With
-    /// [`Lock::run`](crate::Lock::run), that happens when the work's future returns, panics or is cancelled.
+    /// Completes when spawned work should stop: with the reason if the lock was lost, or with
+    /// `None` if its guard was dropped, released or left to expire. With
+    /// [`Lock::run`](crate::Lock::run), the guard is gone once the work's future returns, panics or
+    /// is cancelled.
     ///
     /// Unlike [`lost`](Held::lost), this also completes while a [work token](Working) keeps the lock. The work can
     /// then finish its current step under the lock, and drop its token.
     ///
-    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the owner, and does not request a stop. To stop ahead of
-    /// a loss while renewals fail, also await [`at_risk`](Held::at_risk).
+    /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the guard, and does not request a
+    /// stop. To stop before the lock is lost when renewals are failing, also await
+    /// [`at_risk`](Held::at_risk).
     ///
     /// Cancel safe and level-triggered: a request to stop is never withdrawn.
     pub async fn stop_requested(&self) -> Option<LostReason> {
@@ -120,41 +131,46 @@ impl Held {
         }
     }
 
-    /// Whether the lock was lost or its owner has gone: see [`stop_requested`](Held::stop_requested). It does
-    /// not block or need a runtime, so a thread can call it between its steps. It gives no advance notice of a loss,
-    /// so also check that [`remaining`](Held::remaining) covers the next step.
+    /// Whether the lock was lost or its guard is gone: see
+    /// [`stop_requested`](Held::stop_requested). It does not block or need a runtime, so a thread
+    /// can call it between its steps. It gives no advance notice of a loss, so also check that
+    /// [`remaining`](Held::remaining) is long enough for the next step.
     pub fn is_stop_requested(&self) -> bool {
-        // A forked child must not take the mutex. The validity is read last, because a handoff ends it permanently,
-        // whereas the next holder replaces the record of the tokens.
+        // Check for a fork first, because a forked child must not take the mutex. Check the
+        // validity last, so that a concurrent handoff is not missed: the next holder can overwrite
+        // the state that `is_left_to_tokens` reads, but this hold stays invalid.
         self.holds[0].lease.is_forked() || self.is_left_to_tokens() || !self.is_valid()
     }
 
-    /// Whether the guard has ended while a token lived.
+    /// Whether the guard ended while a work token still existed.
     pub(crate) fn is_left_to_tokens(&self) -> bool {
         self.holds[0].is_left_to_tokens()
     }
 
-    /// Completes when the guard has ended while a token lived.
+    /// Completes when the guard ends while a work token still exists.
     pub(crate) async fn left_to_tokens(&self) {
         self.holds[0].left_to_tokens().await;
     }
 
-    /// The time at which tokens alone will have kept the lock for a TTL. `None` unless it was left to them.
+    /// The time at which work tokens will have outlived the guard by a TTL. `None` unless the guard
+    /// ended while a token existed.
     pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
         self.holds[0].tokens_overdue_at()
     }
 
-    /// Whether a token lives. Each token covers all holds.
+    /// Whether a work token exists. Checking the first hold is enough, because each token covers
+    /// all holds.
     pub(crate) fn has_work(&self) -> bool {
         self.holds[0].has_work()
     }
 
-    /// Completes when no token lives.
+    /// Completes when no work token is left.
     pub(crate) async fn work_ended(&self) {
         self.holds[0].work_ended().await;
     }
 
-    /// Announces the end of the guard, and returns whether a token outlasts it. Otherwise no more are issued.
+    /// Records that the guard has ended, and returns whether a work token still exists. If none
+    /// does, new tokens are refused from now on.
     pub(crate) fn end_guard(&self) -> bool {
         self.holds[0].end_guard().is_some()
     }

@@ -50,7 +50,8 @@ impl Election {
         block_on(self.inner.leader())
     }
 
-    /// The same candidate with the async API, which also has the methods that do not wait.
+    /// The same candidate with the async API. Use it for the methods that do not wait, which have
+    /// no blocking version.
     pub fn as_async(&self) -> &crate::Election {
         &self.inner
     }

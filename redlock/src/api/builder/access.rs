@@ -38,13 +38,14 @@ impl LocksBuilder {
         self.username(user).password(password)
     }
 
-    /// As [`password`](LocksBuilder::password), from a file with one line. The file is read for each new
-    /// connection, so the password can change while the program runs. While the file is missing or empty, or
-    /// a read takes over a second, the last password is used.
+    /// As [`password`](LocksBuilder::password), but reads the password from a file with one line.
+    /// The file is read for each new connection, so the password can change while the program runs.
+    /// While the file is missing or empty, or a read takes over a second, the last known password
+    /// is used.
     ///
-    /// A client that is starting rejects a missing, empty or invalid file. If a server changes its password
-    /// first, waiters treat the refused login as an outage for 10 s, and as an error after that. Holders
-    /// retry until their lock expires.
+    /// At startup, a missing, empty or invalid file is an error. If the password changes on a
+    /// server before it changes in the file, waiters treat the refused login as an outage for 10 s,
+    /// and as an error after that. Holders retry until their lock expires.
     pub fn password_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.login.password = Some(Password::File(PasswordFile::new(path)));
         self
@@ -57,8 +58,9 @@ impl LocksBuilder {
     /// token is valid, connections to Redis log in again before that. Failures and panics are retried. The
     /// provider's error message appears in errors and logs, so it must not contain a secret.
     ///
-    /// The provider runs on a helper thread, within the library's tokio runtime. If it blocks, only logins wait.
-    /// A task that it spawns shares the thread that renews the locks, and must not block.
+    /// The provider runs on a helper thread, within the library's tokio runtime, so blocking in it
+    /// only delays logins. However, any task that it spawns runs on the thread that renews the
+    /// locks, and must not block.
     ///
     /// Connections to Redis log in again when half of a token's lifetime has passed, and after `NOAUTH`. A
     /// refused token leaves the earlier login in place. While the provider fails, a running ZooKeeper client
@@ -109,23 +111,24 @@ impl LocksBuilder {
     /// The DNS lookup and a [credentials provider](LocksBuilder::credentials_provider) get three times as
     /// long.
     ///
-    /// After a timeout, loading the scripts gets up to 16 times as long.
+    /// If loading the scripts times out, later attempts at that step get up to 16 times as long.
     ///
     /// # While DNS is down
     /// If a lookup takes more than 250 ms or fails temporarily, a running client tries the addresses from the last
     /// answer, and keeps asking DNS meanwhile. It still has to wait for DNS in these cases:
     /// - It has never resolved the name, as with a new master that Sentinel or a Cluster announces by name.
     /// - It needs a new session on ZooKeeper with TLS.
-    /// - The address may belong to another server by now. The client assumes so if the server refuses its login or its
-    ///   certificate, if Redis or memcached has restarted or reports no id, if a sentinel names an unknown master,
-    ///   and if a Cluster, etcd or ZooKeeper is not the one that the client knows.
+    /// - The address may belong to another server by now. The client assumes so if the login or the
+    ///   certificate is rejected, if Redis or memcached has restarted or reports no id, if a
+    ///   sentinel names an unknown master, or if a Cluster, etcd or ZooKeeper is not the one that
+    ///   the client knows.
     /// - `myhostname` follows `dns` in the `hosts` line of `/etc/nsswitch.conf`, as on RHEL. glibc then reports a failed
     ///   lookup as "no such name", which discards the addresses. Use the order `files myhostname dns` instead.
     ///   The machine's own name then no longer comes from DNS, so put its full name into `/etc/hosts` if needed.
     ///
-    /// An attempt at an old address can take this whole timeout even if DNS recovers meanwhile. That happens if the
-    /// address accepts the connection and then stays silent, if a lookup hangs, or if the name has been failing for more
-    /// than 10 s.
+    /// An attempt to connect to an old address can take this whole timeout even if DNS recovers
+    /// meanwhile. That happens if the address accepts the connection and then stays silent, if a
+    /// lookup hangs, or if lookups of the name have been failing for more than 10 s.
     ///
     /// The client logs in before it can recognise a server. Without TLS, a server that has taken over one of these
     /// addresses therefore receives the password.
@@ -155,13 +158,15 @@ impl LocksBuilder {
             username: access.login.username.clone().or_else(|| common.login.username.clone()),
             password: access.login.password.clone().or_else(|| common.login.password.clone()),
         };
-        // A node's own password does not belong to the user of a complete login.
+        // If the node and the builder both have a password, keep the node's login as it is. The
+        // builder's user name belongs with the builder's password.
         let has_own_login = access.login.password.is_some() && common.login.password.is_some();
         if !has_own_login && (has_default_user || login.is_complete()) {
             access.login = login;
         }
 
-        // The platform's certificates are only the default of a URL with TLS.
+        // A TLS URL uses the platform's certificates by default, so those do not count as the
+        // node's own files.
         let has_own_files = access.tls.as_ref().is_some_and(|files| *files != TlsFiles::platform());
         if common.tls.is_some() && !has_own_files && !is_socket {
             access.tls.clone_from(&common.tls);
@@ -217,7 +222,8 @@ impl LocksBuilder {
 
 /// Logs a warning if a node does not use the builder's prefix.
 ///
-/// The prefix is not applied to such nodes, because clients of earlier versions would keep the old keys.
+/// The prefix is not applied to such nodes, because clients running earlier versions would still
+/// use the old keys.
 fn warn_of_other_prefix(source: &Source, prefix: &str) {
     let reason = match source {
         Source::Url(_) => return,

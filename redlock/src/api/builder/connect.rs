@@ -25,7 +25,7 @@ use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::{describe_metrics, log};
 
-/// Which nodes a start waits for.
+/// The nodes that startup waits for.
 #[derive(Clone, Copy)]
 pub(super) enum WaitFor {
     /// Every node, until it has replied or failed once.
@@ -38,13 +38,15 @@ pub(super) enum WaitFor {
 impl LocksBuilder {
     /// Checks all settings, starts the library's threads, and connects to all nodes concurrently.
     ///
-    /// Returns when every node has replied or failed once, or soon after a quorum that can grant has replied.
-    /// An address that this quorum does not recognise as a member gets up to 15 s, because it may lead to
-    /// another fleet. Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do
-    /// not vote. They are an error only if too few other nodes remain, or in [strict](LocksBuilder::strict)
-    /// mode. A server of the wrong kind is always an error, and so is a list that mixes two fleets. It is
-    /// also an error if [preflight](crate::preflight) finds that locks could be lost
-    /// ([`BuildError::Preflight`]).
+    /// Returns when every node has replied or failed once, or soon after a quorum of nodes that can
+    /// grant locks has replied. If that quorum does not recognise one of the other addresses as a
+    /// member, the call waits up to 15 s for that address, because it may belong to another fleet.
+    ///
+    /// Nodes that are replicas, or refuse the login or the TLS handshake, are logged and do not
+    /// vote. They are an error only if too few other nodes remain, or in
+    /// [strict](LocksBuilder::strict) mode. A server of the wrong kind is always an error, and so
+    /// is a list that mixes two fleets. It is also an error if [preflight](crate::preflight) finds
+    /// that locks could be lost ([`BuildError::Preflight`]).
     ///
     /// Nodes that have not replied by then are retried in the background. They are checked in the same way
     /// before their votes count, and so is each restarted server. Problems are logged (ERROR, "node cannot be
@@ -58,12 +60,14 @@ impl LocksBuilder {
         let (driver, settings) = self.connect_patiently().await?;
 
         if let Some(monitor) = NodeMonitor::of(&driver) {
-            // A founding marker leads to the advice `redlock init`, which cannot reach the program's own nodes.
+            // A founding marker makes messages recommend `redlock init`. Do not write one if the
+            // program started all nodes itself, because that command cannot reach them.
             if self.node_configs().next().is_some() {
                 monitor.restart_guard.usage.allow_founding_marker();
             }
 
-            // The markers show whether this client has an outdated list of nodes, or other settings than its fleet.
+            // Read the markers to detect an outdated list of nodes, or settings that differ from
+            // the fleet's.
             monitor.inspect().await;
             if let Some((ours, theirs)) = monitor.restart_guard.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });
@@ -156,7 +160,8 @@ impl LocksBuilder {
             let failed = replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect();
             self.validate_probes(quorum, failed)?;
 
-            // The probes have read the markers, which may supply `maxExpiration`.
+            // Complete the settings now that the probes have read the markers, which may supply
+            // `maxExpiration`.
             let settings = self.agreed_settings(settings, &nodes)?;
             warn_of_long_quarantine(&settings, &nodes);
 
@@ -179,7 +184,8 @@ impl LocksBuilder {
             driver.supervisor.get_or_init(|| supervisor);
             driver.ensembles.get_or_init(|| ensembles);
 
-            // A server votes only after its checks. Those that have not replied are checked in the background.
+            // A server may vote only after it has passed its checks. Servers that have not replied
+            // yet are checked in the background.
             for (node, server) in servers.into_iter().enumerate() {
                 if let Some(server) = server {
                     vetting::conclude(&driver, node, server, report.as_ref(), self.strict);
@@ -190,7 +196,8 @@ impl LocksBuilder {
         })
     }
 
-    /// Runs the preflight checks. Fails if a finding forbids the start, and otherwise logs the warnings.
+    /// Runs the preflight checks. Fails if a finding must prevent startup, and otherwise logs the
+    /// warnings.
     async fn pass_preflight(
         &self,
         env: &Arc<dyn Env>,
@@ -207,7 +214,8 @@ impl LocksBuilder {
 
         let mut findings = report.refused(self.strict);
         if !self.strict {
-            // Nodes that failed the probe do not vote before they pass these checks.
+            // Ignore findings about nodes whose probe failed. Those nodes cannot vote until they
+            // pass these checks later.
             for node in failed {
                 findings.retain(|finding| finding.node.as_deref() != Some(nodes[node].address()));
             }
@@ -243,7 +251,7 @@ impl LocksBuilder {
             settings = settings.with_max_ttl(Ttl::new(max)?);
         }
 
-        // Only the default TTL is lowered to fit. A TTL that the caller has set is refused.
+        // The default TTL is lowered to fit, but a TTL that the caller set explicitly is rejected.
         if self.ttl.is_some() && ttl > settings.max_ttl {
             return Err(BuildError::TtlAboveMax { ttl: ttl.get(), max: settings.max_ttl.get() });
         }
@@ -267,7 +275,8 @@ impl LocksBuilder {
         self.start_nodes_into(env, settings, &mut Vec::new())
     }
 
-    /// Also collects the nodes for etcd and ZooKeeper.
+    /// Like [`start_nodes`](Self::start_nodes), but also adds the etcd and ZooKeeper nodes to
+    /// `ensembles`.
     fn start_nodes_into(
         &self,
         env: &Arc<dyn Env>,
@@ -298,11 +307,12 @@ impl LocksBuilder {
         Ok(nodes)
     }
 
-    /// Decides whether a start can continue without the nodes whose probes have failed.
+    /// Decides whether startup can continue without the nodes whose probes failed.
     fn validate_probes(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
         let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
 
-        // Waiting does not end a lasting error. It is tolerated only if it costs a vote that the quorum can spare.
+        // Waiting does not fix a permanent error. Tolerate one only if it merely costs that node's
+        // vote, and the other nodes still form a quorum.
         let lasting: Vec<_> = failed.iter().filter(|error| !error.kind.is_transient()).cloned().collect();
         let are_outvoted = !self.strict && !lacks_quorum && !quorum.blocked_by(lasting.len());
         let are_tolerated = are_outvoted && lasting.iter().all(start::only_costs_a_vote);
@@ -311,7 +321,8 @@ impl LocksBuilder {
         }
 
         if lacks_quorum {
-            // The command still exports metrics, and node_exporter needs the same help text in all files.
+            // Register the help texts even though startup fails. The CLI still exports metrics, and
+            // node_exporter requires the same help text in all files.
             describe_metrics();
             return Err(BuildError::NoQuorum { quorum, nodes: failed });
         }
@@ -332,7 +343,8 @@ fn probed_servers(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError
         .collect()
 }
 
-/// A TLS file that cannot be opened for lack of descriptors is no wrong setting.
+/// Reclassifies an error that was caused by running out of file descriptors, as can happen when
+/// opening a TLS file. That is not a configuration error.
 fn reclassify_shortage(error: BuildError) -> BuildError {
     match lack_of_descriptors(&error.to_string()) {
         Some(shortage) => BuildError::Threads(Arc::new(shortage)),

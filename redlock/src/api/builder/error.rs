@@ -1,4 +1,4 @@
-//! Why a [`Locks`](crate::Locks) could not be built.
+//! Errors from building a [`Locks`](crate::Locks).
 
 use std::io;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ pub enum BuildError {
     /// The TTL, or the longest TTL, is out of range.
     #[error(transparent)]
     Ttl(#[from] InvalidTtl),
-    /// The default TTL is longer than the longest one allowed.
+    /// The default TTL is longer than the maximum TTL.
     #[error(
         "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; use a TTL of at most {max:?}. A held \
          lock is renewed, so the work can take longer than the TTL. Limit its duration with renew_at_most \
@@ -42,7 +42,7 @@ pub enum BuildError {
     TtlAboveMax {
         /// The TTL.
         ttl: Duration,
-        /// The longest one allowed.
+        /// The maximum TTL.
         max: Duration,
     },
     /// The drift factor is out of range.
@@ -51,7 +51,7 @@ pub enum BuildError {
     /// A pause or timeout is so short that it would cause a busy loop.
     #[error("{key} = {value:?} is too short; it must be at least 1 ms")]
     TooShort {
-        /// Which setting.
+        /// The name of the setting.
         key: &'static str,
         /// Its value.
         value: Duration,
@@ -59,9 +59,9 @@ pub enum BuildError {
     /// The handoff limit would keep other processes out for too long.
     #[error("handoff = {handoff} is too large; it must be at most {most}, or 0 for none")]
     HandoffTooLarge {
-        /// The setting.
+        /// The configured value.
         handoff: u32,
-        /// The largest one.
+        /// The maximum.
         most: u32,
     },
     /// The Redis settings are invalid.
@@ -107,13 +107,13 @@ pub enum BuildError {
     SameServer {
         /// One address.
         first: String,
-        /// The other.
+        /// The other address.
         second: String,
     },
     /// A setting must be changed, either in this client or on these nodes. Waiting does not help.
     #[error("{} cannot be used: {}", if nodes.len() == 1 { "a node" } else { "nodes" }, list(nodes))]
     Misconfigured {
-        /// The error of each.
+        /// The error of each affected node.
         nodes: Vec<NodeError>,
     },
     /// The node set was changed, and this client still has the earlier list.
@@ -131,7 +131,7 @@ pub enum BuildError {
         quorum.size(), quorum.nodes(), if quorum.nodes() == 1 { "" } else { "s" }, nodes.len(), list(nodes)
     )]
     NoQuorum {
-        /// How many are needed.
+        /// The quorum that is needed.
         quorum: Quorum,
         /// The nodes that did not reply, each with its reason.
         nodes: Vec<NodeError>,
@@ -153,8 +153,8 @@ pub enum BuildError {
         /// The findings, each with its node and advice.
         findings: Vec<Finding>,
     },
-    /// The process lacks threads or file descriptors, in which case another attempt may succeed.
-    /// Or a sandbox refuses a system call that the client's threads need.
+    /// The process lacks threads or file descriptors, or a sandbox refuses a system call that the
+    /// client's threads need. In the first case, another attempt may succeed.
     #[error("{}", explain_failed_start(.0))]
     Threads(Arc<io::Error>),
 }
@@ -178,7 +178,8 @@ fn explain_failed_start(error: &io::Error) -> String {
 }
 
 impl BuildError {
-    /// Adds the position of a malformed URL. The URL itself may contain a password.
+    /// Adds the position of a malformed URL to the error. The URL itself is not shown, because it
+    /// may contain a password.
     #[allow(
         unused_variables,
         clippy::match_single_binding,

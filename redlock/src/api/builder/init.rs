@@ -1,4 +1,4 @@
-//! Admits nodes without a quarantine.
+//! Initialises nodes, so that they can grant locks without a quarantine.
 
 use std::sync::Arc;
 
@@ -55,9 +55,10 @@ impl LocksBuilder {
         Ok(block_on(self.init())?.blocking())
     }
 
-    /// Returns the locks that are held on each of the nodes from [`look`](LocksBuilder::look), up to 1,000
-    /// per node, or why the node cannot tell. Check them before [`init`](LocksBuilder::init). Unlike
-    /// [`Locks::list`], this also finds a lock that most nodes have forgotten. It does not modify the nodes.
+    /// Returns the locks that are held on each node, up to 1,000 per node, or an error if the node
+    /// cannot list them. Pass the nodes from [`look`](LocksBuilder::look), and check the result
+    /// before calling [`init`](LocksBuilder::init). Unlike [`Locks::list`], this also finds a lock
+    /// that most nodes have forgotten. It does not modify the nodes.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
@@ -71,7 +72,8 @@ impl LocksBuilder {
     }
 }
 
-/// The error for nodes that were not initialised. It advises another attempt only if that can help all of them.
+/// Builds the error for nodes that could not be initialised. It recommends a retry only if all of
+/// the failures are transient.
 fn init_error(nodes: Vec<NodeError>) -> BuildError {
     if nodes.iter().all(|node| node.kind.is_transient()) {
         return BuildError::InitIncomplete { nodes };

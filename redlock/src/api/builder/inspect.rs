@@ -38,7 +38,7 @@ impl LocksBuilder {
         let env = self.environment()?;
         let nodes = self.start_nodes(&env, &self.read_only_settings()?)?;
 
-        // Slow nodes get as much time to connect as in a start that needs a quorum.
+        // Give slow nodes as much time to connect as `build` does when it needs a quorum.
         start::probe_quorum(&*env, &nodes, quorum, false).await;
 
         let (driver, settings) = self.check_start(&env, &nodes).await?;
@@ -49,7 +49,8 @@ impl LocksBuilder {
         Ok(Settings { is_read_only: true, ..self.validated_settings()? })
     }
 
-    /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are started, and writes nothing.
+    /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are already started, without
+    /// writing to them.
     async fn check_start(
         &self,
         env: &Arc<dyn Env>,
@@ -73,7 +74,8 @@ impl LocksBuilder {
         Ok((driver, settings))
     }
 
-    /// Adds why a client would not start, unless the report already shows that waiting does not bring a lock.
+    /// Adds the error with which `build` would fail, if any, to the report. Skips this check if the
+    /// report already shows a problem that is not expected to pass by itself.
     async fn with_start_error(&self, report: Report, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Report {
         let readiness = report.readiness();
         if readiness.ready_in().is_none() && !readiness.is_new() {
@@ -84,9 +86,10 @@ impl LocksBuilder {
         report.with_start_error(error.map(|error| error.to_string()))
     }
 
-    /// Connects to the nodes and returns them unchanged, so that you can examine them before
-    /// [`init`](LocksBuilder::init). Only the settings of this builder are checked. [`Node::standing`] says
-    /// what is known of a node's incarnation, and [`Node::probe`] why a node cannot be reached.
+    /// Connects to the nodes and returns them without modifying them, so that you can examine them
+    /// before [`init`](LocksBuilder::init). Only the settings of this builder are checked.
+    /// [`Node::standing`] returns what is known about a node's incarnation, and [`Node::probe`]
+    /// shows why a node cannot be reached.
     ///
     /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
@@ -100,7 +103,8 @@ impl LocksBuilder {
         let nodes = self.start_nodes(&self.environment()?, &settings)?;
         refuse_duplicates(&nodes)?;
 
-        // The replies do not matter. Afterwards each node was tried once, and knows its state.
+        // Ignore the replies. The probes only ensure that each node has tried to connect, so that
+        // its state is known.
         start::probe_all(&nodes).await;
         Ok(nodes)
     }
@@ -127,7 +131,7 @@ impl LocksBuilder {
         self.add_look_alike_warnings(&mut report);
         self.add_plain_text_warnings(&mut report);
 
-        // The restart guard knows further reasons why a node cannot vote.
+        // Add the restart guard's own reasons why a node cannot vote.
         if let Some(restart_guard) = restart_guard {
             for error in restart_guard.excluded(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
@@ -185,7 +189,8 @@ impl LocksBuilder {
         Ok(FleetView { quorum, node_set: settings.node_set, nodes, locks, periods, readiness })
     }
 
-    /// The record of the nodes' settings, markers and clocks, if the restart guard is on.
+    /// Creates the restart guard's record of the nodes' settings, markers and clocks. Returns
+    /// `None` if the restart guard is off.
     pub(super) fn restart_guard_state(
         &self,
         quorum: Quorum,
@@ -228,7 +233,7 @@ async fn read_periods(
     identities: &[Result<Identity, NodeError>],
     timeout: Duration,
 ) -> Result<Vec<Period>, PeriodError> {
-    // A period needs the support of all nodes, and the permit of a semaphore has none.
+    // Periods exist only if all nodes support them, and never for a semaphore's permits.
     let mut jobs = BTreeSet::new();
     if driver.nodes().iter().all(|node| node.has_periods()) {
         jobs.extend(names.iter().filter(|name| name.permit().is_none()).cloned());

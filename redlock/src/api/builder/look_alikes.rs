@@ -1,6 +1,7 @@
 //! Warns of look-alike characters in the settings that decide where a lock is stored.
 //!
-//! They are neither refused nor corrected, because running clients may hold locks under these keys.
+//! Such characters are neither rejected nor corrected, because running clients may hold locks under
+//! keys that contain them.
 
 use super::{LocksBuilder, NodeConfig};
 use crate::api::preflight::{Finding, FindingKind, Report, Severity};

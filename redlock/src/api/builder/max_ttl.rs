@@ -10,20 +10,21 @@ use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 use crate::telemetry::events;
 
 impl LocksBuilder {
-    /// Completes the settings from the kinds and the markers of nodes that were probed.
+    /// Completes the settings from the abilities and markers of the nodes, which must have been
+    /// probed.
     pub(super) fn agreed_settings(
         &self,
         settings: Settings,
         nodes: &[Arc<dyn Node>],
     ) -> Result<Settings, BuildError> {
-        // The default node timeout must suit the store with the most steps for a request.
+        // Base the default node timeout on the store that needs the most steps per request.
         let steps = nodes.iter().map(|node| node.abilities().steps).max().unwrap_or(1).max(1);
         let settings = Settings { steps, ..settings };
 
         let statuses: Vec<_> = nodes.iter().map(|node| node.standing()).collect();
         let Some(max_ttl) = settings.max_ttl_source.read(&statuses) else { return Ok(settings) };
 
-        // Only the default TTL is lowered to fit. A TTL that the caller has set is refused.
+        // The default TTL is lowered to fit, but a TTL that the caller set explicitly is rejected.
         if let Some(ttl) = self.ttl
             && ttl > max_ttl.get()
         {
@@ -36,7 +37,8 @@ impl LocksBuilder {
 
 /// Logs a warning if this client is about to store a `maxExpiration` that a long TTL has raised.
 ///
-/// Must precede the first marker, which stores `maxExpiration`. This is no finding, because `strict` must accept the TTL.
+/// Call this before the first marker is written, because the marker stores `maxExpiration`. The
+/// warning is not a preflight finding, because `strict` must accept such a TTL.
 pub(super) fn warn_of_long_quarantine(settings: &Settings, nodes: &[Arc<dyn Node>]) {
     let will_write_marker = settings.restart_guard
         && !settings.is_read_only

@@ -1,19 +1,23 @@
-//! Guards lists such as `rediss://A,B,C`, in which B and C mean Redis in plain text.
+//! Protects against a mistake in lists such as `rediss://A,B,C`, where B and C have no scheme and
+//! therefore mean Redis without TLS.
 //!
-//! Such a list is not refused, because it may really mix servers. The rule for every store is: if any setting asks for
-//! TLS, a server without TLS gets its password only after it has replied in plain text.
+//! Such a list is not rejected, because the mix may be intended. Instead, if any setting asks for
+//! TLS, the client sends its password to a server without TLS only after that server has replied in
+//! plain text. This applies to every store.
 
 use super::{LocksBuilder, NodeConfig};
 use crate::api::preflight::{Finding, FindingKind, Report, Severity};
 
 impl LocksBuilder {
-    /// The scheme that plain nodes may lack: one with TLS, or else that of another store at the start of the list.
+    /// Guesses the scheme that the user may have forgotten on some nodes. This is a TLS scheme if
+    /// any node or setting uses TLS. Otherwise it is the first node's scheme, unless that is plain
+    /// Redis.
     pub(super) fn likely_scheme(&self) -> Option<&'static str> {
         if let Some(scheme) = self.tls_scheme() {
             return Some(scheme);
         }
 
-        // A setting can ask for TLS although it applies to no node.
+        // A setting can ask for TLS even though it does not apply to any of the nodes.
         if let Some(scheme) = self.node_configs().find_map(|mut node| node.access_mut()?.likely_scheme) {
             return Some(scheme);
         }
@@ -74,20 +78,22 @@ impl NodeConfig {
         }
     }
 
-    /// Records the scheme that this node may lack, so that it sends no password to a server that expects TLS.
+    /// Records the scheme that the user may have meant for this node, so that it does not send a
+    /// plain-text password to a server that expects TLS.
     pub(super) fn with_likely_scheme(mut self, scheme: Option<&'static str>) -> Self {
         let own = self.scheme();
         let own_tls = self.schemes().map(|(_, tls)| tls);
         let Some(access) = self.access_mut() else { return self };
         let scheme = scheme.or(access.likely_scheme);
 
-        // An address without a scheme means Redis, so it may lack the scheme of any store.
+        // An address without a scheme defaults to Redis, so the user may have meant any store.
         if own == Some("redis") {
             access.likely_scheme = scheme;
             return self;
         }
 
-        // Other stores can only lack TLS. They must reply to a greeting before they get a password.
+        // For other stores, the only possible mistake is missing TLS. The server must reply to a
+        // plain-text greeting before it gets the password.
         let expects_tls = scheme.is_some_and(|scheme| scheme.ends_with('s'));
         let must_greet = expects_tls && access.login.password.is_some();
         access.greeting = if must_greet { own.and_then(greeting) } else { None };
@@ -95,7 +101,8 @@ impl NodeConfig {
         self
     }
 
-    /// Refuses `redis://A/2,B,C`, which would have other locks on B and C than the URLs with `/2` for each node.
+    /// Rejects a list such as `redis://A/2,B,C`. B and C would use database 0, so this client would
+    /// not share their locks with clients that write `/2` for every node.
     #[cfg(feature = "redis")]
     pub(crate) fn refuse_omitted_database(&self, text: &str, earlier: &[Self]) -> Result<(), String> {
         let Some(db) = earlier.first().and_then(Self::named_database) else { return Ok(()) };
@@ -119,13 +126,13 @@ impl NodeConfig {
     }
 }
 
-/// A request to which a server with this plain scheme replies without a login.
+/// A request that a server with this plain-text scheme replies to without a login.
 fn greeting(scheme: &str) -> Option<&'static [u8]> {
     match scheme {
         "memcached" => Some(b"version\r\n"),
         // The preface of HTTP/2, with an empty SETTINGS frame.
         "etcd" => Some(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0"),
-        // A server that does not allow this command replies too.
+        // ZooKeeper replies even if this command is disabled.
         "zookeeper" => Some(b"ruok\n"),
         _ => None,
     }

@@ -27,7 +27,7 @@ use crate::backend::redis::{self, RedisConfig};
 #[cfg(feature = "zookeeper")]
 use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
 
-/// The settings of one node. `Debug` shows no password.
+/// The settings of one node. The `Debug` output does not contain passwords.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum NodeConfig {
     /// A Redis master, a master behind sentinels, or a Cluster.
@@ -78,7 +78,7 @@ pub(crate) fn backend_of(url: &str) -> Option<&'static str> {
     }
 }
 
-/// The user of a URL that has no password, still percent-encoded.
+/// Returns the user name, still percent-encoded, if the URL has a user but no password.
 fn user_without_password(url: &str) -> Option<&str> {
     let (user, password) = ServerUrl::parse(url).ok()?.login?;
     if user.is_empty() || password.is_some() {
@@ -89,8 +89,8 @@ fn user_without_password(url: &str) -> Option<&str> {
 }
 
 impl NodeConfig {
-    /// Reads a URL; its scheme selects the backend. For an unknown scheme the Redis backend returns the
-    /// error.
+    /// Parses a URL, whose scheme selects the backend. An unknown scheme is passed to the Redis
+    /// backend, which reports the error.
     pub(crate) fn from_url(url: &str) -> Result<Self, BuildError> {
         Ok(match backend_of(url) {
             #[cfg(feature = "memcached")]
@@ -115,7 +115,7 @@ impl NodeConfig {
         let Some(user) = user_without_password(url) else { return Self::from_url(url) };
         let Some(username) = decode(user) else { return Self::from_url(url) };
 
-        // A backend may refuse a user without a password, so it gets the URL without the login.
+        // Parse the URL without its login, because a backend may reject a user without a password.
         let mut config = Self::from_url(&url.replacen(&format!("//{user}@"), "//", 1))?;
         let Some(access) = config.access_mut() else { return Self::from_url(url) };
         access.login = Login { username: Some(username), password: Some(password.clone()) };
@@ -141,12 +141,12 @@ impl NodeConfig {
         self.access_mut().is_some_and(|access| access.tls.is_some())
     }
 
-    /// The scheme of its URL, if the node is a server on the network.
+    /// The scheme of the node's URL, if the node is a server on the network.
     pub(super) fn scheme(&mut self) -> Option<&'static str> {
         self.schemes().map(|(plain, tls)| if self.has_tls() { tls } else { plain })
     }
 
-    /// The schemes of its store, without and with TLS.
+    /// The two URL schemes for this kind of store: without TLS, and with TLS.
     pub(super) fn schemes(&self) -> Option<(&'static str, &'static str)> {
         match self {
             #[cfg(feature = "redis")]
@@ -161,7 +161,7 @@ impl NodeConfig {
         }
     }
 
-    /// Whether a password without a user is a login.
+    /// Whether the store accepts a password without a user name.
     pub(super) fn has_default_user(&self) -> bool {
         match self {
             #[cfg(feature = "redis")]
@@ -170,7 +170,9 @@ impl NodeConfig {
         }
     }
 
-    /// Whether a quorum can hide its faults. An ensemble or a directory is usually the only node.
+    /// Whether this kind of node needs periodic health checks, because the other nodes of a quorum
+    /// can mask its faults. An ensemble or a directory does not, because it is usually the only
+    /// node.
     pub(super) fn needs_regular_checks(&self) -> bool {
         match self {
             #[cfg(feature = "redis")]
@@ -258,7 +260,8 @@ impl NodeConfig {
         }
     }
 
-    /// Starts the node, which begins to connect. `index` numbers the nodes in this process.
+    /// Starts the node, which begins to connect. `index` is the node's position in the list, and is
+    /// used to name a memory node.
     #[allow(
         unused_variables,
         unreachable_code,
@@ -352,7 +355,8 @@ fn with_client_settings(config: RedisConfig, settings: &Settings) -> RedisConfig
         return config;
     }
 
-    // With `trust_aof` a client that only reads would renew the markers of trusted nodes.
+    // Disable `trust_aof` for a read-only client, which would otherwise renew the markers of
+    // trusted nodes.
     let trusts_aof = settings.trust_aof && !settings.is_read_only;
     let mut config = config.restart_guard(settings.restart_guard).trust_aof(trusts_aof);
     config.expects_config_get = settings.restart_guard && settings.trust_aof;

@@ -1,4 +1,5 @@
-//! Prepares a change of the node set. The configuration may be that from before the change or from after it.
+//! Prepares a change of the node set. The builder may have the configuration from either before or
+//! after the change.
 
 use std::sync::Arc;
 
@@ -12,9 +13,10 @@ use crate::protocol::safety::restart::RestartGuard;
 
 /// # Changing nodes
 impl LocksBuilder {
-    /// Prepares to add or remove a node **while locks are held**. This builder must have the list of nodes
-    /// and the [number](LocksBuilder::node_set) that the clients have before the change. To continue a change
-    /// that is in progress, it may also have those from after the change.
+    /// Prepares to add or remove a node **while locks are held**. This builder must have the list
+    /// of nodes and the [node set number](LocksBuilder::node_set) that the clients use before the
+    /// change. To continue a change that is in progress, it may instead have the list and number
+    /// from after the change.
     ///
     /// Connects to the nodes without changing anything yet. All nodes must keep markers
     /// ([`restart_guard`](LocksBuilder::restart_guard)), and the quorum must be a majority. To replace a
@@ -30,7 +32,7 @@ impl LocksBuilder {
         let mut nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
 
-        // The old and the new set are both planned with majorities.
+        // The change assumes a majority quorum in both the old and the new set.
         if self.quorum.is_some_and(|quorum| quorum != nodes.len() / 2 + 1) {
             return Err(NodeSetError::NotMajority);
         }
@@ -45,13 +47,15 @@ impl LocksBuilder {
         let mut sources = self.nodes.clone();
         let mut listed_at = nodes.iter().position(|node| node.address() == text.trim_ascii());
 
-        // The text may be the URL of a listed node. Only the started node has the address to compare.
+        // The text may be the URL of a node that is already listed. Start the node to get its
+        // address, and compare that.
         if listed_at.is_none() {
             let config = self.complete(self.config_of_url(text)?);
             let node = config.start(nodes.len(), &env, &settings, self.protections, &mut Vec::new())?;
             listed_at = nodes.iter().position(|known| known.address() == node.address());
             if listed_at.is_none() {
-                // The reply does not matter. Afterwards the node was tried once, and knows its state.
+                // Ignore the reply. The probe only ensures that the node has tried to connect, so
+                // that its state is known.
                 let _ = Arc::clone(&node).probe().await;
                 nodes.push(node);
                 sources.push(Source::Config(config));
@@ -61,7 +65,8 @@ impl LocksBuilder {
         // From here on, `nodes` has the members of both sets.
         let changing = listed_at.unwrap_or(nodes.len() - 1);
 
-        // Before the change, a node to be added is missing from the list, and a node to be removed is in it.
+        // The list is the old one if it lacks the node to be added, or contains the node to be
+        // removed.
         let has_old_list = listed_at.is_some() != adds;
         let Some(number) = new_set_number(settings.node_set, has_old_list) else {
             let node = nodes.get(changing).map_or(text.as_str(), |node| node.address()).to_owned();
@@ -92,8 +97,8 @@ impl LocksBuilder {
         Ok(NodeSetChange { change: Change { driver, plan, has_old_list, gone: Vec::new() }, after })
     }
 
-    /// Takes credentials and TLS settings from the first node, where the URL has none. A node of any store also
-    /// gets the longest connect timeout of the list.
+    /// Completes a URL's settings from the first node, as [`NodeConfig::completed_by`] describes.
+    /// The connect timeout becomes the longest one among the listed nodes, whatever their store.
     fn complete(&self, mut config: NodeConfig) -> NodeConfig {
         if let Some(first) = self.node_configs().next() {
             config = config.completed_by(&first);
@@ -109,13 +114,14 @@ impl LocksBuilder {
     }
 }
 
-/// The number of the set after the change. `None` if no such change can exist.
+/// The number of the node set after the change. Returns `None` if such a change is impossible.
 fn new_set_number(configured: u64, has_old_list: bool) -> Option<u64> {
     if has_old_list {
         return configured.checked_add(1);
     }
 
-    // The configuration is that from after the change, and no change leads to set 0.
+    // The builder already has the configuration from after the change. Its number cannot be 0,
+    // because every change increases the number.
     if configured == 0 {
         return None;
     }

@@ -1,7 +1,8 @@
-//! Lets a start outlast a stale host name.
+//! Retries startup while a host name may resolve to a stale address.
 //!
-//! A restarted server can get the former IP address of another one. Both names then lead to it, until a DNS cache
-//! expires. No client exists meanwhile, so nothing is granted.
+//! A restarted server can get the former IP address of another server. Both host names then resolve
+//! to it until a DNS cache expires. Retrying is safe, because the client does not exist yet and
+//! cannot acquire locks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +16,13 @@ use crate::engine::settings::Settings;
 use crate::node::is_this_machine;
 use crate::telemetry::events;
 
-/// Twice the time for which Kubernetes caches a name.
+/// Twice as long as Kubernetes caches a DNS answer.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_secs(2);
 
 impl LocksBuilder {
-    /// Connects to a quorum. A start that waits for its nodes tries again while a name may be stale.
+    /// Connects to a quorum. With `start_without_quorum`, retries for up to [`MAX_WAIT`] while a
+    /// host name may be stale.
     pub(super) fn connect_patiently(&self) -> BoxFuture<'_, Result<(Arc<Driver>, Settings), BuildError>> {
         Box::pin(async move {
             let mut result = self.connect(WaitFor::Quorum).await;
@@ -39,7 +41,9 @@ impl LocksBuilder {
         })
     }
 
-    /// The two addresses of one server, if this start should wait for them to differ.
+    /// If startup failed because two addresses lead to the same server, and a stale host name may
+    /// be the cause, returns both addresses for the log. Returns `None` if startup should not
+    /// retry.
     fn stale_names<T>(&self, result: &Result<T, BuildError>) -> Option<String> {
         let Err(BuildError::SameServer { first, second }) = result else { return None };
         if !self.start_without_quorum {
@@ -52,7 +56,8 @@ impl LocksBuilder {
     }
 }
 
-/// `None` for a node of several servers. Two nodes in one ensemble are a mistake in the list.
+/// The node's only server, or `None` if it consists of several. If two such nodes turn out to be
+/// the same ensemble, the list is wrong, and retrying does not help.
 fn single_server(node: &NodeConfig) -> Option<Endpoint> {
     match node {
         #[cfg(feature = "redis")]
@@ -63,7 +68,7 @@ fn single_server(node: &NodeConfig) -> Option<Endpoint> {
     }
 }
 
-/// Whether a reused IP address can explain that both lead to one server.
+/// Whether a reused IP address can explain why both endpoints lead to the same server.
 fn may_be_stale(one: &Endpoint, other: &Endpoint) -> bool {
     if one.port != other.port || one.host == other.host {
         return false;

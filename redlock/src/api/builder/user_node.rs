@@ -1,4 +1,4 @@
-//! Wraps a node of the user, so that its panic fails only one request.
+//! Wraps a user-supplied node, so that a panic in it fails only one request.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
@@ -19,13 +19,14 @@ pub(super) struct UserNode {
     node: Arc<dyn Node>,
     env: Arc<dyn Env>,
     address: Arc<str>,
-    // The values at the start, which stand in after a panic.
+    // The node's initial values, which are returned if a later call panics.
     abilities: Abilities,
     can_revoke: bool,
     has_queue: bool,
     can_share: bool,
     has_periods: bool,
-    /// The latest result, which stands in after a panic. Any other value would look like a restart.
+    /// The last known incarnation, which is returned if a later call panics. Any other value would
+    /// look like a restart.
     incarnation: Mutex<Option<Incarnation>>,
 }
 
@@ -51,7 +52,8 @@ impl UserNode {
     }
 }
 
-/// The request may have reached the store before the panic.
+/// The error for a node that panicked. Its effect is unknown, because the request may have reached
+/// the store before the panic.
 fn panicked(address: &Arc<str>) -> NodeError {
     let detail = "its implementation of `Node` has panicked; see the program's stderr";
     NodeError::maybe_applied(address, NodeErrorKind::NotReady, detail)
@@ -64,12 +66,12 @@ fn guard<T: 'static>(address: Arc<str>, mut reply: NodeFuture<T>) -> NodeFuture<
     }))
 }
 
-/// Guards the notification that follows a reply.
+/// Catches panics in the watch future that `reply` returns.
 fn guard_watch(address: Arc<str>, reply: NodeFuture<Watch>) -> NodeFuture<Watch> {
     Box::pin(reply.map_ok(|watch| guard(address, watch)))
 }
 
-/// Guards the pages that follow a reply.
+/// Catches panics in the futures that fetch the following pages.
 fn guard_pages(address: Arc<str>, reply: NodeFuture<NamePage>) -> NodeFuture<NamePage> {
     Box::pin(reply.map_ok(|page| {
         let next = page.next.map(|next| guard_pages(Arc::clone(&address), guard(address, next)));
@@ -77,7 +79,8 @@ fn guard_pages(address: Arc<str>, reply: NodeFuture<NamePage>) -> NodeFuture<Nam
     }))
 }
 
-/// A callback of the engine. It gets an error if a panic of the node drops it.
+/// Wraps the engine's callback for a reply. If the node panics and drops the callback, it is called
+/// with an error.
 struct PendingReply<T: Send + 'static> {
     callback: Option<ReplyTo<T>>,
     env: Arc<dyn Env>,
@@ -88,7 +91,8 @@ impl<T: Send + 'static> PendingReply<T> {
     fn send(mut self, reply: Result<T, NodeError>) {
         let Some(callback) = self.callback.take() else { return };
 
-        // A panic of the engine must not pass for one of the node. It ends a task, which the client reports.
+        // A panic in the callback is the engine's fault, and must not be blamed on the node. Resume
+        // it in a background task, so that the client reports a lost task.
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| callback(reply))) {
             self.env.spawn(Box::pin(async move { resume_unwind(panic) }));
         }
@@ -102,7 +106,8 @@ impl<T: Send + 'static> Drop for PendingReply<T> {
             return;
         }
 
-        // The callback may send the next request, and the node may still hold a mutex.
+        // Call the callback from a new task, because it may send the next request while the
+        // panicking node still holds a mutex.
         let error = panicked(&self.address);
         self.env.spawn(Box::pin(async move { callback(Err(error)) }));
     }
@@ -199,7 +204,8 @@ impl NodeWrapper for UserNode {
     }
 }
 
-/// The node's own output may list every lock that it stores.
+/// Prints only the address, because the inner node's `Debug` output may list every lock that it
+/// stores.
 impl fmt::Debug for UserNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("address", &self.address).finish_non_exhaustive()

@@ -48,7 +48,7 @@ impl fmt::Display for Interruption {
 
 #[derive(Debug)]
 enum State {
-    /// No campaign runs. Has the interruption that ended the last one, if any.
+    /// No campaign is running. Contains the interruption that ended the last one, if any.
     Idle(Option<Interruption>),
     /// The number of running campaigns; at least one.
     Campaigning(usize),
@@ -66,7 +66,8 @@ impl Activity {
         lock(&self.0)
     }
 
-    /// Counts a campaign until the result is dropped, and forgets an earlier interruption.
+    /// Counts a campaign as running until the returned guard is dropped, and clears any earlier
+    /// interruption.
     pub(super) fn begin(&self, on_drop: Option<Interruption>) -> Campaigning<'_> {
         let mut state = self.state();
         *state = match *state {

@@ -8,9 +8,10 @@ use crate::env::host_name;
 
 /// The identity of a candidate, printed as `host:pid:started:random`.
 ///
-/// A candidate stands for one [`Election`](crate::Election) in one run of a process. After a restart a process is a
-/// new candidate, and so is a second election in the same process. Clones of an election are the same
-/// candidate. Always compare the whole value, because host names and process ids can repeat.
+/// A candidate represents one [`Election`](crate::Election) in one run of a process. A restarted
+/// process is a new candidate, and so is a second election in the same process. Clones of an
+/// election are the same candidate. Always compare the whole value, because host names and process
+/// ids can repeat.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Candidate(Arc<str>);
 
@@ -20,7 +21,7 @@ impl Candidate {
         let env = locks.env();
         let mut random = [0; 8];
         if env.fill_random(&mut random).is_err() {
-            // The number must be unique, but not secret.
+            // A weaker source is good enough, because the number only has to be unique, not secret.
             random = env.jitter().to_ne_bytes();
         }
         let random = u64::from_ne_bytes(random);
@@ -28,7 +29,7 @@ impl Candidate {
         Self(format!("{}:{}:{started}:{random:016x}", host(), locks.holder_pid()).into())
     }
 
-    /// A candidate that others have reported.
+    /// Creates a candidate from its printed form, as stored on the nodes.
     pub(super) fn named(name: &str) -> Self {
         Self(name.into())
     }
@@ -39,7 +40,7 @@ impl Candidate {
     }
 }
 
-/// The name of this machine, without characters that separate fields.
+/// The name of this machine, with field separators replaced by `-`, and cut to 64 characters.
 fn host() -> String {
     host_name().replace(is_separator, "-").chars().take(64).collect()
 }

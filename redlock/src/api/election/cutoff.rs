@@ -1,4 +1,4 @@
-//! Reports a clean-up that was cancelled, with the limit that has ended it.
+//! Logs that a leader's clean-up was cancelled, and which limit caused that.
 
 use std::time::Duration;
 
@@ -8,14 +8,15 @@ use crate::telemetry::events;
 /// The limit at which the work of a leader is dropped.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Cutoff {
-    /// This grace has passed since the request to step down.
+    /// The grace period, which has this length, has passed since the request to step down.
     Grace(Duration),
-    /// The validity has ended, or only its reserve is left.
+    /// The validity has expired, or is about to.
     Validity,
 }
 
 impl Cutoff {
-    /// Logs a warning, unless the work has no clean-up. It must precede the release, which hides a loss.
+    /// Logs a warning, unless the work has no clean-up. Call this before the release, because
+    /// afterwards the state no longer shows whether the leadership was lost.
     pub(super) fn report(self, term: &Term) {
         if !term.ending.has_clean_up() {
             return;

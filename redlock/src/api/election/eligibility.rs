@@ -11,7 +11,7 @@ pub(super) enum Candidacy {
     Eligible,
     /// The candidate must step down, and its campaigns wait.
     Ineligible,
-    /// Final: it cannot become eligible again.
+    /// The candidate has left the election, and cannot become eligible again.
     Retired,
 }
 
@@ -40,7 +40,8 @@ impl Eligibility {
         });
     }
 
-    /// Completes once `is` accepts the candidacy, and returns it. Cancel safe and level-triggered.
+    /// Waits until the candidacy satisfies the predicate `is`, and returns it. Cancel safe and
+    /// level-triggered.
     pub(super) async fn until(&self, is: impl Fn(Candidacy) -> bool) -> Candidacy {
         let mut receiver = self.0.subscribe();
         // Copy the value at once: a borrow held across the `await` would make campaigns not `Send`.

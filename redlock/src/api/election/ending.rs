@@ -1,4 +1,5 @@
-//! Distinguishes a free resignation from one that failing renewals have forced. Both release a valid lock.
+//! Distinguishes a voluntary resignation from one that was forced by failing renewals. The lock's
+//! state cannot tell them apart, because both release a lock that is still valid.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
@@ -10,16 +11,18 @@ use crate::env::lock;
 use crate::telemetry::TermEnd;
 use crate::{Instant, LockState, LostReason};
 
-/// The facts about the end of a term, which all its clones share.
+/// Records how a term ends. Shared by all clones of the term.
 #[derive(Debug, Default)]
 pub(crate) struct Ending {
-    /// The end of the validity when the leader was last notified of a risk.
+    /// The time at which the validity was due to end when the leader was last told that its term is
+    /// at risk.
     stop_deadline: Mutex<Option<Instant>>,
-    /// Set before a valid term is released.
+    /// Why the term ended. Set just before a term that is still valid is released.
     cause: OnceLock<TermEnd>,
-    /// Whether the work has awaited the request to stop. Other work expects to be dropped.
+    /// Whether the work has awaited `stop_requested`, which suggests that it has a clean-up to run.
+    /// Other work expects to simply be dropped.
     has_clean_up: AtomicBool,
-    /// The grace and its end, from the first request to step down.
+    /// The grace period and the time at which it ends, counted from the first request to step down.
     pub(super) grace_ends: OnceLock<(Grace, Instant)>,
 }
 
@@ -32,7 +35,7 @@ impl Ending {
         self.has_clean_up.load(Ordering::Relaxed)
     }
 
-    /// The end to report, once the lock was released (`None`) or lost.
+    /// How the term ended, for logs and metrics. `lost` is `None` if the lock was released.
     pub(crate) fn end(&self, lost: Option<LostReason>) -> TermEnd {
         match lost {
             Some(reason) => TermEnd::Lost(reason),
@@ -42,9 +45,10 @@ impl Ending {
 }
 
 impl Term {
-    /// Records that the leader is notified of a risk.
+    /// Records that the leader has been told that its term is at risk.
     pub(super) fn record_risk(&self) {
-        // A caller's own margin can be so long that a healthy term reaches it.
+        // Ignore a notification that comes this early. The caller may have passed a margin so long
+        // that even a healthy term reaches it.
         let max_margin = self.stop_margin.max(self.held.ttl().get() / 2);
         if !self.is_valid() || self.remaining() > max_margin {
             return;
@@ -54,13 +58,15 @@ impl Term {
         *lock(&self.ending.stop_deadline) = Some(deadline);
     }
 
-    /// Records why the term ends. It must precede the release, which hides the state of the renewals.
+    /// Records why the term is ending. Call this before the release, because afterwards the state
+    /// no longer shows whether renewals were failing.
     pub(super) fn record_end(&self, is_handover: bool) {
         if !self.is_valid() {
             return;
         }
 
-        // A stall also lets the validity run low, but it has its own event and metric.
+        // Report a stall as a resignation. It also lets the validity run low, but it has its own
+        // event and metric.
         let cause = if self.has_stalled() || !self.is_forced_to_end(is_handover) {
             TermEnd::Resigned
         } else if self.held.is_renewed() {
@@ -77,17 +83,19 @@ impl Term {
             return true;
         }
 
-        // One failed renewal during a planned stop is no loss.
+        // During a planned stop, a single failed renewal does not count as a loss.
         if self.eligibility.get() != Candidacy::Eligible || *self.shutdown.borrow() {
             return false;
         }
 
-        // The work has given up early, for example after an error of `verify`.
+        // The work gave up early while renewals were failing, for example after `verify` returned
+        // an error.
         if !is_handover && matches!(self.held.state(), LockState::Suspect { .. }) {
             return true;
         }
 
-        // Renewals may recover while the work stops. Work that goes on beyond the deadline has survived the risk.
+        // Renewals may have recovered while the work was stopping. The end still counts as forced,
+        // unless the work continued past the deadline that applied when it was told to stop.
         let deadline = *lock(&self.ending.stop_deadline);
         deadline.is_some_and(|deadline| self.held.now() < deadline)
     }

@@ -106,7 +106,8 @@ impl CampaignError {
 }
 
 fn not_elected(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    // The source names the lock and the cause. Code that prints the whole chain prints it by itself.
+    // Include the source only for `{:#}`. Otherwise code that prints the whole error chain would
+    // show it twice.
     if f.alternate() {
         return write!(f, "the leadership was not won: {why}");
     }

@@ -9,7 +9,8 @@ use tokio::sync::watch;
 use crate::env::lock;
 use crate::{Instant, LockName, LockView};
 
-/// The observers of one name that query the nodes themselves.
+/// The maximum number of observers of one name that query the nodes themselves. Further observers
+/// follow a shared feed.
 const MAX_INDEPENDENT: usize = 8;
 
 /// The result of the latest query, with its start time.
@@ -19,16 +20,19 @@ pub(super) type Latest = Option<(Instant, Arc<LockView>)>;
 #[derive(Debug, Default)]
 pub(crate) struct Feeds(Mutex<HashMap<(LockName, Duration), Weak<Feed>>>);
 
-/// Each observer holds its feed. The channel closes when the last one is dropped.
+/// The query results that the observers of one name share. Each observer holds a reference to the
+/// feed, and the channel closes when the last one is dropped.
 #[derive(Debug, Default)]
 pub(super) struct Feed(OnceLock<watch::Receiver<Latest>>);
 
 impl Feeds {
-    /// Counts an observer. Also returns whether it must follow the feed.
+    /// Registers an observer, and returns its feed. The flag is `true` if the observer must follow
+    /// the feed instead of querying the nodes itself.
     pub(super) fn join(&self, name: &LockName, interval: Duration) -> (Arc<Feed>, bool) {
         let mut feeds = lock(&self.0);
 
-        // A clean-up at each call would be slow with many names.
+        // Remove unused feeds only occasionally, because doing so on every call would be slow with
+        // many names.
         if feeds.len().is_power_of_two() {
             feeds.retain(|_, feed| feed.strong_count() > 0);
         }
@@ -44,7 +48,8 @@ impl Feeds {
 }
 
 impl Feed {
-    /// The first call passes the sender to `start`, which must send results until the channel closes.
+    /// Subscribes to the feed. The first call passes the sender to `start`, which must keep sending
+    /// results until the channel closes.
     pub(super) fn subscribe(&self, start: impl FnOnce(watch::Sender<Latest>)) -> watch::Receiver<Latest> {
         let receiver = self.0.get_or_init(|| {
             let (sender, receiver) = watch::channel(None);

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-/// When either kind of grace has passed, the work's future is cancelled and no new work token is issued.
+/// The grace period of a leader's work. Once it has passed, the work's future is cancelled and no
+/// new work tokens are issued.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Grace {
-    /// The user's own limit, which also ends the renewal for existing tokens.
+    /// A limit that the user has set. It also stops the renewal for existing work tokens.
     Chosen(Duration),
-    /// The default of `keep_running`. Existing tokens keep the leadership beyond it.
+    /// The default of `keep_running`. Existing work tokens keep the leadership even after it has
+    /// passed.
     Default,
 }
 
@@ -15,7 +17,7 @@ impl Grace {
     pub(super) fn length(self) -> Duration {
         match self {
             Self::Chosen(length) => length,
-            // This allows a last write, and is well within the usual timeout of a shutdown.
+            // This is enough for one last write, and well within the usual timeout of a shutdown.
             Self::Default => Duration::from_secs(1),
         }
     }

@@ -13,8 +13,8 @@ use crate::{Held, Instant, LockState};
 /// only if a restart can help. A standby is healthy. So is a leader that cannot reach its nodes while its
 /// validity lasts, because it stops by itself. Do not use it as a readiness probe.
 ///
-/// Let the probe fail several times, about a second apart, before it restarts the process. At the very end of
-/// the validity, the work may just be ending.
+/// Configure the probe to restart the process only after several failures, about a second apart. A
+/// single failure may come from work that is just stopping as its validity ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Health {
@@ -30,8 +30,9 @@ pub enum Health {
         /// How long ago the validity ended. Zero if the leadership was lost before that.
         since: Duration,
     },
-    /// Unhealthy: it leads and little of the validity is left, but no renewal was attempted. Renewal is
-    /// stuck, or has ended because a [work token](crate::Term::working) has outlasted the grace.
+    /// Unhealthy: the candidate leads and little of its validity is left, but no renewal was
+    /// attempted. Renewal is stuck, or has stopped because a [work token](crate::Term::working) has
+    /// outlasted the grace.
     RenewalWedged {
         /// How much of the validity is left.
         remaining: Duration,
@@ -40,14 +41,15 @@ pub enum Health {
     /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the reason.
     CannotWin,
     /// Unhealthy: the work has not sent a heartbeat within
-    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and still leads or is still
-    /// stuck. Alternatively, it has stalled in two terms in a row, and has not recovered.
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout), and either its term is
+    /// still valid or it is still stuck. This is also returned if the work has stalled in two terms
+    /// in a row, and has not recovered.
     ///
-    /// This is also returned if [work tokens](crate::Term::working) alone have kept the leadership for a TTL,
-    /// and neither a [`grace`](crate::Election::grace) that you have set nor the timeout of a shutdown is
-    /// running.
+    /// Finally, it is returned if [work tokens](crate::Term::working) alone have kept the
+    /// leadership for a TTL. That does not apply while the tokens are still within a
+    /// [`grace`](crate::Election::grace) that you have set, or within the timeout of a shutdown.
     Stalled {
-        /// How long ago the heartbeat, or the end of the tokens, was due.
+        /// How long ago the heartbeat was due, or the work tokens should have been dropped.
         since: Duration,
     },
     /// Unhealthy: the work of the leader has panicked, and the candidate has not campaigned since.
@@ -74,11 +76,12 @@ impl Health {
             LockState::Lost(_) => Self::Overdue { since: now.saturating_since(held.valid_until()) },
             LockState::Suspect { until } => Self::Leading { remaining: until.saturating_since(now) },
             LockState::Held => {
-                // `remaining` would read the state again, and return zero if the leader has just resigned.
+                // Do not call `held.remaining()`, which would read the state again and return zero
+                // if the leader has just resigned.
                 let remaining = held.valid_until().saturating_since(now);
 
-                // Renewal starts when two thirds are left. A failed renewal would have changed the state to
-                // suspect.
+                // Renewal starts when two thirds of the TTL are left, and a failure would have made
+                // the state `Suspect`. So if less than a quarter is left, renewal is stuck.
                 let is_wedged = remaining < held.ttl().get() / 4;
                 if is_wedged { Self::RenewalWedged { remaining } } else { Self::Leading { remaining } }
             }
@@ -92,11 +95,12 @@ impl Election {
     /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
     /// back. See [`Health`].
     ///
-    /// It fails after [`keep_running`](Election::keep_running) or [`run`](Election::run) has panicked, failed or been
-    /// dropped, until the election runs again. It fails permanently after a background task of the library has
-    /// panicked. A candidate that leaves on purpose stays healthy: by `retire()`, `set_eligible(false)` or
-    /// `ControlFlow::Break`, unless a [work token](crate::Term::working) outlives its work by a TTL.
-    /// [`why_cannot_win`](Election::why_cannot_win) says why a candidate cannot lead.
+    /// The candidate is unhealthy after [`keep_running`](Election::keep_running) or
+    /// [`run`](Election::run) has panicked, failed or been dropped, until the election runs again.
+    /// It is permanently unhealthy after a background task of the library has panicked. It stays
+    /// healthy if it leaves on purpose, through `retire()`, `set_eligible(false)` or
+    /// `ControlFlow::Break`, unless a [work token](crate::Term::working) outlives its work by a
+    /// TTL. [`why_cannot_win`](Election::why_cannot_win) says why a candidate cannot lead.
     pub fn health(&self) -> Health {
         if self.is_forked() {
             return Health::CannotWin;
@@ -131,7 +135,8 @@ impl Election {
         !self.is_eligible() || self.is_shut_down()
     }
 
-    /// The latest stall of work that stalls in every term, unless the candidate has left the election.
+    /// The time of the latest stall, if the work has stalled in two terms in a row and the
+    /// candidate has not left the election.
     fn repeated_stall(&self) -> Option<Instant> {
         let at = self.shared.repeated_stall()?;
         if self.has_withdrawn() {
@@ -141,7 +146,8 @@ impl Election {
         Some(at)
     }
 
-    /// The time since which work tokens count as stuck, unless a shutdown still waits for them.
+    /// The time since which work tokens have counted as stuck. `None` while a shutdown is still
+    /// waiting for them.
     fn tokens_stuck_since(&self, now: Instant) -> Option<Instant> {
         if self.locks.client.is_draining() {
             return None;
@@ -190,7 +196,8 @@ impl Election {
         self.finished()
     }
 
-    /// The description of a `run` that its work has ended, unless the candidate has retired.
+    /// Explains that the work ended `run` with `Break`. Returns `None` if it did not, or if the
+    /// candidate has retired.
     fn finished(&self) -> Option<String> {
         let end = self.shared.activity.interruption()?;
         if end != Interruption::Finished || self.eligibility.get() == Candidacy::Retired {
@@ -200,7 +207,7 @@ impl Election {
         Some(end.to_string())
     }
 
-    /// The fault of a candidate that does not lead, and its description.
+    /// The fault that keeps this candidate from leading, if any, with its description.
     fn obstacle(&self) -> Option<(Health, String)> {
         match self.shared.activity.interruption() {
             Some(panic @ Interruption::Panicked(_)) => return Some((Health::Panicked, panic.to_string())),

@@ -8,24 +8,27 @@ use tokio::sync::watch;
 use crate::env::Env;
 use crate::{Held, Instant};
 
-/// A term that lasts for this many timeouts shows that the work has recovered from earlier stalls.
+/// The work counts as recovered from earlier stalls once a term has lasted this many heartbeat
+/// timeouts.
 const RECOVERY_TIMEOUTS: u32 = 3;
 
-/// The progress of a term's work. Pure: the time is an argument.
+/// The progress of a term's work. This is a pure state machine: the current time is passed in as an
+/// argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WorkState {
     /// The next heartbeat must come before this time.
     Due(Instant),
     /// No heartbeat came by this time.
     Stalled(Instant),
-    /// A heartbeat came after a stall. The work runs again, but the term stays stalled.
+    /// A heartbeat arrived after the stall at this time. The work is running again, but the term
+    /// still counts as stalled.
     Resumed(Instant),
     /// The term has ended without a stall.
     Ended,
 }
 
 impl WorkState {
-    /// The state at this time: an overdue heartbeat is a stall.
+    /// The state at time `now`. An overdue heartbeat turns into a stall.
     fn at(self, now: Instant) -> Self {
         match self {
             Self::Due(due) if now >= due => Self::Stalled(due),
@@ -55,12 +58,13 @@ pub(super) type InUse = watch::Receiver<()>;
 pub(super) struct Heartbeat {
     pub(super) timeout: Duration,
     env: Arc<dyn Env>,
-    /// The clock is read under this lock, so no heartbeat undoes a stall that somebody has seen.
+    /// The clock is read while this channel's lock is held, so that a heartbeat cannot undo a stall
+    /// that another thread has already seen.
     progress: watch::Sender<WorkState>,
     /// Closed when no [`InUse`] token is left.
     users: watch::Sender<()>,
     started: Instant,
-    /// The stalls of the two terms before this one, latest first.
+    /// When each of the two previous terms stalled, if it did. The most recent term comes first.
     earlier: [Option<Instant>; 2],
 }
 
@@ -92,17 +96,17 @@ impl Heartbeat {
     pub(super) fn beat(&self) {
         self.progress.send_if_modified(|progress| {
             *progress = progress.beat(self.env.now(), self.timeout);
-            // A heartbeat in time wakes nobody.
+            // Wake the waiters only if the work resumes after a stall.
             matches!(progress, WorkState::Resumed(_))
         });
     }
 
-    /// No heartbeat is due any more.
+    /// Stops expecting heartbeats, because the term has ended.
     pub(super) fn end(&self) {
         self.progress.send_modify(|progress| *progress = progress.end(self.env.now()));
     }
 
-    /// When the term has stalled, if it has.
+    /// The time at which the term stalled, if it has.
     pub(super) fn stalled_at(&self) -> Option<Instant> {
         match self.progress() {
             WorkState::Stalled(since) | WorkState::Resumed(since) => Some(since),
@@ -118,7 +122,8 @@ impl Heartbeat {
 
         match self.progress() {
             WorkState::Stalled(at) | WorkState::Resumed(at) if previous.is_some() => Some(at),
-            // This term is too short yet to show a recovery from the two before it.
+            // The two previous terms stalled, and this one has not yet lasted long enough to prove
+            // a recovery.
             WorkState::Due(_) if is_young && before_previous.is_some() => previous,
             _ => None,
         }
@@ -153,8 +158,11 @@ impl Heartbeat {
     }
 }
 
-/// Runs a step between the grant and the start of the term. The lock is already renewed then, and no work sends
-/// heartbeats yet. Returns whether the step has exceeded the limit, which ends the renewal even if the caller hangs.
+/// Runs `step` between the grant and the start of the term, and returns whether it took longer than
+/// `limit`.
+///
+/// At that point the lock is already being renewed, but there is no work yet to send heartbeats.
+/// Exceeding the limit therefore stops the renewal, even if the caller hangs.
 pub(super) async fn stalls_during(
     step: impl Future<Output = ()>,
     limit: Option<Duration>,

@@ -21,16 +21,18 @@ use crate::{Instant, InvalidName, LockName, LockView, Locks};
 /// The pause before the first query after a change. It doubles with every further query.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
 
-/// An observer reports a disconnection after this many unclear queries in a row. A single one may have met a
-/// change of leader.
+/// An observer reports a disconnection after this many inconclusive queries in a row. A single one
+/// may just have coincided with a change of leader.
 const MAX_UNCLEAR_QUERIES: u32 = 2;
-/// [`Election::leader`] accepts an unclear result, or a holder that is no candidate, after this many queries.
+/// [`Election::leader`] stops retrying after this many queries if the result is inconclusive, or if
+/// the holder is not a candidate.
 const MAX_LEADER_QUERIES: u32 = 3;
-/// A winner's announcement takes a round trip. After this many queries without it, the leader is unknown.
+/// The number of queries to wait for a winner's announcement, which takes a round trip. After that,
+/// the leader is reported as unknown.
 const MAX_WINNER_QUERIES: u32 = 8;
 
-/// After this many notifications without a change, each further one must wait for a regular poll. A faulty node
-/// could otherwise cause a loop of queries.
+/// After this many notifications without a change, the observer accepts only one more per regular
+/// poll. Otherwise a faulty node could cause a busy loop of queries.
 const MAX_IDLE_NOTIFICATIONS: u32 = 8;
 
 /// The current state of an election.
@@ -70,7 +72,8 @@ pub struct Observer(BoxStream<'static, Observation>);
 impl Observer {
     /// The next observation: first the current state, then every change.
     ///
-    /// Cancel safe: the next call finds what this one would have found.
+    /// Cancel safe: if the future is dropped, the next call returns the observation that this one
+    /// would have returned.
     pub async fn next(&mut self) -> Observation {
         match self.0.next().await {
             Some(observation) => observation,
@@ -111,15 +114,16 @@ debug_as_message!(LeaderError);
 impl Election {
     /// The current leader, on which a majority of nodes agrees. `None` if nobody leads.
     ///
-    /// Queries every node, as [`Locks::look`] does, and asks again if the replies overlap with a change of
-    /// leader. A node that hangs is waited for only if its reply matters. The result may be outdated when it
-    /// is returned. A leader that has just died is still reported until its lock has expired on the nodes.
+    /// Queries every node, as [`Locks::look`] does, and asks again if the query coincides with a
+    /// change of leader. It waits for an unresponsive node only if that node's reply could change
+    /// the result. The result may be outdated when it is returned. A leader that has just died is
+    /// still reported until its lock has expired on the nodes.
     ///
     /// Cancel safe: it changes nothing.
     ///
     /// # Errors
-    /// [`LeaderError::Disconnected`] if too few nodes replied or have the winner's announcement, and
-    /// [`LeaderError::InvalidName`].
+    /// [`LeaderError::Disconnected`] if too few nodes replied, or if too few have received the
+    /// winner's announcement. [`LeaderError::InvalidName`] if the name is not a valid lock name.
     pub fn leader(&self) -> impl Future<Output = Result<Option<Leader>, LeaderError>> + Send + use<> {
         let election = self.clone();
         async move { election.find_leader().await }
@@ -141,7 +145,7 @@ impl Election {
                     LeaderStatus::Unclear if attempt >= MAX_LEADER_QUERIES || self.is_forked() => {
                         return Err(Disconnected { view }.into());
                     }
-                    // The query may have met a change of leader.
+                    // Try again, because the query may have coincided with a change of leader.
                     LeaderStatus::Winner(_) | LeaderStatus::NoCandidate(_) | LeaderStatus::Unclear => {}
                 }
 
@@ -164,15 +168,16 @@ impl Election {
     /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8 observers of one
     /// election, the later ones share their queries.
     ///
-    /// **Expect a new leader to be reported up to a poll late.** On Redis, a standby often takes
-    /// the lock before the observer has seen that it was free.
+    /// **Expect a new leader to be reported up to one poll interval late.** On Redis, a standby
+    /// often takes the lock before the observer has seen that it was free.
     ///
     /// # Errors
     /// [`InvalidName`] if the name is not a valid lock name.
     pub fn observe(&self) -> Result<Observer, InvalidName> {
         let name = self.name.clone()?;
         if self.is_forked() {
-            // A forked child has neither connections nor a timer, so its first observation is its last.
+            // A forked child has neither connections nor a timer, so report a single disconnection
+            // and nothing after it.
             let locks = self.locks.clone();
             let only =
                 async move { Observation::Disconnected(Disconnected { view: locks.inspect(name).await }) };
@@ -194,7 +199,8 @@ impl Election {
         Ok(Observer(stream.boxed()))
     }
 
-    /// Spawns the task that queries the nodes for all observers above the limit.
+    /// Spawns the task that queries the nodes on behalf of all observers that follow the shared
+    /// feed.
     fn start_feed(&self, name: LockName, sender: watch::Sender<feeds::Latest>) {
         let publisher = ObserverState::new(self.locks.clone(), name, self.poll_interval);
         self.locks.supervised_env().spawn(Box::pin(publisher.publish(sender)));
@@ -205,7 +211,7 @@ impl Election {
 struct Latest {
     /// The owner token of its lock, which identifies one leadership.
     owner: OwnerId,
-    /// Counts the values that it has proclaimed.
+    /// The number of values that this leader has proclaimed.
     revision: u64,
     leader: Leader,
 }
@@ -224,13 +230,15 @@ struct ObserverState {
     pause: Duration,
     /// The time of the latest query.
     queried_at: Option<Instant>,
-    /// The number of notifications since the last change, less one for each regular poll.
+    /// The number of notifications since the last change. Each regular poll decrements it.
     idle_notifications: u32,
-    /// The nodes that have notified, and have not shown the leader's key since. They would notify again immediately.
+    /// The nodes that sent a notification and have not shown the leader's key since. They are not
+    /// watched, because they would notify again immediately.
     unwatched: Vec<usize>,
-    /// The shared results of a background task. An observer above the limit uses them after its first query.
+    /// The shared feed, if this name has too many observers for each to query the nodes. It is used
+    /// after this observer's first query.
     followed: Option<watch::Receiver<feeds::Latest>>,
-    /// Counts this observer among those of its name.
+    /// Held only so that this observer is counted among the observers of its name.
     _feed: Option<Arc<Feed>>,
 }
 
@@ -261,7 +269,8 @@ impl ObserverState {
         }
     }
 
-    /// Sends every query to the followers, until none is left.
+    /// Queries the nodes and sends each result to the observers that follow the feed, until none of
+    /// them is left.
     async fn publish(mut self, sender: watch::Sender<feeds::Latest>) {
         loop {
             let view = tokio::select! {
@@ -269,7 +278,7 @@ impl ObserverState {
                 () = sender.closed() => return,
                 view = self.next_view() => view,
             };
-            // The result sets the pace of the queries.
+            // Process the result here too, because it determines how soon the next query is made.
             self.on_view(&view);
             sender.send_replace(self.queried_at.map(|at| (at, view)));
         }
@@ -288,17 +297,20 @@ impl ObserverState {
         let view = self.locks.inspect(self.name.clone()).await;
         self.update_watches(notifier, &view);
 
-        // A query that overlaps this one may show an earlier state, so a follower skips it.
+        // An observer that follows the feed records the end of its query instead of the start. That
+        // way it skips shared queries that overlapped this one, which may show an older state.
         self.queried_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
         Arc::new(view)
     }
 
-    /// Chooses the nodes to watch after a query. `notifier` is the node that has prompted it, if any.
+    /// Chooses the nodes to watch after a query. `notifier` is the node whose notification
+    /// triggered the query, if any.
     fn update_watches(&mut self, notifier: Option<usize>, view: &LockView) {
         let Some(latest) = &self.latest else { return };
         self.unwatched.retain(|&node| !shows_key(view, node, latest.owner));
 
-        // The release may be about to reach the other nodes.
+        // Stop watching a node that has lost the leader's key. Query again soon, because the
+        // release may be about to reach the other nodes.
         if let Some(node) = notifier
             && !shows_key(view, node, latest.owner)
         {
@@ -307,7 +319,8 @@ impl ObserverState {
         }
     }
 
-    /// Waits for a shared result that is later than this observer's last one. `None` if it must query the nodes.
+    /// Waits for a result from the feed that is newer than this observer's last one. Returns `None`
+    /// if the observer must query the nodes itself.
     async fn next_view_from_feed(&mut self) -> Option<Arc<LockView>> {
         let queried_at = self.queried_at?;
         let feed = self.followed.as_mut()?;
@@ -319,14 +332,15 @@ impl ObserverState {
         Some(view)
     }
 
-    /// Returns the state that a query shows, if it is a new one.
+    /// Processes the result of a query, and returns an observation if it differs from the last one
+    /// reported.
     fn on_view(&mut self, view: &LockView) -> Option<Observation> {
         let found = self.interpret(view)?;
         if self.reported.as_ref().is_some_and(|reported| reported.is_same(&found)) {
             return None;
         }
 
-        // More changes may follow soon.
+        // Query often again, because more changes may follow soon.
         self.idle_notifications = 0;
         self.unwatched.clear();
         self.pause = FIRST_PAUSE;
@@ -334,7 +348,8 @@ impl ObserverState {
         Some(found)
     }
 
-    /// Turns a view into an observation that never goes back in time. `None` if there is nothing to report yet.
+    /// Turns a view into an observation, making sure that it is never older than an earlier one.
+    /// Returns `None` if there is nothing to report yet.
     fn interpret(&mut self, view: &LockView) -> Option<Observation> {
         let latest = self.latest.as_ref();
 
@@ -349,7 +364,8 @@ impl ObserverState {
                 self.unclear_queries = 0;
                 Some(self.on_leader(Latest { owner, revision, leader: *leader }))
             }
-            // The same leader as before. The nodes that know its announcement do not reply now.
+            // This is still the same leader, but the nodes that have its announcement did not reply
+            // this time.
             LeaderStatus::Winner(owner) | LeaderStatus::NoCandidate(owner)
                 if latest.is_some_and(|latest| latest.owner == owner) =>
             {
@@ -389,11 +405,12 @@ impl ObserverState {
         Observation::Leader(leader)
     }
 
-    /// Waits until another query is worthwhile. Returns the node that has notified, if one has.
+    /// Waits until it is time for the next query. Returns the node whose notification ended the
+    /// wait, if any.
     async fn wait(&mut self) -> Option<usize> {
         let env = self.locks.env();
 
-        // Between half and all of the pause.
+        // Add jitter by sleeping for between half and all of the pause.
         let half = self.pause / 2;
         let spread = u64::try_from(half.as_nanos()).unwrap_or(u64::MAX).max(1);
         let pause = half.saturating_add(Duration::from_nanos(env.jitter() % spread));
@@ -421,7 +438,8 @@ impl ObserverState {
     fn start_watches(&self) -> Watches {
         let watches = Watches::new();
 
-        // A watch on a free name completes at once, so only poll.
+        // Rely on polling if there is no leader, because a watch on a free lock completes
+        // immediately. Do the same after too many notifications without a change.
         let has_leader = matches!(self.reported, Some(Observation::Leader(_)));
         if !has_leader || self.idle_notifications >= MAX_IDLE_NOTIFICATIONS {
             return watches;
@@ -432,7 +450,8 @@ impl ObserverState {
                 continue;
             }
 
-            // A place in the queue costs writes, and delays the candidates behind it.
+            // Skip nodes on which a watch joins the wait queue. That costs writes, and delays the
+            // candidates behind it.
             if node.abilities().watch_joins_queue {
                 continue;
             }
@@ -443,7 +462,8 @@ impl ObserverState {
         watches
     }
 
-    /// Asks an unwatched node for the leader's key, because queries may never wait for its reply.
+    /// Checks whether an unwatched node has the leader's key again. Regular queries may never show
+    /// that, because they do not wait for the slowest nodes.
     fn start_key_check(&self, index: usize) -> Option<NodeFuture<NodeEvent>> {
         let owner = self.latest.as_ref()?.owner;
         let reply = Arc::clone(self.locks.nodes().get(index)?).inspect(self.name.clone());
@@ -455,7 +475,7 @@ impl ObserverState {
     }
 }
 
-/// What a node reports between two queries. The number is its index.
+/// An event from a node between two queries. The `usize` is the node's index.
 enum NodeEvent {
     Notified(usize),
     HasKey(usize),
@@ -471,7 +491,8 @@ fn shows_key(view: &LockView, node: usize, owner: OwnerId) -> bool {
     node.answer.as_ref().is_ok_and(|reply| reply.owner == Some(owner))
 }
 
-/// Returns the first node whose watch succeeds. Until then, removes the nodes that have the key from `unwatched`.
+/// Returns the index of the first node that sends a notification. While waiting, removes nodes from
+/// `unwatched` if they turn out to have the leader's key.
 async fn first_notification(mut watches: Watches, unwatched: &mut Vec<usize>) -> usize {
     while let Some(result) = watches.next().await {
         match result {
@@ -481,6 +502,6 @@ async fn first_notification(mut watches: Watches, unwatched: &mut Vec<usize>) ->
         }
     }
 
-    // No node can notify.
+    // All watches have ended without a notification, so leave it to the caller's timer.
     std::future::pending().await
 }

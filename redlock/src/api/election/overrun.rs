@@ -7,7 +7,7 @@ use crate::env::{Env, abort_after, catch_panic, spawn_callback, write_to_stderr}
 use crate::telemetry::log;
 use crate::{FencingToken, LockName, LostReason};
 
-/// A leadership was lost and its validity has ended, but its work has not: see
+/// A leadership was lost and its validity has ended, but its work is still running: see
 /// [`Election::on_overrun`](crate::Election::on_overrun).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -29,7 +29,8 @@ pub(super) enum OnOverrun {
 impl OnOverrun {
     /// Reacts on a helper thread, because the hook and the log may block.
     pub(super) async fn react(self, overrun: Overrun, drift_allowance: Duration, env: &dyn Env) {
-        // The next leader can begin when the allowance has passed.
+        // Limit the wait for the log, because the next leader can begin once the drift allowance
+        // has passed.
         let log_wait = log::OVERRUN_WAIT.min(drift_allowance / 2);
         let Self::Call(hook) = self else { return abort(&overrun, log_wait, env).await };
 
@@ -43,7 +44,8 @@ impl OnOverrun {
     }
 }
 
-/// Aborts within `log_wait`. The reason also goes to stderr, because a non-blocking log loses its last lines.
+/// Aborts the process within `log_wait`. Also writes the reason to stderr, because a non-blocking
+/// logger loses its last lines on abort.
 async fn abort(overrun: &Overrun, log_wait: Duration, env: &dyn Env) {
     let deadline = env.now().saturating_add(log_wait);
     let Overrun { name, epoch, reason } = overrun;
@@ -53,8 +55,9 @@ async fn abort(overrun: &Overrun, log_wait: Duration, env: &dyn Env) {
         name.to_string()
     );
 
-    // On a busy machine, a helper thread could start too late to write the line. But stderr may block, so this thread
-    // only writes it if another one keeps the deadline.
+    // Prefer to write the line from this thread, because on a busy machine a helper thread could
+    // start too late. Since stderr may block, that is safe only if another thread aborts at the
+    // deadline.
     let may_block = abort_after(log_wait).is_ok();
     if may_block {
         write_to_stderr(&line);
@@ -71,7 +74,8 @@ async fn abort(overrun: &Overrun, log_wait: Duration, env: &dyn Env) {
         }),
     );
 
-    // All helper threads may be stuck, in a process that can start no more.
+    // As a last resort, abort from here. All helper threads may be stuck, and the process may be
+    // unable to start new ones.
     env.sleep_until(deadline).await;
     std::process::abort();
 }

@@ -24,15 +24,18 @@ impl Election {
     /// immediately may win again. [`run`](Election::run) pauses first, so that the next candidate gets its
     /// turn.
     ///
-    /// **A leader that has failed goes behind the waiting candidates,** so that a healthy one gets its turn.
-    /// It campaigns with priority 0 after a term that was lost, at risk, revoked or stalled. The same applies
-    /// if the work panics, returns an error or `Break`, or drops its leadership. A leader keeps or regains
-    /// its priority if it calls [`resign`](super::Leadership::resign), returns `Ok` or `Continue`, or steps
-    /// down by [`set_eligible(false)`](Election::set_eligible). Clones share this state. A new `Election`
-    /// does not have it, so campaign again with the same one instead of exiting.
+    /// **A leader that has failed goes behind the waiting candidates,** so that a healthy one gets
+    /// its turn. It campaigns with priority 0 after a term that was lost, at risk, revoked or
+    /// stalled. The same applies if the work panics, returns an error or `Break`, or drops its
+    /// leadership. A leader keeps or regains its priority if it calls
+    /// [`resign`](super::Leadership::resign), returns `Ok` or `Continue`, or steps down by
+    /// [`set_eligible(false)`](Election::set_eligible). Clones of an `Election` share the demotion,
+    /// but a new `Election` starts with its full priority. So after a failure, campaign again with
+    /// the same `Election` instead of exiting.
     ///
-    /// It has no effect without that queue: on nodes other than Redis and memory, with `waitQueue = false`, and with a
-    /// limit of [retries](crate::LocksBuilder::retries). This call then logs the warning "setting has no effect".
+    /// A priority has no effect without the wait queue: on nodes other than Redis and memory, with
+    /// `waitQueue = false`, or with a limit on [retries](crate::LocksBuilder::retries). This call
+    /// then logs the warning "setting has no effect".
     pub fn priority(mut self, priority: u64) -> Self {
         self.lock = self.lock.priority(priority);
         if let Some(ignored) = self.lock.ignored_priority() {
@@ -41,8 +44,9 @@ impl Election {
         self
     }
 
-    /// Why the [priority](Election::priority) of this candidate has no effect, and what to do. `None` if it
-    /// has one, or is 0. This does not contact any node.
+    /// Explains why this candidate's [priority](Election::priority) has no effect, and what to do
+    /// about it. Returns `None` if the priority does take effect, or is 0. This does not contact
+    /// any node.
     pub fn why_priority_is_ignored(&self) -> Option<String> {
         self.lock.ignored_priority().map(|ignored| format!("{}; {}", ignored.reason, ignored.advice))
     }

@@ -1,8 +1,9 @@
-//! The text with which a leader announces itself on the nodes, beside its lock.
+//! The text that a leader stores with its lock on the nodes, to announce itself and its epoch.
 //!
-//! The announcement takes a second round. The nodes' counters cannot serve as the epoch, because a node that
-//! granted late may be behind or ahead. `campaign` waits for that round. `run` starts the work meanwhile,
-//! because safety does not depend on it.
+//! Readers cannot take the epoch from the nodes' counters, because a node that granted late may be
+//! behind or ahead. So the winner announces it in a second round. `campaign` waits for that round,
+//! whereas `run` starts the work in the meantime, because safety does not depend on the
+//! announcement.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,7 +20,7 @@ pub(super) struct Record {
     /// How many values the leader has proclaimed. Of two records by one leader, the later one has the greater
     /// revision.
     pub(super) revision: u64,
-    /// The text for people.
+    /// The human-readable description of the candidate.
     pub(super) description: CandidateText,
     pub(super) value: String,
 }
@@ -29,7 +30,8 @@ pub(super) struct Record {
 pub(super) struct CandidateText(Arc<str>);
 
 impl CandidateText {
-    /// The space that is left on the nodes beside the longest value.
+    /// The maximum length, chosen so that the text fits on the nodes together with the longest
+    /// value.
     pub(super) const MAX_BYTES: usize = 64;
 
     /// Cuts the text to its maximum length, and replaces the separator `": "` in it.
@@ -42,7 +44,7 @@ impl CandidateText {
         Self(text[..end].replace(": ", "; ").into())
     }
 
-    /// The description, if there is one, and then the role.
+    /// Formats the description, if there is one, followed by `role`.
     fn with_role(&self, role: &str) -> String {
         if self.0.is_empty() { role.to_owned() } else { format!("{}, {role}", self.0) }
     }
@@ -54,12 +56,14 @@ impl fmt::Display for CandidateText {
     }
 }
 
-/// The record that a candidate stores before it knows its epoch. Readers do not take it for a leader.
+/// The text that a candidate stores with its lock before it knows its epoch. Observers do not treat
+/// it as the announcement of a leader.
 pub(super) fn of_winner(candidate: &Candidate, description: &CandidateText) -> String {
     format!("wins {candidate}{description}")
 }
 
-/// The stored text of a leader or winner in words. `None` for any other text.
+/// Turns the stored text of a leader or winner into a human-readable description. Returns `None`
+/// for any other text.
 pub(crate) fn describe_candidate(text: &str) -> Option<String> {
     if let Some(Record { epoch, description, value, .. }) = Record::parse(text) {
         let value = if value.is_empty() { value } else { format!(", value {value}") };
@@ -69,7 +73,8 @@ pub(crate) fn describe_candidate(text: &str) -> Option<String> {
     let rest = text.strip_prefix("wins ")?;
     let (candidate, description) = rest.split_once(" for ").unwrap_or((rest, ""));
 
-    // The text of an ordinary holder can begin with "wins" too. A candidate is one word with colons.
+    // An ordinary holder's text can begin with "wins" too, so check that the next part looks like a
+    // candidate: a single word that contains colons.
     if candidate.contains(' ') || !candidate.contains(':') {
         return None;
     }

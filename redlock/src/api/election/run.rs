@@ -15,7 +15,8 @@ use super::term::Term;
 use super::{CampaignError, Election};
 
 impl Election {
-    /// Calls `work` for every leadership, and stays in the election when the work fails.
+    /// Calls `work` each time this candidate is elected, and stays in the election when the work
+    /// fails.
     ///
     /// ```no_run
     /// # async fn schedule_jobs(_: redlock::FencingToken) -> std::io::Result<()> { Ok(()) }
@@ -26,10 +27,11 @@ impl Election {
     /// ```
     ///
     /// * **The work returns an error.** The candidate logs it as `{error:#}`, counts it in
-    ///   `redlock_election_work_errors_total`, and resigns. It pauses, and then campaigns behind the others,
-    ///   without its [priority](Election::priority). The first pause is 0.5 to 1 s. It doubles with each error, up to
-    ///   5 to 10 s. It starts over after `Ok`, or after a term of a minute. The candidate stays
-    ///   [healthy](Election::health).
+    ///   `redlock_election_work_errors_total`, and resigns. It pauses, and then campaigns again
+    ///   behind the other candidates, without its [priority](Election::priority). The first pause
+    ///   is 0.5 to 1 s, and it doubles with each error until it reaches 5 to 10 s. The pause is
+    ///   reset when the work returns `Ok`, or after a term that lasted a minute. The candidate
+    ///   stays [healthy](Election::health).
     /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s. The work
     ///   is therefore usually an endless loop.
     /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
@@ -55,8 +57,9 @@ impl Election {
         election.lead_each_term(work, always_continue::<E>).map(|result| result.map(drop))
     }
 
-    /// Campaigns repeatedly, and calls `work` for every leadership, until the work ends the loop. For work
-    /// that can fail, use [`keep_running`](Election::keep_running): nobody campaigns after a `Break`.
+    /// Campaigns repeatedly, and calls `work` each time this candidate is elected, until the work
+    /// ends the loop. For work that can fail, use [`keep_running`](Election::keep_running), because
+    /// this candidate stops campaigning after a `Break`.
     ///
     /// The work returns [`ControlFlow::Continue`] to resign and campaign again, or [`ControlFlow::Break`] to
     /// end the loop with a value. It should also return when [`Term::stop_requested`] completes. How long it
@@ -69,8 +72,9 @@ impl Election {
     /// * **Renewals fail**, and less than [`stop_margin`](Election::stop_margin) is left: the work has until
     ///   a quarter of this margin is left. Then its future is dropped, so that it ends before the validity
     ///   does.
-    /// * **A [heartbeat](Election::heartbeat_timeout) is overdue**: the leadership is not renewed. The work has
-    ///   as long as when renewals fail, and at most the [`grace`](Election::grace).
+    /// * **A [heartbeat](Election::heartbeat_timeout) is overdue**: the leadership is no longer
+    ///   renewed. The work gets the same deadline as when renewals fail, but no more than the
+    ///   [`grace`](Election::grace).
     /// * **The leadership is lost**: the future of the work is dropped immediately.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that blocks its thread, or
@@ -108,9 +112,9 @@ impl Election {
     /// # fn main() {}
     /// ```
     ///
-    /// Cancel safe: a dropped future drops the work first, and then resigns in the background. Nobody
-    /// campaigns after that, so [`health`](Election::health) is unhealthy unless the candidate
-    /// [retires](Election::retire) or is not eligible.
+    /// Cancel safe: a dropped future drops the work first, and then resigns in the background. The
+    /// candidate no longer campaigns after that, so [`health`](Election::health) is unhealthy
+    /// unless it [retires](Election::retire) or is not eligible.
     ///
     /// # Errors
     /// [`CampaignError`] if another campaign cannot succeed either: an invalid name or TTL, no fencing, or a
@@ -126,7 +130,8 @@ impl Election {
         self.clone().lead_each_term(work, |flow| flow.map_continue(|()| WorkEnd::Done))
     }
 
-    /// Polls the work. The other steps are in [`Runner`], so that they are not compiled again for each caller.
+    /// The loop behind `run` and `keep_running`. Only the code that polls the work is generic. The
+    /// other steps are in [`Runner`], so that they are not compiled again for each caller.
     async fn lead_each_term<T, F, W>(
         self,
         mut work: F,
@@ -145,8 +150,8 @@ impl Election {
                 let Some(mut leadership) = runner.next_leadership().await? else { return Ok(None) };
                 let work = Box::pin(work(leadership.term()));
 
-                // The deadline is polled first, so work that must stop is not polled again. This statement drops the
-                // work, before the leadership ends.
+                // Poll the deadline first, so that work that must stop is not polled again. The
+                // work is dropped at the end of this statement, before the leadership ends.
                 let flow = match select(runner.deadline(&mut leadership), work).await {
                     Either::Left((cutoff, _)) => ControlFlow::Continue(WorkEnd::Cancelled(cutoff)),
                     Either::Right((output, _)) => classify(output),
@@ -162,10 +167,10 @@ impl Election {
             }
         };
 
-        // Nothing uses the work after its panic.
+        // `AssertUnwindSafe` is fine here, because the work is not used again after a panic.
         let result = AssertUnwindSafe(terms).catch_unwind().await;
 
-        // `health` reports why nobody campaigns any more.
+        // Record why the candidate stopped campaigning, so that `health` can report it.
         let interruption = match &result {
             Ok(Ok(Some(_))) => Some(Interruption::Finished),
             Ok(_) => None,
@@ -177,7 +182,7 @@ impl Election {
     }
 }
 
-/// The rule of `keep_running`: no result of the work ends the loop.
+/// Classifies the work's result for `keep_running`, where no result ends the loop.
 fn always_continue<E: Display>(result: Result<(), E>) -> ControlFlow<Infallible, WorkEnd> {
     ControlFlow::Continue(match result {
         Ok(()) => WorkEnd::Done,

@@ -23,7 +23,8 @@ use crate::{ExtendError, FencingToken, Held, Instant, LockName, LockState, LostR
 pub enum LeadershipState {
     /// The candidate leads, and the last renewal succeeded.
     Leading,
-    /// The candidate leads, but renewals are failing. It is lost at `until` unless one succeeds.
+    /// The candidate leads, but renewals are failing. The leadership is lost at `until` unless a
+    /// renewal succeeds.
     Suspect {
         /// The end of the validity.
         until: Instant,
@@ -93,9 +94,10 @@ impl fmt::Display for StopReason {
     }
 }
 
-/// A view of one leadership, from its win to its end. It is cheap to clone. Dropping it does not end the
-/// leadership; dropping the [`Leadership`](crate::Leadership) does, and so does the end of the work in
-/// [`Election::run`](crate::Election::run). Keeping it does not keep the leadership; a [work token](Term::working) does.
+/// A view of one leadership, from the election win to its end. It is cheap to clone. Dropping a
+/// `Term` does not end the leadership: that happens when the [`Leadership`](crate::Leadership) is
+/// dropped, or when the work in [`Election::run`](crate::Election::run) ends. Holding a `Term` does
+/// not prolong the leadership either. Use a [work token](Term::working) for that.
 ///
 /// There is no `is_leader()`, because its result could be outdated when it is returned. Use what fits the
 /// purpose:
@@ -117,11 +119,13 @@ pub struct Term {
     pub(super) grace: Option<Grace>,
     pub(super) shared: Arc<super::ElectionState>,
     pub(crate) ending: Arc<Ending>,
-    /// How many values were proclaimed. Locked during each announcement, so that they are stored in order.
+    /// How many values have been proclaimed. The mutex is held during each announcement, so that
+    /// the values are stored in order.
     pub(super) revision: Arc<Mutex<u64>>,
     /// `None` without a heartbeat timeout.
     pub(super) heartbeat: Option<Arc<Heartbeat>>,
-    /// Marks the owner of this value as work that may be stuck.
+    /// While this is set, the code that owns this `Term` counts as running work, and can be
+    /// reported as stuck.
     pub(super) in_use: Option<InUse>,
 }
 
@@ -146,7 +150,7 @@ impl Term {
         &self.candidate
     }
 
-    /// When it was won, on a local clock that includes suspend time.
+    /// When the election was won, on a local clock that includes suspend time.
     pub fn since(&self) -> Instant {
         self.held.acquired_at()
     }
@@ -180,8 +184,8 @@ impl Term {
     }
 
     /// Completes when the leadership has ended: with the reason if it was lost, with `None` if it was
-    /// resigned or dropped. It completes no later than [`Term::valid_until`]; [`Held::lost`] describes the
-    /// limits of that.
+    /// resigned or dropped. It completes no later than [`Term::valid_until`], with the caveats that
+    /// [`Held::lost`] describes.
     ///
     /// Cancel safe and level-triggered.
     pub async fn lost(&self) -> Option<LostReason> {
@@ -214,7 +218,8 @@ impl Term {
         }
     }
 
-    /// A forked child must not touch the term's state. A thread of the parent may have held its mutexes at the fork.
+    /// Whether this is a forked child. A child must not touch the term's state, because one of the
+    /// parent's threads may have held its mutexes during the fork.
     pub(super) fn is_forked(&self) -> bool {
         self.held.holds[0].lease.is_forked()
     }
@@ -231,8 +236,11 @@ impl Term {
         }
     }
 
-    /// Expects no more heartbeats, unless a work token lives. This value no longer counts as work that may be stuck.
-    /// A healthy leader that hands over, or steps down on request, keeps its priority.
+    /// Records that the leader's work has ended, so that this `Term` no longer counts as running
+    /// work. Heartbeats are no longer expected, unless a work token still exists.
+    ///
+    /// Restores the candidate's priority if the leader was healthy, and either handed over or
+    /// stepped down on request.
     pub(super) fn end_work(&mut self, is_handover: bool) {
         if self.is_forked() {
             return;
@@ -241,7 +249,8 @@ impl Term {
         self.in_use = None;
         let was_left_to_tokens = self.held.is_left_to_tokens();
         if self.held.end_guard() {
-            // A leadership that has resigned comes here again when it is dropped.
+            // Do this only once. A leadership that has resigned calls `end_work` again when it is
+            // dropped.
             if !was_left_to_tokens {
                 self.limit_tokens();
             }
@@ -261,7 +270,8 @@ impl Term {
         self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.stalled_at().is_some())
     }
 
-    /// Refuses a round to the nodes after a stall or the grace, because it would extend the term.
+    /// Fails if the work has stalled, or if the term is being left to expire after its grace. Call
+    /// this before a round to the nodes, which would extend the term.
     pub(super) fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
         if !self.is_forked() && (self.has_stalled() || self.is_left_to_expire()) && self.is_valid() {
             return Err(ExtendError::Lost(LostReason::Stalled));
@@ -287,7 +297,8 @@ impl Term {
         self.must_stop().await
     }
 
-    /// As [`stop_requested`](Self::stop_requested), for the library's own use. It is no sign of a clean-up.
+    /// As [`stop_requested`](Self::stop_requested), for the library's own use. Unlike that method,
+    /// it does not record that the work has a clean-up.
     pub(super) async fn must_stop(&self) -> StopReason {
         let lost = async {
             match self.held.lost().await {
@@ -299,7 +310,8 @@ impl Term {
         let at_risk = async {
             self.at_risk(self.stop_margin).await;
 
-            // The wait also ends with the leadership.
+            // `at_risk` also completes when the leadership ends, so check which of the two
+            // happened.
             match self.held.state() {
                 LockState::Lost(reason) => StopReason::Lost(reason),
                 LockState::Released => StopReason::Resigned,
@@ -316,11 +328,12 @@ impl Term {
         }
     }
 
-    /// Completes when the leader must stop for a reason within this process.
+    /// Completes when the leader must stop for a local reason: a stall, a shutdown, or the
+    /// candidate no longer being eligible.
     pub(super) async fn step_down_requested(&self) -> StopReason {
         let mut shutdown = self.shutdown.clone();
         let shut_down = async {
-            // Locks that were dropped can no longer be shut down.
+            // If the `Locks` was dropped, it can never be shut down, so wait forever.
             let are_locks_dropped = shutdown.wait_for(|is_on| *is_on).await.is_err();
             if are_locks_dropped {
                 std::future::pending().await
@@ -390,15 +403,16 @@ impl Term {
         })
     }
 
-    /// Asks the nodes whether this candidate still leads, and returns the new end of its validity. Call it
-    /// before a step that needs much of the validity, or before replying to a reader who must not get a reply
-    /// from a former leader.
+    /// Asks the nodes whether this candidate still leads, and returns the new end of its validity.
+    /// Call it before a step that needs much of the validity, or before answering a request that a
+    /// former leader must not answer.
     ///
     /// Cancel safe, as [`Held::extend`].
     ///
     /// # Errors
-    /// [`ExtendError::Lost`] and [`ExtendError::Released`]: it no longer leads, or has stalled.
-    /// [`ExtendError::Failed`]: no quorum has confirmed in time; it still leads until [`Term::valid_until`].
+    /// [`ExtendError::Lost`] or [`ExtendError::Released`] if the candidate no longer leads, or has
+    /// stalled. [`ExtendError::Failed`] if no quorum confirmed in time, in which case the candidate
+    /// still leads until [`Term::valid_until`].
     pub async fn verify(&self) -> Result<Instant, ExtendError> {
         self.refuse_if_stalled()?;
         self.held.extend().await

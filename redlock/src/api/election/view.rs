@@ -79,16 +79,17 @@ impl LockView {
 /// The result of inspecting the nodes.
 #[derive(Debug)]
 pub(super) enum LeaderStatus {
-    /// A majority has the same owner, which has announced itself as leader. The revision counts the values
-    /// that it has proclaimed.
+    /// One owner holds the lock on a majority, and has announced itself as leader. `revision`
+    /// counts the values that it has proclaimed.
     Leader { owner: OwnerId, revision: u64, leader: Box<Leader> },
-    /// A candidate has a majority and may be leading, but has not announced its epoch.
+    /// A candidate holds the lock on a majority and may be leading, but has not announced its epoch
+    /// yet.
     Winner(OwnerId),
-    /// A majority has the same owner, which does not describe itself as a candidate.
+    /// One owner holds the lock on a majority, but does not describe itself as a candidate.
     NoCandidate(OwnerId),
     /// No owner can have a majority.
     Nobody,
-    /// Somebody may lead: too few nodes can tell, or the leader is being revoked.
+    /// There may be a leader, but too few nodes can tell, or the leader is being revoked.
     Unclear,
 }
 
@@ -98,19 +99,21 @@ impl LeaderStatus {
             return if view.is_held_by_nobody() { Self::Nobody } else { Self::Unclear };
         };
 
-        // A revoked leader may not have noticed it yet.
+        // A revoked leader may not have noticed the revocation yet, and may still be acting.
         if owner.is_tombstone() {
             return Self::Unclear;
         }
 
         match Self::led_by(owner, replies_naming(view, owner)) {
-            // These keys may be grants that do not count, so they rule out no leader.
+            // These keys may come from grants that do not count, so they do not prove that there is
+            // no leader.
             Self::NoCandidate(_) if view.may_hide_holder() => Self::Unclear,
             status => status,
         }
     }
 
-    /// Uses the latest text of this owner. A node on which the lock was restored may have an earlier one.
+    /// Determines the status from the newest description that this owner has stored. A node on
+    /// which the lock was restored may have an older one.
     fn led_by<'a>(owner: OwnerId, nodes: impl Iterator<Item = &'a Inspection>) -> Self {
         let holders: Vec<_> = nodes.filter_map(|node| node.description.as_ref()).map(Holder::from).collect();
         let is_candidate = holders.iter().any(|holder| describe_candidate(&holder.text).is_some());

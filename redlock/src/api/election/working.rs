@@ -7,8 +7,8 @@ use crate::telemetry::events;
 
 impl Term {
     /// Returns a token that keeps the leadership while work runs in another thread or task: see [`Working`].
-    /// Returns `None` once the leadership has ended or stalled, or the grace has passed, even the default one.
-    /// The work must not start in that case.
+    /// Returns `None` once the leadership has ended or stalled, or once the grace has passed, even
+    /// if it is the default grace. The work must not start in that case.
     ///
     /// A token can outlast the future of the work, or the [`Leadership`](crate::Leadership). Until it is dropped:
     ///
@@ -16,13 +16,13 @@ impl Term {
     /// * [`stop_requested`](Term::stop_requested) completes immediately. A loop must end on that signal, because its
     ///   own token keeps [`is_valid`](Term::is_valid) true, and lets [`verify`](Term::verify) succeed.
     ///   [Heartbeats](Term::heartbeat) are still due.
-    /// * The leadership is renewed, unless a limit that you have set ends that. If you have set a
-    ///   [`grace`](crate::Election::grace) and it passes after a request to step down, the leadership is left to
-    ///   expire, and is lost as [`Stalled`](crate::LostReason::Stalled). The default grace of `keep_running` does not
-    ///   affect existing tokens.
-    /// * After a TTL, a warning is logged, and [`health`](crate::Election::health) is
-    ///   [`Stalled`](crate::Health::Stalled). The candidate stays healthy while your grace or the timeout of a
-    ///   [shutdown](crate::Locks::shutdown) is running.
+    /// * The leadership is renewed until a limit that you have set is reached. If you have set a
+    ///   [`grace`](crate::Election::grace) and it passes after a request to step down, the
+    ///   leadership is left to expire, and is lost as [`Stalled`](crate::LostReason::Stalled). The
+    ///   default grace of `keep_running` does not affect existing tokens.
+    /// * After a TTL, a warning is logged, and [`health`](crate::Election::health) becomes
+    ///   [`Stalled`](crate::Health::Stalled). However, the candidate stays healthy until any grace
+    ///   that you have set has passed, and while a [shutdown](crate::Locks::shutdown) is waiting.
     /// * After a loss, [`health`](crate::Election::health) is [`Overdue`](crate::Health::Overdue), and the
     ///   [overrun hook](crate::Election::on_overrun) is called.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
@@ -30,14 +30,16 @@ impl Term {
     pub fn working(&self) -> Option<Working> {
         self.refuse_if_stalled().ok()?;
 
-        // Otherwise the overlapping jobs of a worker pool would keep the leadership forever.
+        // Refuse new tokens after the grace. Otherwise a worker pool with overlapping jobs would
+        // keep the leadership forever.
         if !self.is_forked() && self.outlasted_grace().is_some() {
             return None;
         }
         self.held.working()
     }
 
-    /// Applies the grace to the tokens. That takes a task, because no future of the program does it any more.
+    /// Applies the grace to the remaining work tokens. This spawns a task, because the future that
+    /// enforced the grace until now has ended.
     pub(super) fn limit_tokens(&self) {
         let Some(grace) = self.grace else { return };
         let term = self.clone();
@@ -50,8 +52,8 @@ impl Term {
         }));
     }
 
-    /// Starts the grace on request, and ends the renewal after a chosen one. Nothing is released, because the work
-    /// still runs.
+    /// Waits for a request to step down, and then for the grace. If the user set that grace, stops
+    /// renewing the lock. The lock is not released, because the work is still running.
     async fn expire_after(&self, grace: Grace) {
         if self.ending.grace_ends.get().is_none() {
             self.step_down_requested().await;
@@ -64,14 +66,14 @@ impl Term {
         }
     }
 
-    /// Completes when the grace has passed. It counts from the first call.
+    /// Completes when the grace has passed. The grace starts with the first call to this method.
     pub(super) async fn grace_passed(&self, grace: Grace) {
         let from_now = self.held.now().saturating_add(grace.length());
         let &(_, end) = self.ending.grace_ends.get_or_init(|| (grace, from_now));
         self.env().sleep_until(end).await;
     }
 
-    /// The grace beyond which tokens have kept the term, if they have.
+    /// Returns the grace if it has passed and the term was left to its work tokens.
     fn outlasted_grace(&self) -> Option<Grace> {
         let &(grace, end) = self.ending.grace_ends.get()?;
         if self.held.now() < end || !self.held.is_left_to_tokens() {
@@ -80,7 +82,8 @@ impl Term {
         Some(grace)
     }
 
-    /// Whether tokens have kept the term beyond a limit of the user: a chosen grace, or the timeout of a shutdown.
+    /// Whether work tokens have kept the term beyond a limit that the user set: either a grace, or
+    /// the timeout of a shutdown.
     pub(super) fn is_left_to_expire(&self) -> bool {
         match self.outlasted_grace() {
             Some(Grace::Chosen(_)) => true,

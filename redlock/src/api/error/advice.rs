@@ -1,5 +1,5 @@
-//! Lets a program react to an error without parsing its text: busy or down, when to retry, what to tell its
-//! own callers.
+//! Lets a program react to an error without parsing its text: whether the lock is busy or the nodes
+//! are down, when to retry, and what to tell its own callers.
 
 use std::time::Duration;
 
@@ -16,17 +16,19 @@ impl AcquireError {
         matches!(self, Self::Busy { .. } | Self::NotDue(_) | Self::NoPermit { .. })
     }
 
-    /// Whether too few nodes reply or are allowed to grant, regardless of who holds the lock:
-    /// [`AcquireError::Unavailable`]. An error that is neither this nor [busy](AcquireError::is_busy) needs a
-    /// change in the program or its settings, or another process, as after [`AcquireError::ShutDown`].
-    /// [`AcquireError::LostBeforeStart`] counts as unavailable.
+    /// Whether too few nodes reply or are allowed to grant, regardless of who holds the lock. This
+    /// is true for [`AcquireError::Unavailable`] and [`AcquireError::LostBeforeStart`].
+    ///
+    /// If an error is neither unavailable nor [busy](AcquireError::is_busy), the program or its
+    /// settings must be changed. Some errors, such as [`AcquireError::ShutDown`], need a new
+    /// process instead.
     pub fn is_unavailable(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::LostBeforeStart { .. })
     }
 
-    /// Whether this process asked for more locks than it could acquire in time, so that the call ran out of time
-    /// while it waited for its turn to ask. No node is at fault. Such an error is also
-    /// [unavailable](AcquireError::is_unavailable).
+    /// Whether this process requested more locks than it could acquire in time, so that the call
+    /// timed out while waiting for its turn to contact the nodes. No node is at fault. Such an
+    /// error is also [unavailable](AcquireError::is_unavailable).
     ///
     /// `try_acquire` waits for capacity for up to a second, or two node timeouts if that is longer.
     /// `retries(n)` waits that long for each attempt. Queries wait without a limit. Identical calls to
@@ -35,11 +37,15 @@ impl AcquireError {
         matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
     }
 
-    /// The time until the nodes free the lock of a holder that no longer renews it, until a job is due, or
-    /// until enough quarantines have ended. For a held lock it is the upper bound for a dead holder, not a
-    /// recommended delay: a live one usually releases much earlier, and may also renew. `None` if the time is
-    /// not known, or if waiting does not help. For an outage it is
-    /// [`Readiness::ready_in`](crate::Readiness::ready_in).
+    /// How long until the cause of this error ends by itself. `None` if that is not known, or if
+    /// waiting does not help.
+    ///
+    /// * For a held lock, this is the time until it expires unless its holder renews it. That is
+    ///   the upper bound for a dead holder, not a recommended delay: a live holder usually releases
+    ///   much earlier, and may also renew.
+    /// * For a job with a period, it is the time until the job is due.
+    /// * For an outage, it is the time until enough quarantines have ended:
+    ///   [`Readiness::ready_in`](crate::Readiness::ready_in).
     pub fn retry_after(&self) -> Option<Duration> {
         match self {
             Self::NotDue(period) => Some(period.remaining),
@@ -137,20 +143,22 @@ impl RunError {
     }
 }
 
-/// When a quorum of nodes will have freed the lock, unless it is renewed.
+/// The time until the lock expires on a quorum of nodes, unless it is renewed.
 fn free_in(nodes: &[NodeReport]) -> Option<Duration> {
     let size = nodes.first()?.quorum.size();
 
-    // The expiry that completes the quorum frees the lock.
+    // With a quorum of N, the lock is free once the N earliest expiries have passed.
     let mut left: Vec<Duration> = nodes.iter().filter_map(node_free_in).collect();
     left.sort_unstable();
     let wait = *left.get(size - 1)?;
 
-    // A lock that is free by now may be on its way to another waiter, who can hold it for any time.
+    // If the lock is already free, the time is unknown: another waiter may be about to take it, and
+    // can hold it for any length of time.
     if wait.is_zero() { None } else { Some(wait) }
 }
 
-/// When one node will have freed the lock. An inspection is more recent than the vote.
+/// The time until the lock is free on one node. Prefers the result of the inspection, which is more
+/// recent than the vote.
 fn node_free_in(node: &NodeReport) -> Option<Duration> {
     if node.free_in.is_some() {
         return node.free_in;

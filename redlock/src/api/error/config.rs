@@ -90,7 +90,7 @@ impl ConfigError {
         self
     }
 
-    /// The value that was found, as it may be printed: never that of a password or of a URL.
+    /// Adds the value that was found. It is printed, so it must never be a password or a URL.
     pub(crate) fn with_found(mut self, found: String) -> Self {
         self.0.found = Some(found);
         self

@@ -26,7 +26,7 @@ pub enum GroupsError {
     SameLocks {
         /// One group.
         first: String,
-        /// The other.
+        /// The other group.
         second: String,
     },
     /// Fencing is on in some groups and off in others.

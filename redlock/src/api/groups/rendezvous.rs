@@ -1,9 +1,9 @@
 //! Assigns names to groups by rendezvous hashing (highest random weight; Thaler and Ravishankar, 1998).
 //!
-//! All clients, in every version and language, must agree for ever, so the hash is fixed: 64-bit FNV-1a
-//! (offset basis `cbf29ce484222325`, prime `100000001b3`) over the bytes, and one step of SplitMix64 as the
-//! mixer. Both take a few lines in any language and have no key. FNV-1a alone is not enough, because its high
-//! bits hardly depend on the last bytes.
+//! The hash is fixed, because clients of every version and in every language must always agree on
+//! it. It is 64-bit FNV-1a (offset basis `cbf29ce484222325`, prime `100000001b3`) over the bytes,
+//! mixed with one step of SplitMix64. Both take a few lines in any language and have no key. FNV-1a
+//! alone is not enough, because its high bits hardly depend on the last bytes.
 
 use crate::env::split_mix;
 
@@ -22,10 +22,11 @@ impl GroupHash {
     }
 }
 
-/// The index of the group that the name belongs to, for groups sorted by name. 0 if there are none.
+/// The index of the group that the name belongs to. `groups` must be sorted by name. Returns 0 if
+/// there are no groups.
 pub(super) fn owner(groups: impl Iterator<Item = GroupHash>, name: &[u8]) -> usize {
     let name = fnv1a(name);
-    // Equal scores practically never happen. The first group wins then.
+    // Ties practically never happen, but if one does, the first group wins.
     let mut best = None;
     for (index, group) in groups.enumerate() {
         let score = group.score(name);

@@ -1,4 +1,5 @@
-//! Finds durations that defeat each other. None is refused, because a program may work in spite of them.
+//! Warns about durations that conflict with each other. They are not rejected, because a program
+//! may still work with them.
 
 use std::time::Duration;
 
@@ -42,9 +43,9 @@ impl Lock {
         }
     }
 
-    /// Warns of a stop margin that is too long for this lock, and returns the margin to use.
+    /// Warns if the stop margin is too long for this lock, and returns the margin to use.
     pub(crate) fn fit_stop_margin(&self, wanted: Duration) -> Duration {
-        // The campaign reports invalid settings.
+        // Ignore invalid settings here, because the campaign reports them.
         let Ok((client, _, ttl)) = self.validate() else { return wanted };
         let (valid, _) = client.settings.split_ttl(ttl);
         let Some(margin) = long_margin(wanted, valid, client.driver.drift, client.driver.awaits_replicas)
@@ -52,14 +53,15 @@ impl Lock {
             return wanted;
         };
 
-        // The work may need all of its margin, so it keeps any margin with which a term can last.
+        // The work may need its whole margin, so shorten it only if it would stop a healthy leader
+        // before the next renewal.
         let used = if margin.precedes_renewal { margin.max_margin } else { wanted };
         client.driver.conflicts.warn(Conflict::StopMargin { margin, used });
         used
     }
 }
 
-/// Warns if [`Held::at_risk`] completes with this margin although all renewals succeed.
+/// Warns if `margin` is so long that [`Held::at_risk`] completes even though all renewals succeed.
 pub(crate) fn warn_of_risk_margin(held: &Held, margin: Duration) {
     let driver = &held.holds[0].lease.driver;
     if let Some(margin) = long_margin(margin, held.ttl(), driver.drift, driver.awaits_replicas)
@@ -71,8 +73,8 @@ pub(crate) fn warn_of_risk_margin(held: &Held, margin: Duration) {
     }
 }
 
-/// The wait for a replica protects the takeover delay too, so it grows with that. Returns `None` if the time that
-/// renewals reserve covers the wait.
+/// Reports a conflict if waiting for a replica can take more time than a renewal has to spare. That
+/// wait grows with the takeover delay as well as the TTL, because it protects both.
 fn long_replica_wait(ttl: Duration, delay: Duration) -> Option<Conflict> {
     const WAITS_PER_TTL: u32 = 4;
 
@@ -85,13 +87,15 @@ fn long_replica_wait(ttl: Duration, delay: Duration) -> Option<Conflict> {
     Some(Conflict::ReplicaWait { ttl, delay, min_ttl })
 }
 
-/// Returns `None` if the margin leaves enough time for a renewal.
+/// Checks whether `margin` is too long for this TTL. Returns `None` if it leaves enough time for a
+/// renewal.
 fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor, awaits_replicas: bool) -> Option<LongMargin> {
     let validity = ttl.get().saturating_sub(drift.allowance(ttl));
     let ttl = ttl.get();
     let left_at_renewal = validity.saturating_sub(renewal_pause(validity, ttl, awaits_replicas));
 
-    // A renewal needs up to a twentieth of the TTL. With a large drift allowance, it ends after half of the TTL is gone.
+    // Allow a twentieth of the TTL for the renewal itself. With a large drift allowance, less than
+    // half of the TTL is left when the renewal finishes.
     let replica_wait = if awaits_replicas { failover::max_wait(ttl) } else { Duration::ZERO };
     let left_at_reply = left_at_renewal.saturating_sub(ttl / 20 + replica_wait);
     let margins_per_ttl = match left_at_reply {

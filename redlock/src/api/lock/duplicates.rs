@@ -13,7 +13,7 @@ use crate::engine::query::inspect::inspect;
 use crate::id::{LockName, OwnerToken};
 
 impl Lock {
-    /// The `Locks` of each group that this lock is held in.
+    /// The client of each group that this lock belongs to.
     pub(super) fn clients(&self) -> impl Iterator<Item = &Arc<ClientState>> {
         std::iter::once(self).chain(self.second.as_deref()).filter_map(|lock| lock.client.as_ref())
     }
@@ -23,19 +23,21 @@ impl Lock {
         self.clients().map(|client| sorted_addresses(client)).collect()
     }
 
-    /// Whether both locks come from the same `Locks`, so that equal names are certainly one lock.
+    /// Whether both locks come from the same `Locks`. If so, equal names are certain to mean the
+    /// same lock.
     pub(super) fn has_same_source(&self, other: &Self) -> bool {
         self.clients().map(Arc::as_ptr).eq(other.clients().map(Arc::as_ptr))
     }
 
-    /// Combines two requests for one lock: the strongest protection and the tightest limits of both.
+    /// Combines two requests for the same lock, taking the stronger protection and the tighter
+    /// limits from each.
     pub(super) fn merged_with(self, other: &Self) -> Self {
         self.with(|lock| {
             if other.kind != LockKind::Shared {
                 lock.kind = other.kind;
             }
 
-            // The longer time protects more.
+            // Take the longer duration, because it gives more protection.
             lock.ttl = lock.ttl.max(other.ttl);
             lock.takeover_delay = lock.takeover_delay.max(other.takeover_delay);
             lock.at_least = lock.at_least.max(other.at_least);
@@ -50,7 +52,8 @@ impl Lock {
         })
     }
 
-    /// Fails if one of `owners` holds this lock: two `Locks` then reach the same servers by different addresses.
+    /// Fails if one of `owners` already holds this lock. That happens when two `Locks` reach the
+    /// same servers through different addresses.
     pub(super) fn refuse_if_held_by<'a>(
         &'a self,
         owners: &'a [OwnerToken],

@@ -19,7 +19,8 @@ use crate::id::{Instant, LockName};
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
 
-/// The latest lock for which a call had to wait behind rivals, among locks that share a wait limit.
+/// Remembers the most recent lock for which a call had to wait behind rivals. Used when several
+/// locks share one wait limit.
 #[derive(Default)]
 pub(super) struct Rivals(Mutex<Option<ContendedLock>>);
 
@@ -31,7 +32,7 @@ struct ContendedLock {
 }
 
 impl Rivals {
-    /// Records a successful acquisition, if rivals have delayed it.
+    /// Records a successful acquisition if rivals delayed it.
     pub(super) fn record(&self, acquisition: &mut Acquisition<'_>) {
         if !acquisition.has_met_others || is_outage(acquisition) {
             return;
@@ -43,7 +44,8 @@ impl Rivals {
         *lock(&self.0) = Some(ContendedLock { name, attempts, nodes });
     }
 
-    /// Reports the contended lock as busy if it has left a later one no time. An outage or an overload stays one.
+    /// Turns a timeout into a "busy" error for the recorded lock, because waiting for that lock
+    /// used up the time. Errors for an outage or an overload are returned unchanged.
     pub(super) fn explain(&self, error: AcquireError) -> AcquireError {
         let AcquireError::Unavailable { waited, ref nodes, .. } = error else { return error };
         let late_by = nodes.first().and_then(|node| node.polled_late_by);
@@ -51,18 +53,19 @@ impl Rivals {
             return error;
         }
 
-        // Several locks can run out of time together, so the record stays.
+        // Clone the record instead of taking it, because several locks can time out together.
         let Some(ContendedLock { name, attempts, nodes }) = lock(&self.0).clone() else { return error };
         AcquireError::Busy { name, waited, attempts, holder: None, nodes: outdated(nodes, late_by) }
     }
 }
 
-/// Whether a lock has failed although no rival was seen, and no node is at fault.
+/// Whether an acquisition simply timed out: it did not see a rival, and no node is at fault.
 pub(super) fn ran_out_of_time(error: &AcquireError) -> bool {
     matches!(error, AcquireError::Unavailable { .. }) && error.readiness().is_none()
 }
 
-/// Builds the error of a failed acquisition, and ends its span. It may query the nodes for that.
+/// Builds the error for a failed acquisition, and ends its tracing span. May query the nodes to
+/// find the cause.
 pub(super) fn explain<'a>(
     acquisition: &'a mut Acquisition<'_>,
     reason: NotAcquired,
@@ -81,12 +84,13 @@ pub(super) fn explain<'a>(
     })
 }
 
-/// The class of an error in metrics and spans.
+/// Classifies an error for metrics and tracing spans.
 fn outcome_of(error: &AcquireError) -> Outcome {
     match error {
         AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
         _ if error.is_overloaded() => Outcome::Overloaded,
-        // A wait limit that is too short for a reply must not raise the alert of an outage.
+        // Count this as busy, so that a wait limit that is too short for a reply does not trigger
+        // an outage alert.
         _ if ran_out_of_time(error) => Outcome::Busy,
         AcquireError::Unavailable { .. } => Outcome::Unavailable,
         _ => Outcome::Failed,
@@ -98,14 +102,16 @@ pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
     acquisition.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable)
 }
 
-/// The error of an overloaded client. It names nodes only if their outage has caused the backlog.
+/// Builds the error for an overloaded client. The error lists the nodes only if their outage caused
+/// the backlog.
 async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let waited = acquisition.waited();
     let attempts = acquisition.attempts();
     let driver = &acquisition.client.driver;
     let started = acquisition.request.started;
 
-    // The nodes may have stalled just after the start of the call.
+    // The nodes may have stalled just after the call began, so look for replies from the second
+    // half of the wait.
     let halfway = started.saturating_add(waited / 2);
     driver.dispatcher.await_replies(halfway, acquisition.diagnosis_deadline()).await;
 
@@ -119,7 +125,8 @@ async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     AcquireError::Unavailable { name, waited, attempts, nodes }
 }
 
-/// The error of a call that has given up: "busy" if rivals have kept it out, and otherwise "unavailable".
+/// Builds the error for a call that gave up: "busy" if rivals kept it out, and "unavailable"
+/// otherwise.
 async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let name = acquisition.request.key.name.clone();
     let waited = acquisition.waited();
@@ -140,7 +147,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
         None => Vec::new(),
     };
 
-    // A lease of this process explains the failure only if it was held throughout the wait.
+    // Blame a holder in this process only if it held the lock throughout the wait.
     let started = acquisition.request.started;
     let own =
         acquisition.client.local_queues.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
@@ -148,7 +155,8 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let views = acquisition.diagnose().await;
     let view = views.get(acquisition.slot());
 
-    // A wait limit that left the nodes no time is no outage. The inspection has given them their full timeout.
+    // Do not report an outage just because the wait limit left the nodes no time to reply. Rely on
+    // the inspection, which gave them their full timeout.
     let is_unproven = is_outage || (nodes.is_empty() && own.is_none());
     let is_alone = !acquisition.has_met_others && own.is_none();
     if (is_unproven || is_alone) && view.and_then(|slot| other_holder(acquisition, slot)).is_none() {
@@ -177,13 +185,15 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
 }
 
-/// How long after its wait limit the call has noticed that, if the delay is long enough to be blamed.
+/// How late the call noticed that its wait limit had passed. `None` if the delay is too short to
+/// report as the cause of the failure.
 fn delay_after_limit(acquisition: &Acquisition<'_>) -> Option<Duration> {
     let request = &acquisition.request;
     let deadline = request.deadline?;
     let delay = acquisition.client.driver.env.now().saturating_since(deadline);
 
-    // Timers are late on a busy machine. That must not hide why a much longer wait has failed.
+    // Tolerate small delays, because timers fire late on a busy machine. They must not hide the
+    // real reason why a much longer wait failed.
     let limit = deadline.saturating_since(request.started);
     let timeout = request.options.terms.node_timeout;
     let tolerance = (limit / 10).clamp(timeout / 10, timeout);
@@ -191,7 +201,8 @@ fn delay_after_limit(acquisition: &Acquisition<'_>) -> Option<Duration> {
     (delay > tolerance).then_some(delay)
 }
 
-/// Marks the votes of a call that was polled late, so that its error does not present them as the cause.
+/// Marks the votes as outdated if the call was polled late, so that the error does not present them
+/// as the cause.
 fn outdated(mut nodes: Vec<NodeReport>, late_by: Option<Duration>) -> Vec<NodeReport> {
     for node in &mut nodes {
         node.polled_late_by = late_by;
@@ -199,9 +210,10 @@ fn outdated(mut nodes: Vec<NodeReport>, late_by: Option<Duration>) -> Vec<NodeRe
     nodes
 }
 
-/// Whether the outage that a late call has seen is over.
+/// For a call that was polled late, checks whether the outage that it saw has ended since.
 async fn is_outage_outdated(acquisition: &mut Acquisition<'_>, late_by: Option<Duration>) -> bool {
-    // An inspection does not show every fault, such as a full server. So trust votes that are still recent.
+    // Trust votes that are still recent, because an inspection misses some faults, such as a full
+    // server.
     if late_by <= Some(acquisition.request.options.terms.node_timeout) {
         return false;
     }
@@ -216,10 +228,12 @@ fn shows_quorum(slot: &SlotView) -> bool {
     usable.count() >= slot.view.quorum.size()
 }
 
-/// Records when each node is free. The last round may be old, or may have ended before a free node replied.
+/// Records how soon each node will be free, according to the inspection. The last round is less
+/// reliable, because it may be old, or may have ended before a free node replied.
 fn add_expiries(nodes: &mut [NodeReport], acquisition: &Acquisition<'_>, slot: &SlotView) {
     for (report, node) in nodes.iter_mut().zip(&slot.view.nodes) {
-        // The keys of this acquisition are being released.
+        // Count a node as free if its key belongs to this acquisition, because that key is being
+        // released.
         let owner = node.answer.as_ref().ok().and_then(|reply| reply.owner);
         let is_own = acquisition.own_owners().any(|ours| Some(ours) == owner);
 
@@ -232,7 +246,8 @@ fn ended_too_early(failure: &RoundError) -> bool {
     failure.cut_short && had_no_time(&failure.nodes)
 }
 
-/// The holder of a slot, unless the nodes only show the keys that this acquisition has left.
+/// The holder of a slot. Returns `None` if the apparent holder is just this acquisition's own
+/// leftover keys.
 fn other_holder(acquisition: &Acquisition<'_>, slot: &SlotView) -> Option<Holding> {
     let holder = slot.holder()?;
     if acquisition.own_owners().any(|ours| slot.view.is_held_by(ours)) {
@@ -242,7 +257,8 @@ fn other_holder(acquisition: &Acquisition<'_>, slot: &SlotView) -> Option<Holdin
     Some(holder)
 }
 
-/// Inspects the lock on nodes that look new, so that the error does not advise `init` if it was used there.
+/// If the nodes look new, inspects them for signs that the lock was used before. The error must not
+/// recommend `init` for nodes that were in use.
 async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeReport>) -> Vec<NodeReport> {
     let driver = &acquisition.client.driver;
     let Some(restart_guard) = &driver.restart_guard else { return nodes };
@@ -256,11 +272,13 @@ async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeRepo
         restart_guard.usage.note_use();
     }
 
-    // The new report has the same votes, and the updated usage.
+    // Rebuild the report from the same votes, so that it includes the updated usage.
     driver.report(nodes.into_iter().map(|node| node.vote))
 }
 
-/// Completes the votes of the last round, if any: from a later view, or else from the nodes' replies since then.
+/// Fills in the votes that are missing from the last round, or all votes if there was no round.
+/// Uses the later inspection in `slot` if there is one, and otherwise what the dispatcher knows
+/// about each node since `since`.
 fn complete_votes(
     driver: &Driver,
     round: &[NodeReport],

@@ -16,29 +16,32 @@ use crate::id::Instant;
 
 pub(super) struct Ordered<'a> {
     locks: &'a [&'a Lock],
-    /// The start and the deadline of a wait for all locks. Without it, each has its own limit.
+    /// The start and deadline of a wait that all locks share. If `None`, each lock has its own wait
+    /// limit.
     wait: Option<(Instant, Option<Instant>)>,
-    /// The rivals that were met during that wait.
+    /// The rivals that the call met during the shared wait.
     rivals: Rivals,
-    /// Whether each lock starts only after the grant of the previous one.
+    /// Whether each lock is requested only after the previous one has been granted.
     is_sequential: bool,
 }
 
 impl<'a> Ordered<'a> {
     pub(super) fn new(locks: &'a [&'a Lock], wait: Option<(Instant, Option<Instant>)>) -> Self {
-        // An early round may be cancelled, which would add an attempt. And two callers with one attempt each
-        // could split their common locks, so that both fail.
+        // Acquire one lock at a time if any of them has a limited number of attempts. A round that
+        // starts early may be cancelled, which would cost an extra attempt. Also, two callers with
+        // one attempt each could both take some of the locks, so that both fail.
         let is_sequential = locks.iter().any(|lock| limits_attempts(lock));
 
         Self { locks, wait, rivals: Rivals::default(), is_sequential }
     }
 
-    /// The start and the deadline for a lock that begins now.
+    /// The start and deadline of the wait for a lock whose acquisition begins now.
     fn wait_of(&self, lock: &Lock, now: Instant) -> (Instant, Option<Instant>) {
         self.wait.unwrap_or((now, lock.wait_deadline(now)))
     }
 
-    /// Flow control divides the wait limit among the later locks. They count as one while they can overlap.
+    /// The position of a lock in the call, which flow control uses to divide the wait limit. The
+    /// later locks count as a single one if they can be acquired concurrently.
     fn position(&self, index: usize) -> Position {
         let later = self.locks.len() - index - 1;
         if later > 1 && !self.is_sequential && has_capacity(self.locks[index]) {
@@ -62,7 +65,8 @@ impl OrderedLocks for Ordered<'_> {
             return false;
         }
 
-        // An equal name may be the same lock under other addresses. Only the earlier guard can show that.
+        // A repeated name may be the same lock, reached through other addresses. Checking that
+        // needs the earlier guard, so wait for it.
         let lock = self.locks[index];
         let is_repeated = self.locks[..index].last().is_some_and(|previous| previous.name == lock.name);
         !is_repeated && has_capacity(lock)
@@ -90,7 +94,8 @@ impl OrderedLocks for Ordered<'_> {
     }
 
     fn must_repeat(&self, error: &AcquireError) -> bool {
-        // A round takes longer among many others. A lock with a limit of its own must not fail for that.
+        // A round takes longer when it overlaps with many others. If that made a lock miss its own
+        // wait limit, try it again.
         self.wait.is_none() && ran_out_of_time(error)
     }
 }

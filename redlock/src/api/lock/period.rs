@@ -29,7 +29,8 @@ impl Lock {
     /// As [`acquire`](Lock::acquire). After [`AcquireError::Unavailable`] or a dropped future, the reset may
     /// still take effect.
     pub fn reset_period(&self) -> impl Future<Output = Result<Option<Period>, AcquireError>> + Send + use<> {
-        // The length is unused. Setting it validates the nodes, and asks for a fencing token.
+        // The length of the period does not matter here. Setting one checks that the nodes support
+        // periods, and requests a fencing token.
         let lock = self.clone().once_per(Ttl::MIN).hold_at_least(Duration::ZERO);
         async move {
             let started = lock.now()?;
@@ -38,20 +39,22 @@ impl Lock {
 
             let ended = period::reset(lock.registers(&guard)).await;
 
-            // The release cannot undo the reset.
+            // Ignore a failed release, because it does not affect the reset.
             let _ = guard.release().await;
             ended.map_err(|failure| lock.period_error(failure, started))
         }
     }
 
-    /// Fails unless the period is in range, the lock is exclusive, and every node can keep the record.
+    /// Checks that the period is in range, the lock is exclusive, and every node can store period
+    /// records.
     pub(super) fn validate_period(&self, client: &ClientState, period: Duration) -> Result<(), AcquireError> {
         Ttl::new(period).map_err(|_| AcquireError::InvalidPeriod { period })?;
         if self.kind != LockKind::Exclusive {
             return Err(AcquireError::PeriodNotExclusive);
         }
 
-        // A record has a fencing token as its version.
+        // Period records use a fencing token as their version, so the nodes must support fencing
+        // too.
         for node in client.driver.nodes() {
             if !node.has_periods() || !node.abilities().fencing {
                 return Err(AcquireError::PeriodUnsupported { node: node.address().into() });
@@ -66,7 +69,8 @@ impl Lock {
         Box::pin(async move { Ok(Self::start_periods(&[self], vec![guard]).await?.swap_remove(0)) })
     }
 
-    /// Starts the periods of those locks that have one, and delivers all guards. `locks` must not be empty.
+    /// Starts the period of each lock that has one, and delivers all guards. `locks` must not be
+    /// empty.
     pub(super) fn start_periods<'a>(
         locks: &'a [&'a Self],
         guards: Vec<LockGuard>,
@@ -75,7 +79,8 @@ impl Lock {
             let driver = &locks[0].client.as_ref().ok_or(AcquireError::NoDefault)?.driver;
             let started = driver.env.now();
 
-            // A lock has one period in each of its groups, or none. `ranges` has each guard's part of `periods`.
+            // A lock with `once_per` has one period in each of its groups. For each guard, `ranges`
+            // records which entries of `periods` belong to it.
             let mut periods = Vec::new();
             let mut ranges = Vec::new();
             for (lock, guard) in locks.iter().zip(&guards) {
@@ -86,7 +91,8 @@ impl Lock {
                 ranges.push(first..periods.len());
             }
 
-            // The delivery is part of the start, so that its failure takes the periods back.
+            // Deliver the guards as part of the start, so that the periods are rolled back if the
+            // delivery fails.
             let (mut guards, starts) = period::start(periods, guards, |guards: &mut Vec<LockGuard>| {
                 deliver_if_held(guards, &driver.protections)
             })
@@ -101,13 +107,14 @@ impl Lock {
         })
     }
 
-    /// The register of each group in which `guard` holds this lock.
+    /// The period register in each group in which `guard` holds this lock.
     fn registers(&self, guard: &LockGuard) -> Vec<LockedRegister> {
         let groups = std::iter::once(self).chain(self.second.as_deref());
         groups.zip(guard.holds()).filter_map(|(lock, hold)| lock.register(guard.name(), hold)).collect()
     }
 
-    /// The register on the nodes of this `Locks`, with the hold that allows writing it.
+    /// The period register on the nodes of this `Locks`, together with the hold that permits
+    /// writing to it.
     fn register(&self, name: &LockName, hold: &Hold) -> Option<LockedRegister> {
         let client = self.client.as_ref()?;
         let info =
@@ -132,7 +139,7 @@ impl Lock {
     }
 }
 
-/// Delivers the guards, unless a lock has ended while the periods were stored.
+/// Delivers the guards, unless one of the locks ended while the periods were being stored.
 fn deliver_if_held(guards: &[LockGuard], protections: &Protections) -> Result<(), PeriodFailure> {
     for hold in guards.iter().flat_map(LockGuard::holds) {
         period::ensure_held(hold, protections)?;

@@ -1,4 +1,4 @@
-//! The priority of a waiter. Only elections offer it.
+//! The priority of a waiter in the wait queue. Only elections expose this setting.
 
 use super::Lock;
 
@@ -13,7 +13,8 @@ impl Lock {
         self.with(|lock| lock.priority = priority)
     }
 
-    /// `Some` if the lock has a priority, and no ticket of its own in the queue of the nodes.
+    /// Explains why this lock's priority has no effect. Returns `Some` if a priority is set, but
+    /// the lock does not get its own ticket in the nodes' wait queue.
     pub(crate) fn ignored_priority(&self) -> Option<IgnoredPriority> {
         let client = self.client.as_ref()?;
         if self.priority == 0 {

@@ -19,18 +19,20 @@ use crate::protocol::Attempts;
 use crate::protocol::safety::lease::Terms;
 use crate::telemetry::Outcome;
 
-/// The ties of an acquisition to the other locks of its call. The default is a call with one lock.
+/// Connects an acquisition to the other locks that the same call acquires. The default value is for
+/// a call with a single lock.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Siblings<'a> {
     pub(super) position: Position,
-    /// Releases the later locks before this one waits.
+    /// Raised before this lock waits, so that the later locks are cancelled or released.
     pub(super) signal: Option<&'a WaitSignal>,
     /// Set if the locks share a wait limit.
     pub(super) rivals: Option<&'a Rivals>,
 }
 
 impl Lock {
-    /// Waits until the lock is held, in both groups if it belongs to two. The guard is not delivered yet.
+    /// Waits until the lock is held, in both groups if it belongs to two. The caller must still
+    /// pass the guard to [`LockGuard::deliver`].
     pub(super) async fn acquire_until(
         &self,
         started: Instant,
@@ -50,7 +52,8 @@ impl Lock {
         deadline: Option<Instant>,
         siblings: Siblings<'_>,
     ) -> Result<LockGuard, AcquireError> {
-        // No reply can meet a limit of zero, so it means one attempt.
+        // Treat a wait limit of zero as one attempt without a deadline, because no reply could
+        // arrive in time.
         let is_single_attempt = deadline == Some(started);
         let deadline = if is_single_attempt { None } else { deadline };
         let attempts =
@@ -77,7 +80,8 @@ impl Lock {
         let mut acquisition = self.acquisition(started, None, position, Attempts::Single)?;
         match acquisition.run(None).await {
             Ok(acquired) => Ok(Some(into_guard(&mut acquisition, acquired))),
-            // `None` claims that the lock is taken, so it needs a rival and enough replies.
+            // `None` tells the caller that the lock is taken, so return it only if a rival was seen
+            // and enough nodes replied.
             Err(NotAcquired::GaveUp) if acquisition.has_met_others && !is_outage(&acquisition) => {
                 acquisition.span.end(Outcome::Busy);
                 Ok(None)
@@ -120,7 +124,8 @@ impl Lock {
 
     /// The number of handoffs in a row that this lock allows. `None` if it allows none.
     fn handoff_limit(&self, client: &ClientState) -> Option<u32> {
-        // A period record has a token as its version, and the next token must come from the nodes.
+        // Disable handoffs, because a period record uses the fencing token as its version, so the
+        // next token must come from the nodes.
         if self.once_per.is_some() {
             return None;
         }
@@ -134,7 +139,8 @@ impl Lock {
     fn hold_options(&self, client: &ClientState, ttl: Ttl) -> HoldOptions {
         let settings = &client.settings;
 
-        // The nodes keep the lock for the whole TTL. The part that the holder must not rely on becomes a delay.
+        // The nodes keep the lock for the whole TTL, but the holder may not be able to rely on all
+        // of it. Add the remainder to the takeover delay.
         let (ttl, surplus) = settings.split_ttl(ttl);
         let terms = Terms {
             ttl,
@@ -158,7 +164,7 @@ impl Lock {
         Ok(self.client.as_ref().ok_or(AcquireError::NoDefault)?.driver.env.now())
     }
 
-    /// Fails if the lock cannot be acquired with its options. Contacts no node.
+    /// Checks that the lock can be acquired with its options. Does not contact any node.
     pub(super) fn validate(&self) -> Result<(&Arc<ClientState>, LockName, Ttl), AcquireError> {
         let client = self.client.as_ref().ok_or(AcquireError::NoDefault)?;
         if client.driver.is_forked() {
@@ -168,7 +174,8 @@ impl Lock {
         let name = self.name.clone()?;
         let ttl = Ttl::new(self.ttl)?;
 
-        // A restarted node is in quarantine for `maxExpiration`. No lock that it has forgotten may last longer.
+        // A restarted node is quarantined for `maxExpiration`, so any lock that it forgot must
+        // expire within that time.
         let max = client.settings.max_ttl.get();
         let on_nodes = self.ttl.saturating_add(self.takeover_delay);
         if on_nodes > max {
@@ -197,7 +204,8 @@ impl Lock {
     }
 }
 
-/// Fails unless every node keeps others out for this time, also after its restart or the holder's exit.
+/// Checks that every node can keep others out for `time`, even if the node restarts or the holder
+/// exits.
 fn validate_min_hold_time(client: &ClientState, time: Duration) -> Result<(), AcquireError> {
     let max = client.settings.max_ttl.get();
     if time > max {

@@ -35,7 +35,8 @@ impl<L> Several for Vec<L> {
 }
 
 impl Lock {
-    /// Prefer [`acquire_each`](Lock::acquire_each). Both acquire several locks, all or nothing, but they differ:
+    /// Acquires several locks, all or nothing. Prefer [`acquire_each`](Lock::acquire_each), which
+    /// differs as follows:
     ///
     /// | | `acquire_all` | `acquire_each` |
     /// |---|---|---|
@@ -48,10 +49,11 @@ impl Lock {
     /// the tighter limits. Equal names on different `Locks` are different locks, as in
     /// [`acquire_each`](Lock::acquire_each).
     ///
-    /// Busy locks are waited for in the order of their names, whatever order they are given in, so two
-    /// callers cannot deadlock. Free locks are acquired together, unless one has [`retries`](Lock::retries)
-    /// or a wait limit of zero. Locks that are already held are renewed while the next one is waited for.
-    /// Limits apply to each lock separately. If one is lost meanwhile, all are acquired again.
+    /// The call waits for busy locks in the order of their names, regardless of the order of the
+    /// arguments, so two callers cannot deadlock. Free locks are acquired together, unless one has
+    /// [`retries`](Lock::retries) or a wait limit of zero. Locks that are already held are renewed
+    /// while the call waits for the next one. Limits apply to each lock separately. If a lock is
+    /// lost meanwhile, all of them are acquired again.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
@@ -80,22 +82,24 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// Busy locks are waited for in the order of their names, compared byte by byte, whatever the order of
-    /// the arguments. [`acquire_all`](Lock::acquire_all) uses the same order, so two callers cannot deadlock.
-    /// The first lock takes one round, and the others share the next, as far as the nodes have capacity.
-    /// While one lock is waited for, no later one is held. If a lock has [`retries`](Lock::retries) or a wait
-    /// limit of zero, the call acquires the locks one at a time, to avoid additional attempts.
+    /// The call waits for busy locks in the order of their names, compared byte by byte, regardless
+    /// of the order of the arguments. [`acquire_all`](Lock::acquire_all) uses the same order, so
+    /// two callers cannot deadlock. The first lock takes one round. The others are then requested
+    /// together, as far as the nodes have capacity. While the call waits for a lock, it does not
+    /// hold any later one. If a lock has [`retries`](Lock::retries) or a wait limit of zero, the
+    /// call acquires the locks one at a time, to avoid additional attempts.
     ///
     /// Equal names on different [`Locks`](crate::Locks) are different locks. They are acquired in the order
     /// of their nodes' addresses, so all clients must write these addresses identically. `Locks` whose nodes
     /// have the same addresses count as one here, even with different prefixes.
     ///
-    /// The shortest [`wait_at_most`](Lock::wait_at_most) of the locks limits the whole call;
-    /// [`retries`](Lock::retries) count for each lock. Locks that are already held are renewed while the next
-    /// one is waited for. If one is lost meanwhile, all are acquired again.
-    /// [`hold_at_least`](Lock::hold_at_least), [`renew_at_most`](Lock::renew_at_most) and
-    /// [`once_per`](Lock::once_per) count from the end of the whole wait. The rounds that store them follow
-    /// the wait, so its limit does not end them.
+    /// The shortest [`wait_at_most`](Lock::wait_at_most) of the locks limits the whole call,
+    /// whereas [`retries`](Lock::retries) apply to each lock separately. Locks that are already
+    /// held are renewed while the call waits for the next one. If a lock is lost meanwhile, all of
+    /// them are acquired again. [`hold_at_least`](Lock::hold_at_least),
+    /// [`renew_at_most`](Lock::renew_at_most) and [`once_per`](Lock::once_per) count from the end
+    /// of the whole wait. Storing these times on the nodes happens after the wait, so the wait
+    /// limit does not interrupt it.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
@@ -110,7 +114,8 @@ impl Lock {
     }
 }
 
-/// Turns the list into the collection type of the arguments. It must have one element for each lock.
+/// Converts `each` into the same kind of collection as the arguments. `each` must have one element
+/// per lock.
 pub(crate) fn into_collection<S: Several, T>(each: Vec<T>) -> S::Of<T> {
     match S::Of::try_from(each) {
         Ok(each) => each,
@@ -118,7 +123,7 @@ pub(crate) fn into_collection<S: Several, T>(each: Vec<T>) -> S::Of<T> {
     }
 }
 
-/// Leaves one lock for each name and `Locks`.
+/// Merges locks that have the same name and come from the same `Locks`.
 fn merge_duplicates(locks: Vec<Lock>) -> Result<Vec<Lock>, AcquireError> {
     let mut by_name: BTreeMap<LockName, Vec<Lock>> = BTreeMap::new();
     for lock in locks {
@@ -135,7 +140,8 @@ fn merge_duplicates(locks: Vec<Lock>) -> Result<Vec<Lock>, AcquireError> {
     Ok(by_name.into_values().flatten().collect())
 }
 
-/// Sorts the locks by name and addresses, each with its index. Fails if a name is given twice for the same nodes.
+/// Sorts the locks by name and then by node addresses, and returns each with its original index.
+/// Fails if a name is given twice for the same nodes.
 fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
     let mut order = BTreeMap::new();
     let mut taken = HashMap::new();
@@ -145,7 +151,8 @@ fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
         let groups = lock.addresses();
 
         for nodes in &groups {
-            // The two groups of one lock may have the same addresses. That is no duplicate.
+            // The two groups of a single lock may have the same addresses, which does not make it a
+            // duplicate.
             let earlier = taken.insert((name.clone(), nodes.clone()), index);
             if earlier.is_some_and(|earlier| earlier != index) {
                 return Err(AcquireError::DuplicateName { name });
@@ -186,8 +193,9 @@ fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireE
     })
 }
 
-/// Acquires the locks in their order, and starts over if one is lost meanwhile. `wait` is the start and
-/// the deadline of a wait for all of them. Without it, each lock has its own limit.
+/// Acquires the locks in the given order, and starts over if one is lost meanwhile. `wait` is the
+/// start and deadline of a wait that all locks share. If it is `None`, each lock has its own wait
+/// limit.
 pub(super) fn acquire_in_order<'a>(
     locks: &'a [&'a Lock],
     wait: Option<(Instant, Option<Instant>)>,
@@ -197,7 +205,8 @@ pub(super) fn acquire_in_order<'a>(
         let began = first.now()?;
         let ordered = &Ordered::new(locks, wait);
 
-        // A loss does not abort a wait, so that its limit is reached.
+        // Losing a lock does not interrupt the wait for a later one, so that wait can still reach
+        // its limit.
         let attempt = |attempts| async move {
             let guards = acquire_pipelined(ordered).await?;
             restart_or_repeat(locks, guards, began, attempts).await
@@ -213,7 +222,8 @@ pub(super) fn acquire_in_order<'a>(
     })
 }
 
-/// Restarts the times of the guards once all are held. `None` if all must be acquired again. `locks` must not be empty.
+/// Restarts the minimum hold times and renewal limits once all locks are held. Returns `None` if
+/// the locks must be acquired again. `locks` must not be empty.
 async fn restart_or_repeat(
     locks: &[&Lock],
     guards: Vec<LockGuard>,
@@ -227,7 +237,7 @@ async fn restart_or_repeat(
         Err(ExtendError::Failed { name, nodes }) if is_limited => {
             Err(AcquireError::Unavailable { name, waited: locks[0].since(began), attempts, nodes })
         }
-        // After a loss, or without a limit, all are acquired again.
+        // Start over if a lock was lost, or if the extension failed and the call has no limit.
         Err(_) => Ok(None),
     }
 }

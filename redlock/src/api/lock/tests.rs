@@ -1,4 +1,4 @@
-//! Waiting through outages, on virtual time.
+//! Tests waiting through outages, on virtual time.
 
 #![cfg(all(feature = "testing", feature = "memory"))]
 

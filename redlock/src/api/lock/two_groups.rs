@@ -1,6 +1,8 @@
-//! Locks one name in two groups of nodes while groups change: in both, or in neither.
+//! Locks one name in two groups of nodes while the groups are being changed. The caller gets the
+//! lock in both groups or in neither.
 //!
-//! Such a lock is never handed over, because its token was raised above its span.
+//! Such a lock is never handed over, because its fencing token may have been raised beyond the
+//! range that was reserved for handoffs.
 
 use futures::future::{BoxFuture, pending};
 
@@ -17,14 +19,14 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 
 impl Lock {
-    /// Requires the lock in a second group too. This one is acquired first.
+    /// Requires the lock to be held in a second group too. `self` is acquired before `second`.
     pub(crate) fn and_in(mut self, second: Self) -> Self {
         self.second = Some(Box::new(second));
         self
     }
 
-    /// Waits until both are held. The first is renewed while the second is waited for. If it is lost
-    /// meanwhile, both are acquired anew.
+    /// Waits until the lock is held in both groups. The first group's lock is renewed while waiting
+    /// for the second. If it is lost meanwhile, both are acquired again.
     ///
     /// Cancel safe: guards are dropped with the future.
     pub(super) fn acquire_both<'a>(
@@ -35,14 +37,16 @@ impl Lock {
         siblings: Siblings<'a>,
     ) -> BoxFuture<'a, Result<LockGuard, AcquireError>> {
         Box::pin(async move {
-            // Report an invalid request before anything is held, so that it keeps nobody out.
+            // Validate both locks before acquiring either, so that an invalid request does not
+            // block other clients.
             let (client, name, _) = self.validate()?;
             second.validate()?;
             let is_limited = deadline.is_some() || self.max_retries.is_some();
             let name = &name;
             let env = &*client.driver.env;
 
-            // Both groups share one wait limit, even if the locks of the call do not.
+            // The two groups always share one wait limit, so track their rivals even if the caller
+            // does not.
             let own_rivals = Rivals::default();
             let rivals = siblings.rivals.unwrap_or(&own_rivals);
             let in_group = move |group| {
@@ -79,12 +83,12 @@ impl Lock {
                 let waited = self.since(started);
                 Err(AcquireError::Unavailable { name: name.clone(), waited, attempts, nodes })
             }
-            // After a loss, or without a limit, both are acquired again.
+            // Start over if a lock was lost, or if the extension failed and the call has no limit.
             Err(_) => Ok(None),
         }
     }
 
-    /// Tries both once. `None` if either is not available now.
+    /// Makes one attempt in each group. Returns `None` if the lock is not available in both.
     pub(super) fn try_both<'a>(
         &'a self,
         second: &'a Self,
@@ -107,19 +111,20 @@ impl Lock {
                     let waited = self.since(started);
                     Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes })
                 }
-                // One of the two has ended meanwhile.
+                // One of the two locks has ended in the meantime.
                 Err(_) => Ok(None),
             }
         })
     }
 }
 
-/// The position of group 0 or 1 of a lock among the acquisitions of its call.
+/// The position of a lock's first (0) or second (1) group among all the acquisitions of the call.
 fn position_of_group(lock: Position, group: usize) -> Position {
     Position { earlier: lock.earlier + group, later: lock.later + 1 - group }
 }
 
-/// Completes if the guard is lost before the deadline. Starting over later would only delay the error.
+/// Completes if the guard is lost before the deadline. A later loss is ignored, because starting
+/// over would then only delay the error.
 async fn loss_before(deadline: Option<Instant>, guard: &LockGuard, env: &dyn Env) {
     guard.lost().await;
     if deadline.is_some_and(|deadline| env.now() >= deadline) {
@@ -127,12 +132,13 @@ async fn loss_before(deadline: Option<Instant>, guard: &LockGuard, env: &dyn Env
     }
 }
 
-/// Combines two guards into one, with one fencing token that a quorum of each group stores. Both must still
-/// be valid.
+/// Combines the guards of two groups into one. Both get the higher of their fencing tokens, which
+/// is stored on a quorum of each group. Fails unless both locks are still valid.
 ///
-/// The token is greater than that of every earlier holder in either group, because each earlier token is
-/// stored in at least one of them. It is smaller than that of every later holder, because their counters go
-/// on from it. Extensions carry it to the nodes like any token.
+/// This token is greater than that of every earlier holder in either group, because each earlier
+/// token is stored in at least one of the groups. It is smaller than that of every later holder,
+/// because both groups' counters continue from it. Extensions send it to the nodes like any other
+/// token.
 async fn join(mut here: LockGuard, mut there: LockGuard) -> Result<LockGuard, ExtendError> {
     if let Some(top) = here.fencing_token().max(there.fencing_token()) {
         here.raise_token(top).await?;

@@ -71,7 +71,7 @@ pub enum NodeSetError {
          have, and then change the list of nodes in the configuration"
     )]
     Unused,
-    /// The nodes belong to a node set that is neither the start nor the end of this change.
+    /// The nodes belong to a node set that is neither the old nor the new set of this change.
     #[error(
         "the nodes have node set {found}, but this change goes from set {from} to set {to}; give the list \
              of nodes and the number (nodeSet) that clients have now"
@@ -90,7 +90,8 @@ pub enum NodeSetError {
         /// The number of the set that the previous change leads to.
         number: u64,
     },
-    /// The set is not open to its new clients yet, so the old ones cannot be shut out.
+    /// The new set is not open to its clients yet, so the clients of the old set cannot be shut
+    /// out.
     #[error("the new node set is not open, or too many of its nodes have lost that state; open it first")]
     NotOpen,
     /// Unreachable nodes would continue to serve clients of the old set.
@@ -114,7 +115,7 @@ pub enum NodeSetError {
         /// The nodes that failed, each with its reason.
         nodes: Vec<NodeError>,
     },
-    /// Another change was begun, and no node is open for it yet.
+    /// Another change has been planned, but has not opened any node yet.
     #[error(
         "another change has already planned node set {number}{}; repeat that change, or delete its plan \
          with --abandon",
@@ -138,7 +139,8 @@ pub enum NodeSetError {
         /// The known addresses of its members. Empty if the nodes have not stored them.
         nodes: Vec<String>,
     },
-    /// The list before this change is not the one that the nodes know.
+    /// The given list of nodes does not match the list that the nodes have stored for the set
+    /// before this change.
     #[error(
         "this change does not start from node set {number}{}; check the addresses, and give the list of nodes that \
          the clients had before the change",
@@ -158,10 +160,10 @@ pub enum NodeSetError {
     SameServer {
         /// One address.
         first: String,
-        /// The other.
+        /// The other address.
         second: String,
     },
-    /// The change cannot be abandoned, because clients may have its list.
+    /// The change cannot be abandoned, because clients may already be using the new list.
     #[error(
         "node set {number} is open, so clients may use it; finish that change, then undo it with another change"
     )]
@@ -174,7 +176,8 @@ pub enum NodeSetError {
 debug_as_message!(NodeSetError);
 
 impl NodeSetChange {
-    /// The error for a refusal. `nodes` are the failures that have preceded it.
+    /// Converts a refusal into an error. `nodes` contains the node failures that occurred before
+    /// the refusal.
     pub(super) fn error(&self, refusal: Refusal, nodes: Vec<NodeError>) -> NodeSetError {
         use NodeSetError as Error;
 
