@@ -224,7 +224,7 @@ fn write_behind_holder(f: &mut fmt::Formatter<'_>, nodes: &[NodeReport]) -> fmt:
     Ok(())
 }
 
-/// Formats how many permits of a semaphore were seen with a holder.
+/// Formats how many of a semaphore's permits were found to be held.
 struct TakenPermits {
     permits: u32,
     holders: usize,

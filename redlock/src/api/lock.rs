@@ -367,7 +367,7 @@ impl Lock {
     ///
     /// # Many readers
     /// Each reader has an entry on the nodes, and each request from a reader rewrites all of these
-    /// entries. Redis stores the first 200 bytes of a reader's description, including its host and
+    /// entries. Redis stores up to 200 bytes of a reader's description, including its host and
     /// process id. Readers that wait because all entries are taken may notice a free one 0.5 s
     /// late, or later on slow nodes. While a process has readers waiting, it keeps its share of the
     /// entries.

@@ -244,7 +244,7 @@ fn warn_of_other_prefix(source: &Source, prefix: &str) {
     events::setting_ignored("prefix", &reason, advice);
 }
 
-/// The form of the keys under a prefix, for messages.
+/// Shows what keys with this prefix look like, for use in messages.
 fn key_pattern(prefix: &str) -> String {
     if prefix.is_empty() { "NAME".to_owned() } else { format!("{prefix}:NAME") }
 }

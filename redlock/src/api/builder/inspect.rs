@@ -226,7 +226,8 @@ async fn read_locks(driver: &Arc<Driver>, names: &[LockName], timeout: Duration)
     locks
 }
 
-/// Reads the running periods of these names. Fails at once if no quorum has replied to its probe.
+/// Reads the running periods of these names. Fails immediately unless a quorum of nodes replied to
+/// the earlier probes.
 async fn read_periods(
     driver: &Arc<Driver>,
     names: &[LockName],

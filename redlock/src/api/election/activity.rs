@@ -19,7 +19,7 @@ pub(super) enum Interruption {
 
 impl Interruption {
     pub(super) fn of_panic(payload: &(dyn Any + Send)) -> Self {
-        // A panic with a literal carries a `&str`, and one with arguments a `String`.
+        // The payload is a `&str` if the message is a literal, and a `String` if it was formatted.
         let message = match payload.downcast_ref::<&str>() {
             Some(&text) => Some(text.to_owned()),
             None => payload.downcast_ref::<String>().cloned(),

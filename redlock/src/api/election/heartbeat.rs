@@ -52,7 +52,8 @@ impl WorkState {
     }
 }
 
-/// A token in each clone of a [`Term`](super::Term). The work counts as running while one exists.
+/// A handle that each clone of a [`Term`](super::Term) holds. The work counts as running while
+/// any of these handles exists.
 pub(super) type InUse = watch::Receiver<()>;
 
 pub(super) struct Heartbeat {
@@ -61,7 +62,7 @@ pub(super) struct Heartbeat {
     /// The clock is read while this channel's lock is held, so that a heartbeat cannot undo a stall
     /// that another thread has already seen.
     progress: watch::Sender<WorkState>,
-    /// Closed when no [`InUse`] token is left.
+    /// Closed when no [`InUse`] handle is left.
     users: watch::Sender<()>,
     started: Instant,
     /// When each of the two previous terms stalled, if it did. The most recent term comes first.
@@ -177,7 +178,8 @@ pub(super) async fn stalls_during(
     let heartbeat = Heartbeat::start(limit, env, None);
     let in_use = heartbeat.in_use();
 
-    // The watchdog has its own task, because the caller may stop polling. It ends when `in_use` is dropped.
+    // Watch the limit from a separate task, because the caller may stop polling. That task ends
+    // when `in_use` is dropped.
     let watched = Arc::clone(&heartbeat);
     let held = held.clone();
     env.spawn(Box::pin(async move {

@@ -485,7 +485,8 @@ enum NodeEvent {
 /// The running watches, and the checks of the unwatched nodes.
 type Watches = FuturesUnordered<NodeFuture<NodeEvent>>;
 
-/// Whether a node has replied with this owner's key. A query does not wait for its slowest nodes.
+/// Whether a node replied with this owner's key. A slow node may have the key without showing it,
+/// because a query does not wait for every node.
 fn shows_key(view: &LockView, node: usize, owner: OwnerId) -> bool {
     let Some(node) = view.nodes.get(node) else { return false };
     node.answer.as_ref().is_ok_and(|reply| reply.owner == Some(owner))

@@ -374,8 +374,8 @@ impl Term {
         Ok(self.announce(*revision, value).await?)
     }
 
-    /// Announces the leadership on the nodes, unless a value was proclaimed meanwhile. If it fails, the next
-    /// renewal tries again.
+    /// Announces the leadership on the nodes, unless `proclaim` has already done so. If the
+    /// announcement fails, the next renewal tries again.
     pub(super) async fn announce_win(&self) {
         let revision = self.revision.lock().await;
         if *revision == 0 {

@@ -1,4 +1,5 @@
-//! Work of a leader that outlasts its future, because it runs in another thread or task.
+//! Work tokens for leaders, whose work can continue in another thread or task after its future
+//! has ended.
 
 use super::grace::Grace;
 use super::term::Term;

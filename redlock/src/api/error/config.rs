@@ -61,8 +61,8 @@ pub enum ConfigErrorKind {
 }
 
 impl ConfigError {
-    /// `origin` is the file or the environment variable. `problem` says what was expected, and must not
-    /// contain a secret.
+    /// Creates an error. `origin` is the file or the environment variable. `problem` says what was
+    /// expected, and must not contain a secret.
     pub(crate) fn new(kind: ConfigErrorKind, origin: &str, problem: impl Into<String>) -> Self {
         Self(Box::new(Details {
             kind,

@@ -222,7 +222,8 @@ async fn is_outage_outdated(acquisition: &mut Acquisition<'_>, late_by: Option<D
     views.get(acquisition.slot()).is_some_and(shows_quorum)
 }
 
-/// Whether enough nodes have replied to the inspection and may grant, whether or not the lock is free.
+/// Whether the inspection found a quorum of nodes that are able to grant locks. This lock itself
+/// need not be free.
 fn shows_quorum(slot: &SlotView) -> bool {
     let usable = slot.view.nodes.iter().filter(|node| node.free_in().is_some());
     usable.count() >= slot.view.quorum.size()

@@ -105,7 +105,8 @@ fn limits_attempts(lock: &Lock) -> bool {
     lock.max_retries.is_some() || lock.wait_limit == Some(Duration::ZERO)
 }
 
-/// Whether flow control lets a round start at once. Other callers that wait for capacity go first.
+/// Whether flow control would let a round start immediately. It would not if other callers are
+/// already waiting for capacity.
 fn has_capacity(lock: &Lock) -> bool {
     lock.clients().all(|client| client.driver.dispatcher.is_open())
 }
