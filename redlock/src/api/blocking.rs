@@ -139,8 +139,8 @@ impl LockGroups {
         Lock { inner: self.inner.lock(name) }
     }
 
-    /// The same groups with the async API. Use it for the methods that do not wait, which have no
-    /// blocking version.
+    /// The same groups with the async API. Use it for methods that this type lacks and that do not
+    /// wait, such as `group_of`.
     pub fn as_async(&self) -> &crate::LockGroups {
         &self.inner
     }

@@ -80,7 +80,7 @@ pub(crate) use node_config::backend_of;
 ///
 /// | settings | result | remedy |
 /// |---|---|---|
-/// | `stop_margin` above half of the TTL | Warning. A margin of about two thirds of the TTL or more would stop a healthy leader, so it is reduced to half of the TTL | A TTL of twice the margin |
+/// | `stop_margin` above half of the TTL | Warning. A margin of about two thirds of the TTL or more would stop a healthy leader, so it is reduced to at most half of the TTL | A TTL of twice the margin |
 /// | `at_risk` with a margin of about two thirds of the TTL or more | Warning. `at_risk` completes even though renewals succeed | A TTL of twice the margin |
 /// | `renewLimit` with an election | Warning. Each leadership ends after the limit | `Lock::renew_at_most` or `--max-time` for individual locks |
 /// | A TTL above 30 s, with `maxExpiration` read from the nodes | Warning. The lock is valid for only 30 s after each renewal | `--max-ttl` on every client |
@@ -338,10 +338,10 @@ impl LocksBuilder {
         self
     }
 
-    /// Roughly how often a waiting client polls for the lock: 20 ms by default, at least 1 ms. The
-    /// client polls only if too few nodes can notify it when the lock becomes free
-    /// ([`Node::watch`]). Otherwise it retries when it is notified. A release in this process wakes
-    /// the next waiter immediately.
+    /// Roughly how often a waiting client polls for the lock: 20 ms by default, at least 1 ms. A
+    /// waiter polls if too few nodes can notify it when the lock becomes free ([`Node::watch`]), or
+    /// if it has a [retry limit](crate::Lock::retries). Otherwise it retries when it is notified. A
+    /// release in this process wakes the next waiter immediately.
     ///
     /// The interval also sets how long a busy process leaves a lock free, so that clients of other
     /// libraries can take it. While its tasks keep waiting for a lock that has a wait queue, the

@@ -46,7 +46,8 @@ const GRANT_READ_LATE: &str =
     "the lock was granted, but had too little time left when this task read the replies";
 const LATE_POLL_ADVICE: &str = "do not block its executor, and spawn a future that you cannot keep polling";
 
-/// Explains that the caller's task was polled long after its wait limit, so the votes are outdated.
+/// Explains that the caller's task was polled only after its wait limit had passed, so the votes
+/// are outdated.
 struct PolledLate(Duration);
 
 impl PolledLate {
@@ -119,8 +120,7 @@ struct QuarantineAdvice<'a>(&'a Readiness);
 
 impl fmt::Display for QuarantineAdvice<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        /// Slightly more than the drift allowance that is added to a quarantine with the default
-        /// settings.
+        /// More than the drift allowance that is added to a quarantine with the default settings.
         const MARGIN: Duration = Duration::from_secs(2);
         let quarantines = self.0.obstacles.iter().filter_map(|obstacle| match obstacle.kind {
             ObstacleKind::Quarantined { left, .. } => Some(left),
@@ -312,7 +312,7 @@ pub enum AcquireError {
         max: Duration,
     },
     /// The duration given to [`Lock::hold_at_least`](crate::Lock::hold_at_least) is longer than
-    /// this `Locks` allows. A restarted node would let others in before that time had passed.
+    /// this `Locks` allows. A restarted node could let others in before that time had passed.
     #[error(
         "a minimum hold time of {time:?} (--at-least) exceeds maxExpiration ({max:?}); use --once-per \
          (Lock::once_per) on an exclusive lock, or stop all clients and raise maxExpiration \

@@ -28,7 +28,7 @@ pub struct Held {
     /// Usually a single hold. While [groups change](crate::LockGroups::changing), a lock may have
     /// one in each of two groups, and is held only as long as both last.
     pub(crate) holds: SmallVec<[Hold; 1]>,
-    /// The start of the lock's period in each group. `None` if the lock has no period.
+    /// The start of the lock's period in each group. `None` or empty if the lock has no period.
     starts: Option<Arc<[Start]>>,
 }
 
@@ -179,8 +179,8 @@ impl Held {
         }
     }
 
-    /// How long the keys stay on the nodes after the validity ends, assuming that the clocks run at
-    /// the same rate.
+    /// How long the keys stay on the nodes after the validity ends, if the clocks run at the same
+    /// rate. This does not include any takeover delay.
     pub(crate) fn drift_allowance(&self) -> Duration {
         self.min_of(|hold| hold.lease.driver.drift.allowance(hold.ttl))
     }

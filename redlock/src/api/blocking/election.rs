@@ -50,8 +50,8 @@ impl Election {
         block_on(self.inner.leader())
     }
 
-    /// The same candidate with the async API. Use it for the methods that do not wait, which have
-    /// no blocking version.
+    /// The same candidate with the async API. Use it for methods that this type lacks and that do
+    /// not wait, such as `health`.
     pub fn as_async(&self) -> &crate::Election {
         &self.inner
     }

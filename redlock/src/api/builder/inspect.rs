@@ -75,7 +75,8 @@ impl LocksBuilder {
     }
 
     /// Adds the error with which `build` would fail, if any, to the report. Skips this check if the
-    /// report already shows a problem that is not expected to pass by itself.
+    /// report already shows that the nodes cannot grant locks even after their quarantines, unless
+    /// the nodes are new.
     async fn with_start_error(&self, report: Report, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Report {
         let readiness = report.readiness();
         if readiness.ready_in().is_none() && !readiness.is_new() {

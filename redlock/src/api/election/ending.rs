@@ -17,7 +17,7 @@ pub(crate) struct Ending {
     /// The time at which the validity was due to end when the leader was last told that its term is
     /// at risk.
     stop_deadline: Mutex<Option<Instant>>,
-    /// Why the term ended. Set just before a term that is still valid is released.
+    /// Why the term ended. Set when the work ends, if the term is still valid then.
     cause: OnceLock<TermEnd>,
     /// Whether the work has awaited `stop_requested`, which suggests that it has a clean-up to run.
     /// Other work expects to simply be dropped.

@@ -46,8 +46,8 @@ pub enum Health {
     /// in a row, and has not recovered.
     ///
     /// Finally, it is returned if [work tokens](crate::Term::working) alone have kept the
-    /// leadership for a TTL. That does not apply while the tokens are still within a
-    /// [`grace`](crate::Election::grace) that you have set, or within the timeout of a shutdown.
+    /// leadership for a TTL. That does not apply while a shutdown is waiting, or while a
+    /// [`grace`](crate::Election::grace) that you have set is running after a request to step down.
     Stalled {
         /// How long ago the heartbeat was due, or the work tokens should have been dropped.
         since: Duration,
@@ -135,8 +135,8 @@ impl Election {
         !self.is_eligible() || self.is_shut_down()
     }
 
-    /// The time of the latest stall, if the work has stalled in two terms in a row and the
-    /// candidate has not left the election.
+    /// The time of the latest stall, if the work has stalled in two terms in a row and has not
+    /// recovered. `None` if the candidate has left the election.
     fn repeated_stall(&self) -> Option<Instant> {
         let at = self.shared.repeated_stall()?;
         if self.has_withdrawn() {

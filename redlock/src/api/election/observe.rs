@@ -309,8 +309,8 @@ impl ObserverState {
         let Some(latest) = &self.latest else { return };
         self.unwatched.retain(|&node| !shows_key(view, node, latest.owner));
 
-        // Stop watching a node that has lost the leader's key. Query again soon, because the
-        // release may be about to reach the other nodes.
+        // Stop watching the notifier if it did not show the leader's key. Query again soon, because
+        // the release may be about to reach the other nodes.
         if let Some(node) = notifier
             && !shows_key(view, node, latest.owner)
         {

@@ -22,8 +22,9 @@ impl Term {
     ///   leadership is left to expire, and is lost as [`Stalled`](crate::LostReason::Stalled). The
     ///   default grace of `keep_running` does not affect existing tokens.
     /// * After a TTL, a warning is logged, and [`health`](crate::Election::health) becomes
-    ///   [`Stalled`](crate::Health::Stalled). However, the candidate stays healthy until any grace
-    ///   that you have set has passed, and while a [shutdown](crate::Locks::shutdown) is waiting.
+    ///   [`Stalled`](crate::Health::Stalled). However, the candidate stays healthy while a
+    ///   [shutdown](crate::Locks::shutdown) is waiting, or while a grace that you have set is
+    ///   running after a request to step down.
     /// * After a loss, [`health`](crate::Election::health) is [`Overdue`](crate::Health::Overdue), and the
     ///   [overrun hook](crate::Election::on_overrun) is called.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
@@ -39,8 +40,8 @@ impl Term {
         self.held.working()
     }
 
-    /// Applies the grace to the remaining work tokens. This spawns a task, because the future that
-    /// enforced the grace until now has ended.
+    /// Applies the grace to the remaining work tokens. This spawns a task, because the program no
+    /// longer has a future that could enforce the grace.
     pub(super) fn limit_tokens(&self) {
         let Some(grace) = self.grace else { return };
         let term = self.clone();

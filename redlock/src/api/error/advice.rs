@@ -20,8 +20,8 @@ impl AcquireError {
     /// is true for [`AcquireError::Unavailable`] and [`AcquireError::LostBeforeStart`].
     ///
     /// If an error is neither unavailable nor [busy](AcquireError::is_busy), the program or its
-    /// settings must be changed. Some errors, such as [`AcquireError::ShutDown`], need a new
-    /// process instead.
+    /// settings usually must be changed. Some errors, such as [`AcquireError::ShutDown`], need a
+    /// new process instead.
     pub fn is_unavailable(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::LostBeforeStart { .. })
     }
@@ -37,8 +37,8 @@ impl AcquireError {
         matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
     }
 
-    /// How long until the cause of this error ends by itself. `None` if that is not known, or if
-    /// waiting does not help.
+    /// An estimate of how long the cause of this error will last. `None` if that is not known, or
+    /// if waiting does not help.
     ///
     /// * For a held lock, this is the time until it expires unless its holder renews it. That is
     ///   the upper bound for a dead holder, not a recommended delay: a live holder usually releases

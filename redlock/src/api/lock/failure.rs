@@ -44,8 +44,8 @@ impl Rivals {
         *lock(&self.0) = Some(ContendedLock { name, attempts, nodes });
     }
 
-    /// Turns a timeout into a "busy" error for the recorded lock, because waiting for that lock
-    /// used up the time. Errors for an outage or an overload are returned unchanged.
+    /// Turns a timeout into a "busy" error for the recorded lock, if there is one, because waiting
+    /// for that lock used up the time. Errors for an outage or an overload are returned unchanged.
     pub(super) fn explain(&self, error: AcquireError) -> AcquireError {
         let AcquireError::Unavailable { waited, ref nodes, .. } = error else { return error };
         let late_by = nodes.first().and_then(|node| node.polled_late_by);

@@ -88,7 +88,7 @@ impl Lock {
         }
     }
 
-    /// Makes one attempt in each group. Returns `None` if the lock is not available in both.
+    /// Makes one attempt in each group. Returns `None` unless the lock is available in both.
     pub(super) fn try_both<'a>(
         &'a self,
         second: &'a Self,
