@@ -159,9 +159,9 @@ impl LockGroups {
     /// that appears in both `old` and `new` must use clones of the same [`Locks`].
     ///
     /// # Errors
-    /// [`GroupsError::DifferentLocks`] if a group uses different `Locks` in `old` and `new`.
-    /// [`GroupsError::AlreadyChanging`] if `old` or `new` is itself a transition. Otherwise as
-    /// [`LockGroups::new`].
+    /// * [`GroupsError::DifferentLocks`] if a group uses different `Locks` in `old` and `new`.
+    /// * [`GroupsError::AlreadyChanging`] if `old` or `new` is itself a transition.
+    /// * Otherwise as [`LockGroups::new`].
     pub fn changing(old: &Self, new: &Self) -> Result<Self, GroupsError> {
         if old.old.is_some() || new.old.is_some() {
             return Err(GroupsError::AlreadyChanging);

@@ -191,9 +191,9 @@ impl Held {
     /// Cancel safe: if the future is dropped, the nodes may keep the lock for longer, but only for this holder.
     ///
     /// # Errors
-    /// [`ExtendError::Failed`] leaves everything unchanged, including [`Held::valid_until`].
-    /// [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held; an
-    /// extension never brings it back.
+    /// * [`ExtendError::Failed`] leaves everything unchanged, including [`Held::valid_until`].
+    /// * [`ExtendError::Lost`] and [`ExtendError::Released`] mean that the lock is no longer held.
+    ///   An extension never brings it back.
     pub async fn extend(&self) -> Result<Instant, ExtendError> {
         let ends = join_all(self.holds.iter().map(|hold| hold.extend(Length::FullTtl))).await;
 
@@ -449,8 +449,8 @@ impl LockGuard {
     /// ```
     ///
     /// # Errors
-    /// [`ReleaseError::NotHeld`] if the lock was lost before the release. [`ReleaseError::Unconfirmed`] if
-    /// too few nodes replied.
+    /// * [`ReleaseError::NotHeld`] if the lock was lost before the release.
+    /// * [`ReleaseError::Unconfirmed`] if too few nodes replied.
     #[doc(alias = "unlock")]
     pub async fn release(mut self) -> Result<(), ReleaseError> {
         self.try_release().await

@@ -509,8 +509,8 @@ impl Lock {
     /// Cancel safe, as [`acquire`](Lock::acquire).
     ///
     /// # Errors
-    /// [`AcquireError::Unavailable`] if too few nodes replied to decide. Otherwise as
-    /// [`acquire`](Lock::acquire), but never [`AcquireError::Busy`].
+    /// * [`AcquireError::Unavailable`] if too few nodes replied to decide.
+    /// * Otherwise as [`acquire`](Lock::acquire), but never [`AcquireError::Busy`].
     #[doc(alias = "try_lock")]
     #[inline(never)]
     pub fn try_acquire(
@@ -566,8 +566,8 @@ impl Lock {
     /// Cancel safe: a dropped future drops the work first, and then releases the lock in the background.
     ///
     /// # Errors
-    /// [`RunError::Acquire`] if the lock was not acquired, [`RunError::Lost`] if it was lost before the work
-    /// had ended.
+    /// * [`RunError::Acquire`] if the lock was not acquired.
+    /// * [`RunError::Lost`] if the lock was lost before the work had ended.
     pub fn run<T, F, W>(&self, work: F) -> impl Future<Output = Result<T, RunError>> + use<T, F, W>
     where
         F: FnOnce(Held) -> W,

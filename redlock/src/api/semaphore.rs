@@ -89,8 +89,9 @@ impl Semaphore {
     /// Waits for a permit, as [`Lock::acquire`] waits for a lock.
     ///
     /// # Errors
-    /// [`AcquireError::NoPermit`] takes the place of [`AcquireError::Busy`]. [`AcquireError::InvalidPermits`]
-    /// if the number of permits is out of range. Otherwise as [`Lock::acquire`].
+    /// * [`AcquireError::NoPermit`] takes the place of [`AcquireError::Busy`].
+    /// * [`AcquireError::InvalidPermits`] if the number of permits is out of range.
+    /// * Otherwise as [`Lock::acquire`].
     pub fn acquire(&self) -> impl Future<Output = Result<Permit, AcquireError>> + Send + use<> {
         let acquiring = self.lock.acquire();
         async move { Ok(Permit::new(acquiring.await?)) }

@@ -122,8 +122,9 @@ impl Election {
     /// Cancel safe: it changes nothing.
     ///
     /// # Errors
-    /// [`LeaderError::Disconnected`] if too few nodes replied, or if too few have received the
-    /// winner's announcement. [`LeaderError::InvalidName`] if the name is not a valid lock name.
+    /// * [`LeaderError::Disconnected`] if too few nodes replied, if none of the replies has the
+    ///   winner's announcement, or if the leader is being revoked.
+    /// * [`LeaderError::InvalidName`] if the name is not a valid lock name.
     pub fn leader(&self) -> impl Future<Output = Result<Option<Leader>, LeaderError>> + Send + use<> {
         let election = self.clone();
         async move { election.find_leader().await }

@@ -359,8 +359,10 @@ impl Term {
     /// next renewal. Concurrent calls are carried out one after the other.
     ///
     /// # Errors
-    /// [`ProclaimError::TooLong`]: nothing has changed. [`ProclaimError::Extend`]: the candidate does not
-    /// lead, or no quorum stored the value in time; in the second case the next renewal tries again.
+    /// * [`ProclaimError::TooLong`] if the value exceeds [`Term::MAX_VALUE_BYTES`]. Nothing has
+    ///   changed.
+    /// * [`ProclaimError::Extend`] if the candidate does not lead, or if no quorum stored the value
+    ///   in time. In the second case, the next renewal tries again.
     pub async fn proclaim(&self, value: impl AsRef<str>) -> Result<(), ProclaimError> {
         let value = value.as_ref();
         if value.len() > MAX_VALUE_BYTES {
@@ -410,9 +412,10 @@ impl Term {
     /// Cancel safe, as [`Held::extend`].
     ///
     /// # Errors
-    /// [`ExtendError::Lost`] or [`ExtendError::Released`] if the candidate no longer leads, or has
-    /// stalled. [`ExtendError::Failed`] if no quorum confirmed in time, in which case the candidate
-    /// still leads until [`Term::valid_until`].
+    /// * [`ExtendError::Lost`] or [`ExtendError::Released`] if the candidate no longer leads, or
+    ///   has stalled.
+    /// * [`ExtendError::Failed`] if no quorum confirmed in time. The candidate still leads until
+    ///   [`Term::valid_until`].
     pub async fn verify(&self) -> Result<Instant, ExtendError> {
         self.refuse_if_stalled()?;
         self.held.extend().await

@@ -58,8 +58,9 @@ impl Lock {
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
     /// # Errors
-    /// [`AcquireError::DuplicateName`] if one name comes from two `Locks` with the same nodes. Otherwise the first
-    /// error of [`acquire`](Lock::acquire). The locks that were acquired before it are released in the background.
+    /// * [`AcquireError::DuplicateName`] if one name comes from two `Locks` with the same nodes.
+    /// * Otherwise the first error of [`acquire`](Lock::acquire). The locks that were acquired
+    ///   before it are released in the background.
     pub async fn acquire_all(locks: impl IntoIterator<Item = Self>) -> Result<Vec<LockGuard>, AcquireError> {
         acquire_all(locks.into_iter().collect()).await
     }
@@ -104,10 +105,10 @@ impl Lock {
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
     /// # Errors
-    /// [`AcquireError::DuplicateName`] if a lock is given twice; no lock is held in that case. Otherwise the
-    /// first error of [`acquire`](Lock::acquire); the locks that were acquired before it are released in the
-    /// background. If contention for one lock has used up the wait limit, [`AcquireError::Busy`] names that
-    /// lock.
+    /// * [`AcquireError::DuplicateName`] if a lock is given twice. No lock is held in that case.
+    /// * Otherwise the first error of [`acquire`](Lock::acquire). The locks that were acquired
+    ///   before it are released in the background. If contention for one lock has used up the wait
+    ///   limit, [`AcquireError::Busy`] names that lock.
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
         let locks: Vec<Self> = locks.into_iter().collect();
         Ok(into_collection::<S, _>(acquire_each(&locks).await?))
