@@ -50,7 +50,8 @@ impl Election {
         block_on(self.inner.leader())
     }
 
-    /// The same candidate with the async API, which also has the methods that do not wait.
+    /// The same candidate with the async API. Use it for methods that this type lacks and that do
+    /// not wait, such as `health`.
     pub fn as_async(&self) -> &crate::Election {
         &self.inner
     }
