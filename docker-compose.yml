@@ -1,9 +1,11 @@
 # Every store that a lock can use, on this machine alone: `docker compose up --wait`.
 #
-# Five independent Redis masters on ports 7001 to 7005, memcached on 11211, etcd on 2379, ZooKeeper on 2181.
-# For trying things out: nothing here asks for a password, and no data survives `docker compose down`.
+# Five independent Redis masters on ports 7001 to 7005, memcached on 11211, etcd on 2379, ZooKeeper
+# on 2181. For trying things out: nothing here asks for a password, and no data survives
+# `docker compose down`.
 #
-# The Redis servers write to disk, so with `trustAof` they usually grant at once after a restart, if a client is running:
+# The Redis servers write to disk, so with `trustAof` they usually grant at once after a restart, if
+# a client is running:
 #   docker compose up --wait redis-1 redis-2 redis-3
 #   export REDLOCK_NODES=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003 REDLOCK_TRUST_AOF=true
 #   redlock init --yes
@@ -12,13 +14,13 @@
 #   redlock wait
 #   redlock run nightly -- echo "after the restart"
 #   docker compose down --volumes
-# A server that had no client for 30 s still gets a quarantine, which `redlock wait` sits out. Never repair or restore the data.
-# docs/operations.md has all duties, under "Persistence".
+# A server that had no client for 30 s still gets a quarantine, which `redlock wait` sits out. Never
+# repair or restore the data. docs/operations.md has all duties, under "Persistence".
 
 name: redlock
 
-# What a Redis that holds locks needs: every grant is on disk before it is answered, a damaged log stops the start, and no lock
-# is ever evicted.
+# What a Redis that holds locks needs: every grant is on disk before it is answered, a damaged log
+# stops the start, and no lock is ever evicted.
 x-redis: &redis
   image: redis:7-alpine
   command: redis-server --protected-mode no --appendonly yes --appendfsync always --aof-load-truncated no --maxmemory-policy noeviction --tracking-table-max-keys 100000

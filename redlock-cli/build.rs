@@ -1,4 +1,5 @@
-//! Selects the side of `supervise/system`. Stops a build for Windows with one message, instead of a compiler error for each use of Unix.
+//! Selects the side of `supervise/system`. Stops a build for Windows with one message, instead of a
+//! compiler error for each use of Unix.
 
 use std::env;
 

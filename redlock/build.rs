@@ -4,8 +4,8 @@ use std::error::Error;
 use std::path::Path;
 use std::{env, fs};
 
-/// A package has its own copy of the manual. In a checkout `docs` is a symbolic link, which Git for Windows
-/// replaces with a text file by default.
+/// A package has its own copy of the manual. In a checkout `docs` is a symbolic link, which Git for
+/// Windows replaces with a text file by default.
 const PAGES: [&str; 2] = ["docs/configuration.md", "../docs/configuration.md"];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -36,7 +36,8 @@ TEST_ENVIRONMENT = {
     "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
 }
 
-# The file, the function and the change. Line numbers would outdate the list of reasons with each edit.
+# The file, the function and the change. Line numbers would outdate the list of reasons with each
+# edit.
 Key = tuple[str, str, str]
 
 

@@ -76,7 +76,8 @@ class Mutant:
 
 def list_mutants(crate: Path, sources: dict[str, str]) -> list[Mutant]:
     """All mutants, in the order of the source. Overwrites the files of the crate."""
-    # cargo-mutants skips each function that is called `new`. A name of the same length moves no span.
+    # cargo-mutants skips each function that is called `new`. A name of the same length moves no
+    # span.
     for file, source in sources.items():
         (crate / "src" / file).write_text(re.sub(r"\bfn new\b", "fn NEW", source))
 

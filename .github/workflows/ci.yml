@@ -106,7 +106,8 @@ jobs:
       - run: target/debug/redlock run --nodes "file://$RUNNER_TEMP/locks" job -- true
       - run: target/debug/redlock demo --in-process --plain
       - run: ./run-tests --quick -- --include-ignored
-      # The tests' scripts use setsid, and GNU's env and timeout. Tests that need Linux are not compiled here.
+      # The tests' scripts use setsid, and GNU's env and timeout. Tests that need Linux are not
+      # compiled here.
       - name: Test run and elect
         run: |
           PATH=$(brew --prefix coreutils)/libexec/gnubin:$PATH:$(brew --prefix util-linux)/bin

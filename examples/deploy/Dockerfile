@@ -1,5 +1,6 @@
-# The redlock command in a small image without root. It is a base for services that run under `redlock elect` or `redlock run`.
-# Build it in the directory of the sources. It needs BuildKit, the default since Docker 23.
+# The redlock command in a small image without root. It is a base for services that run under
+# `redlock elect` or `redlock run`. Build it in the directory of the sources. It needs BuildKit, the
+# default since Docker 23.
 #
 #   docker build -f examples/deploy/Dockerfile -t redlock .
 #   docker run --rm -e REDLOCK_NODES=redis-1,redis-2,redis-3 redlock doctor --fail-on error

@@ -1,4 +1,5 @@
-# Each alarm is raised by its cause, and none by a healthy fleet. Run `promtool test rules prometheus-rules.test.yaml`.
+# Each alarm is raised by its cause, and none by a healthy fleet. Run
+# `promtool test rules prometheus-rules.test.yaml`.
 rule_files: [prometheus-rules.yaml]
 evaluation_interval: 15s
 tests:

@@ -1,10 +1,13 @@
-# Alerts on the metrics of the library, which docs/monitoring.md lists. `promtool test rules prometheus-rules.test.yaml` tests them.
+# Alerts on the metrics of the library, which docs/monitoring.md lists.
+# `promtool test rules prometheus-rules.test.yaml` tests them.
 #
-# The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/runbook.md says what to do about each alert.
-# Where `for` is longer than the range of the expression, one short fault raises no alert.
+# The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/runbook.md says
+# what to do about each alert. Where `for` is longer than the range of the expression, one short
+# fault raises no alert.
 #
-# `increase` misses a counter that is above zero at its first scrape, as after the first run of a job. The clauses with `offset` find it.
-# They need a target that was up before, so that old counts raise no alert in a new Prometheus, or after a gap.
+# `increase` misses a counter that is above zero at its first scrape, as after the first run of a
+# job. The clauses with `offset` find it. They need a target that was up before, so that old counts
+# raise no alert in a new Prometheus, or after a gap.
 groups:
   - name: redlock-locks
     rules:
@@ -33,8 +36,9 @@ groups:
           summary: "{{ $labels.instance }} released a lock that it did not hold any more"
           description: "What was done under it lately may have overlapped with another holder."
       - alert: RedlockUnavailable
-        # Calls keep failing, or none has reached the nodes lately, as with a nightly job.
-        # The command labels its metrics with `lock`, so the success of one job hides no failure of another.
+        # Calls keep failing, or none has reached the nodes lately, as with a nightly job. The
+        # command labels its metrics with `lock`, so the success of one job hides no failure of
+        # another.
         expr: >-
           sum by (job, instance, lock) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[2m])) > 0
           or (
@@ -67,7 +71,8 @@ groups:
           summary: "{{ $labels.instance }} has renewals that reach no quorum"
           description: "A lock is lost unless one of them gets through before its validity ends."
       - alert: RedlockWaitsLong
-        # Adapt the limit to your service. Older clients have only the second metric, which includes campaigns.
+        # Adapt the limit to your service. Older clients have only the second metric, which includes
+        # campaigns.
         expr: |
           histogram_quantile(0.99, sum by (job, le) (
             rate(redlock_lock_wait_seconds_bucket[5m]) or rate(redlock_acquire_wait_seconds_bucket[5m])
@@ -77,7 +82,8 @@ groups:
         annotations:
           summary: "{{ $labels.job }} waits {{ $value | humanizeDuration }} for a lock (99th percentile)"
       - alert: RedlockReleasesPileUp
-        # A release is given up after its TTL, so a backlog may stop growing. It then counts if it exceeds two seconds of traffic.
+        # A release is given up after its TTL, so a backlog may stop growing. It then counts if it
+        # exceeds two seconds of traffic.
         expr: >-
           min_over_time(redlock_unsettled_releases[10m]) > 100
           and (
@@ -167,7 +173,8 @@ groups:
           summary: "Lock node {{ $labels.node }} has a setting that can lose held locks, such as eviction"
           description: "Running clients still count its votes, and new ones refuse to start. `redlock doctor` says what to change."
       - alert: RedlockNodeNeedsAttention
-        # A restarted client needs over five minutes to warn again near a threshold, which must not resolve the alert.
+        # A restarted client needs over five minutes to warn again near a threshold, which must not
+        # resolve the alert.
         expr: max by (job, node, reason) (max_over_time(redlock_node_warnings[7m])) > 0
         for: 15m
         labels: {severity: ticket}
@@ -191,8 +198,9 @@ groups:
   - name: redlock-elections
     rules:
       - alert: RedlockNoLeader
-        # Candidates that are down report nothing, so an election counts for a day after its last report. Silence the alert for an
-        # election that you retire. A killed `elect --metrics-file` leaves its gauges behind, so a file that no longer changes is ignored.
+        # Candidates that are down report nothing, so an election counts for a day after its last
+        # report. Silence the alert for an election that you retire. A killed `elect --metrics-file`
+        # leaves its gauges behind, so a file that no longer changes is ignored.
         expr: >-
           max by (job, election) (max_over_time(redlock_election_leading[1d]))
           unless sum by (job, election) (
@@ -204,7 +212,8 @@ groups:
         annotations:
           summary: "Nobody leads {{ $labels.election }}"
       - alert: RedlockSeveralLeaders
-        # `for` is longer than two scrapes, because processes are scraped at different times. A file counts only if it still changes.
+        # `for` is longer than two scrapes, because processes are scraped at different times. A file
+        # counts only if it still changes.
         expr: >-
           sum by (job, election) (
             redlock_election_leading

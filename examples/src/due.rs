@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 /// Has 100 tasks increment a counter, each under the lock, and prints the result.
 ///
 /// # Errors
-/// If a lock was not acquired or an update was lost. The original program prints no counter, and so would
-/// miss both.
+/// If a lock was not acquired or an update was lost. The original program prints no counter, and so
+/// would miss both.
 pub async fn count(locks: &Locks) -> anyhow::Result<()> {
     let total = 100;
     let counter = Arc::new(AtomicU32::new(0));

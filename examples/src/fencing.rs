@@ -1,7 +1,7 @@
 //! Recipes that protect data from a former lock holder. `docs/fencing.md` explains them.
 //!
-//! All follow one rule: every read and every write stores the holder's token, and is refused if a greater
-//! token is stored already. Only readers of a shared lock do not refuse each other.
+//! All follow one rule: every read and every write stores the holder's token, and is refused if a
+//! greater token is stored already. Only readers of a shared lock do not refuse each other.
 
 pub mod postgres_leader;
 pub mod postgres_readers;

@@ -1,5 +1,5 @@
-//! How to use the lock: one file per task, in `src/bin`. This library has what the examples share, which is
-//! mainly their nodes.
+//! How to use the lock: one file per task, in `src/bin`. This library has what the examples share,
+//! which is mainly their nodes.
 //!
 //! An example uses the nodes that `REDLOCK_NODES` names, separated by commas:
 //!
@@ -9,7 +9,8 @@
 //! cargo run -p redlock-examples --bin quorum_lock
 //! ```
 //!
-//! Without the variable, an example starts its own servers on free ports, and stops them when it ends.
+//! Without the variable, an example starts its own servers on free ports, and stops them when it
+//! ends.
 
 pub mod due;
 pub mod fencing;
@@ -55,8 +56,8 @@ impl Nodes {
         Ok(Self { urls, servers: None })
     }
 
-    /// Starts servers that write every grant to disk before they reply, so that they forget no lock when they
-    /// crash.
+    /// Starts servers that write every grant to disk before they reply, so that they forget no lock
+    /// when they crash.
     fn start(count: usize) -> anyhow::Result<Self> {
         let servers = RedisFleet::start_with(count, &RedisServer::options().persistent()).context(
             "an example needs Redis: install redis-server, or run `docker compose up --wait` and set \

@@ -1,8 +1,8 @@
 //! A minimal [`Node`], as a template for a store of your own.
 //!
 //! The store is a table in this process. In a real store, each `transaction` is one atomic script
-//! or transaction that reads the store's own clock. This table never deletes a row; a real store may do so
-//! after [`Fence::retention`].
+//! or transaction that reads the store's own clock. This table never deletes a row; a real store
+//! may do so after [`Fence::retention`].
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -205,8 +205,8 @@ impl Row {
     }
 }
 
-/// Reserves `span` tokens and returns the last. Follows the client's hint up to a second from the store's
-/// time.
+/// Reserves `span` tokens and returns the last. Follows the client's hint up to a second from the
+/// store's time.
 fn next_counter(counter: u64, fence: Fence) -> Option<u64> {
     const SECOND: u64 = 1_000_000;
 

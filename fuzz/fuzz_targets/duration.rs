@@ -1,4 +1,5 @@
-//! Durations of the configuration and the command line: they survive printing, and their parts add up.
+//! Durations of the configuration and the command line: they survive printing, and their parts add
+//! up.
 #![no_main]
 
 use redlock::config::parse_duration;

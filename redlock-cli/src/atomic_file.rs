@@ -4,8 +4,8 @@ use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::path::Path;
 
-/// Replaces the content of a file in one step: readers see the old text or the new one, never a part. Without
-/// `permissions`, the umask decides them.
+/// Replaces the content of a file in one step: readers see the old text or the new one, never a
+/// part. Without `permissions`, the umask decides them.
 pub(crate) fn replace(file: &Path, text: &[u8], permissions: Option<Permissions>) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");

@@ -1,4 +1,5 @@
-//! The command line, and one module for each subcommand. They share code only through the helpers outside of this folder.
+//! The command line, and one module for each subcommand. They share code only through the helpers
+//! outside of this folder.
 
 mod completions;
 #[cfg(feature = "demo")]
@@ -28,7 +29,8 @@ use clap::{Parser, Subcommand};
 use crate::{exit, supervise};
 pub(crate) use switches::refuse_switch_values;
 
-/// A distributed lock over independent Redis servers: run commands under a lock, elect leaders, manage the nodes.
+/// A distributed lock over independent Redis servers: run commands under a lock, elect leaders,
+/// manage the nodes.
 #[derive(Debug, Parser)]
 #[command(name = "redlock", version, after_help = exit::HELP)]
 pub(crate) struct Cli {

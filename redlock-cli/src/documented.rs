@@ -1,5 +1,5 @@
-//! Tests that the command understands every use of it in the documentation and in the examples of deployment. A page that names a
-//! subcommand or flag which does not exist fails here.
+//! Tests that the command understands every use of it in the documentation and in the examples of
+//! deployment. A page that names a subcommand or flag which does not exist fails here.
 
 mod deployed;
 mod pages;
@@ -17,7 +17,8 @@ struct Usage {
     at: String,
     /// The words after `redlock`.
     words: Vec<String>,
-    /// Whether it is a whole command line, not a mention such as `redlock init` or a pattern such as `[--ttl SECS]`.
+    /// Whether it is a whole command line, not a mention such as `redlock init` or a pattern such
+    /// as `[--ttl SECS]`.
     is_whole: bool,
 }
 

@@ -17,12 +17,14 @@ use crate::log;
 use crate::output;
 use crate::terminal;
 
-// The codes are those of sysexits.h, which names them EX_USAGE, EX_UNAVAILABLE, EX_TEMPFAIL and EX_CONFIG.
+// The codes are those of sysexits.h, which names them EX_USAGE, EX_UNAVAILABLE, EX_TEMPFAIL and
+// EX_CONFIG.
 /// The command line is wrong.
 const USAGE: u8 = 64;
 /// Too few nodes can be reached.
 pub(crate) const UNAVAILABLE: u8 = 69;
-/// The lock was lost while the command ran, its supervision has failed, or an operator must act first.
+/// The lock was lost while the command ran, its supervision has failed, or an operator must act
+/// first.
 pub(crate) const TRY_LATER: u8 = 75;
 /// The configuration is wrong, or there is none.
 pub(crate) const CONFIGURATION: u8 = 78;
@@ -51,7 +53,8 @@ pub(crate) fn print_clap(error: &clap::Error) -> ExitCode {
     if error.use_stderr() { USAGE.into() } else { ExitCode::SUCCESS }
 }
 
-/// Hides what precedes the `@` of a misplaced argument. It may be a URL, or the part of one after an unquoted blank.
+/// Hides what precedes the `@` of a misplaced argument. It may be a URL, or the part of one after
+/// an unquoted blank.
 fn without_login(text: String, argument: &str) -> String {
     match argument.rsplit_once('@') {
         Some((login, host)) if !login.is_empty() => text.replace(argument, &format!("***@{host}")),
@@ -166,7 +169,8 @@ impl CliError {
     }
 }
 
-/// Names the nodes that did not reply, grouped by their errors. The library's message ends with advice for programs.
+/// Names the nodes that did not reply, grouped by their errors. The library's message ends with
+/// advice for programs.
 fn describe_no_quorum(quorum: Quorum, failed: &[NodeError]) -> String {
     let mut groups = Vec::new();
     for error in failed {
@@ -188,7 +192,8 @@ fn describe_no_quorum(quorum: Quorum, failed: &[NodeError]) -> String {
     )
 }
 
-/// Explains a missing login under another `run` or `elect`, which has removed the password from the environment.
+/// Explains a missing login under another `run` or `elect`, which has removed the password from the
+/// environment.
 fn nested_login_hint(nodes: &[NodeError]) -> &'static str {
     let is_nested = env::var_os(LOCK_NAME).is_some() && env::var_os(PASSWORD).is_none();
     if !is_nested || !nodes.iter().any(NodeError::needs_login) {
@@ -203,7 +208,8 @@ pub(crate) fn block_on(work: impl Future<Output = Result<ExitCode, CliError>>) -
     complete(work).unwrap_or_else(CliError::report)
 }
 
-/// As [`block_on`], for `run` and `elect`. No error exits with 1, which means that another client holds the lock.
+/// As [`block_on`], for `run` and `elect`. No error exits with 1, which means that another client
+/// holds the lock.
 pub(crate) fn block_on_supervising(work: impl Future<Output = Result<ExitCode, CliError>>) -> ExitCode {
     complete(work).unwrap_or_else(|error| match error {
         CliError::Other(message) => CliError::Internal(message).report(),
@@ -238,7 +244,8 @@ pub(crate) fn signal_code(number: i32) -> u8 {
     u8::try_from(number).unwrap_or(u8::MAX).saturating_add(128)
 }
 
-/// Reports lost output, and turns success into failure. A reader that has gone (`| head`) is no error.
+/// Reports lost output, and turns success into failure. A reader that has gone (`| head`) is no
+/// error.
 pub(crate) fn finish(code: ExitCode) -> ExitCode {
     let Some(error) = output::failure() else { return code };
     if error.kind() == ErrorKind::BrokenPipe {

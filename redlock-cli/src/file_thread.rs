@@ -1,6 +1,8 @@
-//! A thread for writes to one file. A disk that hangs must not block the runtime, which ends the command in time.
+//! A thread for writes to one file. A disk that hangs must not block the runtime, which ends the
+//! command in time.
 //!
-//! The thread starts before the lock is taken. tokio's `spawn_blocking` would panic whenever no thread can start.
+//! The thread starts before the lock is taken. tokio's `spawn_blocking` would panic whenever no
+//! thread can start.
 
 use std::sync::mpsc;
 use std::thread;

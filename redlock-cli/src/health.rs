@@ -1,10 +1,11 @@
 //! The health file of a candidate, and the probes that read it.
 //!
-//! The file is one line, `UNTIL STATE`. The state is valid until that time of this machine's suspend-aware clock. A candidate that hangs
-//! no longer writes the file, so its state expires. The state of a leader never outlasts its leadership.
+//! The file is one line, `UNTIL STATE`. The state is valid until that time of this machine's
+//! suspend-aware clock. A candidate that hangs no longer writes the file, so its state expires. The
+//! state of a leader never outlasts its leadership.
 //!
-//! The line may end with ` used-priority=N`. It tells the next process that a term with this priority has begun, and
-//! has ended neither with exit code 0 nor by a request to stop.
+//! The line may end with ` used-priority=N`. It tells the next process that a term with this
+//! priority has begun, and has ended neither with exit code 0 nor by a request to stop.
 
 use std::fmt;
 use std::fs::File;
@@ -17,7 +18,8 @@ use redlock::Instant;
 
 use crate::{atomic_file, exit, output};
 
-/// The longest validity of a report. Much longer than the time between two writes, because a machine may be busy.
+/// The longest validity of a report. Much longer than the time between two writes, because a
+/// machine may be busy.
 pub(crate) const MAX_VALIDITY: Duration = Duration::from_secs(10);
 
 /// The start of the optional last part of the line.
@@ -129,7 +131,8 @@ impl Report {
             State::Ended => return Err("the candidate has ended".to_owned()),
         };
 
-        // A failed check and the end stay true. Any other state counts only while the report is valid.
+        // A failed check and the end stay true. Any other state counts only while the report is
+        // valid.
         if now >= self.until {
             let ago = now.saturating_since(self.until);
             return Err(format!(

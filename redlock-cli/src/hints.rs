@@ -1,4 +1,5 @@
-//! Explains how to follow advice that names a key of the configuration file, if the user has only a list of nodes.
+//! Explains how to follow advice that names a key of the configuration file, if the user has only a
+//! list of nodes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 

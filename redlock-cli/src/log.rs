@@ -1,5 +1,5 @@
-//! Messages and the log on stderr. A thread of its own writes them, because a slow reader must not delay renewals or signals. Lines
-//! are dropped if too many wait to be written.
+//! Messages and the log on stderr. A thread of its own writes them, because a slow reader must not
+//! delay renewals or signals. Lines are dropped if too many wait to be written.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -128,7 +128,8 @@ pub(crate) fn warn(text: impl fmt::Display) {
     message(Level::WARN, text);
 }
 
-/// Writes to the log if there is one. Control characters are escaped: names, paths and servers may contain some.
+/// Writes to the log if there is one. Control characters are escaped: names, paths and servers may
+/// contain some.
 pub(crate) fn message(level: Level, text: impl fmt::Display) {
     let text = terminal::escape(&text.to_string());
     if !is_on() {

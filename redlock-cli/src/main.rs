@@ -1,6 +1,7 @@
 //! The `redlock` command.
 //!
-//! [`commands`] has the subcommands. The other modules are their helpers, which import no subcommand and form no circle.
+//! [`commands`] has the subcommands. The other modules are their helpers, which import no
+//! subcommand and form no circle.
 
 mod atomic_file;
 mod commands;

@@ -20,7 +20,8 @@ pub(crate) fn containing(path: &Path, process: &str) -> Option<Mount> {
     find(path, &String::from_utf8_lossy(&table))
 }
 
-/// The innermost mount above the path. The last of several mounts at one mount point hides the others.
+/// The innermost mount above the path. The last of several mounts at one mount point hides the
+/// others.
 fn find(path: &Path, table: &str) -> Option<Mount> {
     let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(&mount.point));
     above.max_by_key(|mount| mount.point.as_os_str().len())

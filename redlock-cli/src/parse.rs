@@ -4,7 +4,8 @@ use std::ffi::OsStr;
 
 use clap::builder::{PossibleValue, TypedValueParser};
 
-/// Removes spaces, line breaks and a byte order mark around a value. Never use it on a secret or a name.
+/// Removes spaces, line breaks and a byte order mark around a value. Never use it on a secret or a
+/// name.
 pub(crate) fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\u{feff}')
 }
@@ -38,7 +39,8 @@ impl<P: TypedValueParser> TypedValueParser for Lenient<P> {
             return Ok(parsed);
         }
 
-        // The error must repeat the value as it was typed, so that a password in it is found and hidden.
+        // The error must repeat the value as it was typed, so that a password in it is found and
+        // hidden.
         self.0.parse_ref(command, arg, value)
     }
 

@@ -4,7 +4,8 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use crate::exit::CliError;
 
-/// Asks the operator a question, unless `yes` answers it already. `advice` says when to give `--yes`.
+/// Asks the operator a question, unless `yes` answers it already. `advice` says when to give
+/// `--yes`.
 pub(crate) fn confirm(yes: bool, question: &str, advice: &str) -> Result<(), CliError> {
     if yes {
         return Ok(());

@@ -57,7 +57,8 @@ fn outage_advice(readiness: &Readiness) -> &'static str {
     ""
 }
 
-/// Whether the node does not fit this client's configuration, for example because it is in another fleet.
+/// Whether the node does not fit this client's configuration, for example because it is in another
+/// fleet.
 pub(crate) fn is_foreign(obstacle: &Obstacle) -> bool {
     matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign)
 }

@@ -26,7 +26,8 @@ pub(crate) async fn after_release(locks: &Locks) -> usize {
     }
 }
 
-/// Completes after the usual timeout, unless the master replies. Then its release waits for a failover.
+/// Completes after the usual timeout, unless the master replies. Then its release waits for a
+/// failover.
 async fn timeout_in_outage(master: &Arc<dyn Node>) {
     let deadline = Instant::now() + SHUTDOWN_TIMEOUT;
     sleep(SHUTDOWN_TIMEOUT / 4).await;

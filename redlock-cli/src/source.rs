@@ -55,18 +55,20 @@ pub(crate) struct Source {
     nodes: Option<String>,
     /// The clients' configuration file
     ///
-    /// A lock has the key PREFIX:NAME, so prefix a with name b:c is the same lock as prefix a:b with name c.
+    /// A lock has the key PREFIX:NAME, so prefix a with name b:c is the same lock as prefix a:b
+    /// with name c.
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     /// A file with the password for all nodes that have none in their URL or in the configuration
     ///
-    /// The file is read for each new connection, so the password can change. REDLOCK_PASSWORD_FILE names such
-    /// a file too. The password can also be in REDLOCK_PASSWORD, which the command that runs under a lock
-    /// does not inherit. Do not put it on the command line, which other users can read.
+    /// The file is read for each new connection, so the password can change. REDLOCK_PASSWORD_FILE
+    /// names such a file too. The password can also be in REDLOCK_PASSWORD, which the command that
+    /// runs under a lock does not inherit. Do not put it on the command line, which other users can
+    /// read.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it [default: from the
-    /// configuration, or 0]
+    /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it
+    /// [default: from the configuration, or 0]
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u64)))]
     node_set: Option<u64>,
     /// Use a Redis address as the endpoint of a whole Cluster, which can lose locks in a failover
@@ -77,16 +79,16 @@ pub(crate) struct Source {
     allow_eviction: bool,
     /// Let a Redis with `appendfsync always` grant locks immediately after a restart (trustAof)
     ///
-    /// The default is REDLOCK_TRUST_AOF (true or false), or else the value in the configuration file. Set it
-    /// on every client: one without it starts a quarantine if it reaches a restarted server first.
-    /// `redlock doctor` shows what the servers need.
+    /// The default is REDLOCK_TRUST_AOF (true or false), or else the value in the configuration
+    /// file. Set it on every client: one without it starts a quarantine if it reaches a restarted
+    /// server first. `redlock doctor` shows what the servers need.
     #[arg(long)]
     trust_aof: bool,
     /// The longest TTL of any client (maxExpiration): 30s, 1m30s; a plain number is seconds
     ///
-    /// The default is REDLOCK_MAX_EXPIRATION, or else the value in the configuration file. With only a list
-    /// of nodes it is read from them. They forget it if all of them restart, so a lock is then valid for at
-    /// most 30 s after each renewal, whatever its TTL.
+    /// The default is REDLOCK_MAX_EXPIRATION, or else the value in the configuration file. With
+    /// only a list of nodes it is read from them. They forget it if all of them restart, so a lock
+    /// is then valid for at most 30 s after each renewal, whatever its TTL.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_ttl: Option<Duration>,
 }
@@ -127,7 +129,8 @@ impl Source {
         Ok(Some(builder))
     }
 
-    /// Reads the list, the file or the environment, and overrides its trustAof and maxExpiration if they are stated.
+    /// Reads the list, the file or the environment, and overrides its trustAof and maxExpiration if
+    /// they are stated.
     fn read_configuration(&self) -> Result<Option<LocksBuilder>, CliError> {
         let reader = self.reader()?;
         let config = match (&self.nodes, &self.config) {
@@ -175,7 +178,8 @@ impl Source {
         }
     }
 
-    /// Whether the longest TTL is read from the nodes, because no option, variable or file states it.
+    /// Whether the longest TTL is read from the nodes, because no option, variable or file states
+    /// it.
     pub(crate) fn reads_max_ttl(&self) -> bool {
         !self.is_file() && matches!(self.stated_max_ttl(), Ok(None))
     }
@@ -185,7 +189,8 @@ impl Source {
         self.nodes.is_some() || self.config.is_some()
     }
 
-    /// Whether the nodes come from a file. A file also has the settings that all clients must agree on, a list of URLs does not.
+    /// Whether the nodes come from a file. A file also has the settings that all clients must agree
+    /// on, a list of URLs does not.
     fn is_file(&self) -> bool {
         self.config.is_some() || (self.nodes.is_none() && env::var_os("REDLOCK_CONFIG").is_some())
     }
@@ -198,11 +203,12 @@ pub(crate) struct LockSource {
     source: Source,
     /// Lock only between the processes of this user on this machine; no nodes are required
     ///
-    /// A reboot frees all these locks. Fencing tokens keep increasing unless the clock was set back.
+    /// A reboot frees all these locks. Fencing tokens keep increasing unless the clock was set
+    /// back.
     #[arg(long, conflicts_with_all = ["nodes", "config", "cluster", "allow_eviction", "trust_aof", "max_ttl"])]
     local: bool,
-    /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds [default: from
-    /// the configuration]
+    /// How long the nodes keep the lock without renewal: 30s, 500ms; a plain number is seconds
+    /// [default: from the configuration]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     ttl: Option<Duration>,
 }
@@ -215,7 +221,8 @@ impl LockSource {
             variables::warn();
             Locks::builder().file(local::directory()?)
         } else {
-            // There is no default. Two machines that are not configured would otherwise both believe that they hold the lock.
+            // There is no default. Two machines that are not configured would otherwise both
+            // believe that they hold the lock.
             self.source.configured()?.ok_or_else(|| {
                 let nothing = "nothing is configured: give --nodes or --config, or set REDLOCK_CONFIG or \
                                REDLOCK_NODES; to lock on this machine only, use --local";
@@ -266,8 +273,8 @@ impl LockSource {
         }
     }
 
-    /// Allows this minimum hold time or takeover delay. Local locks have no other clients to agree with on
-    /// the longest TTL.
+    /// Allows this minimum hold time or takeover delay. Local locks have no other clients to agree
+    /// with on the longest TTL.
     pub(crate) fn allow_extra_time(&self, builder: LocksBuilder, time: Duration) -> LocksBuilder {
         if !self.local {
             return builder;
@@ -277,8 +284,8 @@ impl LockSource {
         builder.max_ttl(needed.clamp(DEFAULT_MAX_TTL, redlock::Ttl::MAX))
     }
 
-    /// Completes when the longest TTL must be read again: the nodes were down at the start, or were initialised
-    /// since. Never completes if the value is stated. Sends no request.
+    /// Completes when the longest TTL must be read again: the nodes were down at the start, or were
+    /// initialised since. Never completes if the value is stated. Sends no request.
     pub(crate) async fn max_ttl_outdated(&self, locks: &Locks) {
         if self.local || !self.source.reads_max_ttl() {
             return std::future::pending().await;
@@ -291,8 +298,8 @@ impl LockSource {
         }
     }
 
-    /// The margins of a command under these locks. A `grace` that only suits the TTL of `--ttl` is shortened if
-    /// the validity is shorter than that.
+    /// The margins of a command under these locks. A `grace` that only suits the TTL of `--ttl` is
+    /// shortened if the validity is shorter than that.
     pub(crate) fn margins(&self, locks: &Locks, grace: Option<Duration>) -> Result<Margins, CliError> {
         let valid = locks.ttl();
         let requested = Margins::new(self.ttl.unwrap_or(valid), grace).map_err(CliError::Usage)?;

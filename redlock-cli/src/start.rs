@@ -6,10 +6,12 @@ use std::time::Duration;
 use redlock::{BuildError, Locks, LocksBuilder};
 use tokio::time::sleep;
 
-/// A start that waits for its nodes usually ends within two seconds. It should not get a second set of connections.
+/// A start that waits for its nodes usually ends within two seconds. It should not get a second set
+/// of connections.
 const USUAL_START: Duration = Duration::from_secs(3);
 
-/// Starts a client for a caller that waits this long for its nodes. `None`: it does not wait for them.
+/// Starts a client for a caller that waits this long for its nodes. `None`: it does not wait for
+/// them.
 pub(crate) async fn within(builder: &LocksBuilder, limit: Option<Duration>) -> Result<Locks, BuildError> {
     let start = builder.clone().build();
     let Some(limit) = limit else { return start.await };

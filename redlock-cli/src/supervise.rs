@@ -1,4 +1,5 @@
-//! Runs a command under a lock, for `redlock run` and `redlock elect`. No part of the command runs without the lock.
+//! Runs a command under a lock, for `redlock run` and `redlock elect`. No part of the command runs
+//! without the lock.
 //!
 //! Up to five processes take part, and all start as this program. Each row is a process group.
 //!

@@ -32,8 +32,8 @@ pub(crate) struct TelemetryArgs {
     /// Write metrics to this file, for node_exporter's textfile collector (*.prom)
     ///
     /// Counters persist across runs. Each name needs its own file, and its metrics have the label
-    /// lock="NAME". The alerts in examples/deploy use these metrics. The file is world-readable. A full disk
-    /// causes only a warning.
+    /// lock="NAME". The alerts in examples/deploy use these metrics. The file is world-readable. A
+    /// full disk causes only a warning.
     #[arg(long, value_name = "FILE", hide = !cfg!(feature = "metrics"))]
     metrics_file: Option<PathBuf>,
     /// Write a log to stderr, as text or JSON lines; with --verbose it includes failed attempts
@@ -49,7 +49,8 @@ impl TelemetryArgs {
         }
     }
 
-    /// Runs `work` with its log and metrics. The work must build its locks itself: they register their metrics then.
+    /// Runs `work` with its log and metrics. The work must build its locks itself: they register
+    /// their metrics then.
     pub(crate) async fn observe(
         &self,
         name: &LockName,
@@ -105,7 +106,8 @@ struct Writer {
 }
 
 impl Writer {
-    /// Fails only for a wrong path. A disk that is full or broken must not stop the job, which may be its clean-up.
+    /// Fails only for a wrong path. A disk that is full or broken must not stop the job, which may
+    /// be its clean-up.
     fn write_first(&mut self) -> Result<(), String> {
         let written = self.file.write();
         match &written {

@@ -61,7 +61,8 @@ pub(crate) fn width(out: &impl AsFd) -> Option<usize> {
     size(out).map(|(columns, _)| columns)
 }
 
-/// Escapes control and invisible characters, and shortens very long lines. For text that may come from anybody.
+/// Escapes control and invisible characters, and shortens very long lines. For text that may come
+/// from anybody.
 pub(crate) fn escape(text: &str) -> String {
     text.split('\n').map(escape_line).collect::<Vec<_>>().join("\n")
 }
@@ -92,7 +93,8 @@ pub(crate) fn wrap(line: &str, width: Option<usize>, indent: &str) -> String {
     done + &rest
 }
 
-/// Splits a line at the last space within the width. A word that is too long gets a line of its own.
+/// Splits a line at the last space within the width. A word that is too long gets a line of its
+/// own.
 fn split_at_gap(line: &str, width: usize, indent: usize) -> Option<(&str, &str)> {
     let limit = line.char_indices().nth(width + 1).map_or(line.len(), |(index, _)| index);
 

@@ -1,6 +1,8 @@
-//! Regressions of the pure core, and of a whole cycle on the memory backend: no I/O, no other process.
+//! Regressions of the pure core, and of a whole cycle on the memory backend: no I/O, no other
+//! process.
 //!
-//! `cargo bench -p redlock-quorum --features testing` says how each figure compares with the run before.
+//! `cargo bench -p redlock-quorum --features testing` says how each figure compares with the run
+//! before.
 
 use std::hint::black_box;
 

@@ -1,12 +1,12 @@
 //! Generic helpers that compile to little code.
 //!
-//! The body of an `async fn` is compiled in each codegen unit that awaits it, including those of the user's crate.
-//! A large or shared body therefore returns a `BoxFuture`, and public functions are thin wrappers. The path of a free lock
-//! uses [`precompiled`], which does not allocate. Operators' functions such as `change_nodes` stay `async fn`, so only
-//! their callers compile them.
+//! The body of an `async fn` is compiled in each codegen unit that awaits it, including those of
+//! the user's crate. A large or shared body therefore returns a `BoxFuture`, and public functions
+//! are thin wrappers. The path of a free lock uses [`precompiled`], which does not allocate.
+//! Operators' functions such as `change_nodes` stay `async fn`, so only their callers compile them.
 //!
-//! Some joins and sets are filled with a loop or `extend`, because `collect` compiles more code for each type. For a
-//! `BTreeSet`, that includes a sort.
+//! Some joins and sets are filled with a loop or `extend`, because `collect` compiles more code for
+//! each type. For a `BTreeSet`, that includes a sort.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -18,8 +18,8 @@ pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> BoxFu
     Box::pin(future)
 }
 
-/// As [`boxed`], without the allocation, for the path of a free lock. Callers still compile the future's destructor.
-/// The function that returns this must be neither generic nor inlined.
+/// As [`boxed`], without the allocation, for the path of a free lock. Callers still compile the
+/// future's destructor. The function that returns this must be neither generic nor inlined.
 pub(crate) fn precompiled<F: Future>(future: F) -> impl Future<Output = F::Output> {
     Precompiled { future, poll: F::poll }
 }

@@ -18,25 +18,27 @@
 //! ```
 //!
 //! # Details of the syntax
-//! * The units of a duration are ns, us (or µs), ms, s, m, h and d. `"30S"` and `"1 hour 30 min"` work too.
-//!   `M` is rejected, because it could mean months.
-//! * Whitespace around an address, number or keyword is ignored. Passwords, prefixes and lock names are used
-//!   exactly as given.
+//! * The units of a duration are ns, us (or µs), ms, s, m, h and d. `"30S"` and `"1 hour 30 min"`
+//!   work too. `M` is rejected, because it could mean months.
+//! * Whitespace around an address, number or keyword is ignored. Passwords, prefixes and lock names
+//!   are used exactly as given.
 //! * The file and each file that it names may be at most 4 MiB.
-//! * Some settings that *due* accepts silently are errors here: a duration that does not parse, a certificate without
-//!   its key, a pause of zero.
+//! * Some settings that *due* accepts silently are errors here: a duration that does not parse, a
+//!   certificate without its key, a pause of zero.
 //! * `host:port` does not inherit the database of the first URL, so such a list is refused.
-//! * After an `etcd://` or `zookeeper://` URL in `REDLOCK_NODES`, a part without a scheme is another member of that
-//!   ensemble.
+//! * After an `etcd://` or `zookeeper://` URL in `REDLOCK_NODES`, a part without a scheme is
+//!   another member of that ensemble.
 //! * `REDLOCK_MAX_EXPIRATION` lowers a longer `expiration` to its value.
-//! * `REDLOCK_TRUST_AOF` is `true`, `yes`, `on` or `1`, or their opposites. Stores other than Redis ignore it.
-//! * `REDLOCK_USERNAME` needs a password, and URLs without a login. `REDLOCK_CA_FILE` needs URLs that ask for TLS.
-//! * An empty variable is an error, except for those two and `REDLOCK_PASSWORD_FILE`. These three are ignored with a
-//!   warning if their conditions are not met.
+//! * `REDLOCK_TRUST_AOF` is `true`, `yes`, `on` or `1`, or their opposites. Stores other than Redis
+//!   ignore it.
+//! * `REDLOCK_USERNAME` needs a password, and URLs without a login. `REDLOCK_CA_FILE` needs URLs
+//!   that ask for TLS.
+//! * An empty variable is an error, except for those two and `REDLOCK_PASSWORD_FILE`. These three
+//!   are ignored with a warning if their conditions are not met.
 //! * A variable that is not read, such as `REDLOCK_PREFIX` or `REDLOCK_TTL`, only causes a warning.
-//! * If `REDLOCK_CA_FILE`, `caFile`, `certFile` or another node asks for TLS, a server without TLS must reply
-//!   in plain text before it gets its password. That applies to every store and for sentinels. A list without
-//!   any TLS sends the password immediately.
+//! * If `REDLOCK_CA_FILE`, `caFile`, `certFile` or another node asks for TLS, a server without TLS
+//!   must reply in plain text before it gets its password. That applies to every store and for
+//!   sentinels. A list without any TLS sends the password immediately.
 //! * A program that names the file itself can pass a password from elsewhere with a [`Reader`].
 //!
 //! The rest of this page is `docs/configuration.md`.
@@ -96,7 +98,8 @@ use crate::engine::settings::Settings;
 #[allow(dead_code, reason = "a build without backends has no prefix")]
 const DUE_PREFIX: &str = "due:lock";
 
-/// A configuration that was read and checked: where the locks are stored, and how they are acquired.
+/// A configuration that was read and checked: where the locks are stored, and how they are
+/// acquired.
 ///
 /// Nothing is connected yet. `Debug` does not show passwords.
 #[derive(Debug, Clone, PartialEq)]
@@ -115,9 +118,9 @@ impl Config {
         Reader::new().file(path)
     }
 
-    /// Reads the text of a file. `origin` is the path of that file, which need not exist. It appears in error
-    /// messages, and relative paths in the text start in its folder. Blocks the thread while it checks the
-    /// TLS files.
+    /// Reads the text of a file. `origin` is the path of that file, which need not exist. It
+    /// appears in error messages, and relative paths in the text start in its folder. Blocks the
+    /// thread while it checks the TLS files.
     ///
     /// # Errors
     /// [`ConfigError`] if the text violates the rules of this [module](self).
@@ -125,8 +128,8 @@ impl Config {
         Reader::new().toml_str(text, origin)
     }
 
-    /// Reads a list of nodes in the format of `REDLOCK_NODES`. `origin` says where the list comes from, for
-    /// example the name of an option. It appears in error messages; the URLs do not.
+    /// Reads a list of nodes in the format of `REDLOCK_NODES`. `origin` says where the list comes
+    /// from, for example the name of an option. It appears in error messages; the URLs do not.
     ///
     /// # Errors
     /// [`ConfigError`] if the list violates the rules of this [module](self).
@@ -134,12 +137,12 @@ impl Config {
         Reader::new().nodes(list, origin)
     }
 
-    /// Reads the configuration that `REDLOCK_CONFIG` or `REDLOCK_NODES` specifies; `None` if neither is set.
-    /// Blocks the thread if it reads a file.
+    /// Reads the configuration that `REDLOCK_CONFIG` or `REDLOCK_NODES` specifies; `None` if
+    /// neither is set. Blocks the thread if it reads a file.
     ///
     /// # Errors
-    /// [`ConfigError`] if both are set, if one is empty, or if the configuration violates the rules of this
-    /// [module](self).
+    /// [`ConfigError`] if both are set, if one is empty, or if the configuration violates the rules
+    /// of this [module](self).
     pub fn from_env() -> Result<Option<Self>, ConfigError> {
         Reader::new().env()
     }

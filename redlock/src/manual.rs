@@ -15,9 +15,10 @@
 //! | `docs/operations.md` | setting up and maintaining the servers |
 //!
 //! # Auditing
-//! `src/protocol/safety/` contains most of the rules that prevent two holders, as pure code without I/O. The
-//! backends contain the others, such as the Lua scripts and the matching of replies to requests. Start with
-//! the [audit guide], which lists each rule's function, switch and test, and the other files to read.
+//! `src/protocol/safety/` contains most of the rules that prevent two holders, as pure code without
+//! I/O. The backends contain the others, such as the Lua scripts and the matching of replies to
+//! requests. Start with the [audit guide], which lists each rule's function, switch and test, and
+//! the other files to read.
 //!
 //! [audit guide]: ../../src/redlock/protocol/safety.rs.html
 

@@ -1,8 +1,8 @@
 //! One independent lock store, and the contract that every backend must keep.
 //!
-//! The quorum needs little from a node. The node grants a name to one owner at a time, for at least a TTL. It
-//! never changes what another owner holds, and it refuses requests that arrive too late. How it does that
-//! (scripts, pipelining, batching, reconnecting) is up to the backend.
+//! The quorum needs little from a node. The node grants a name to one owner at a time, for at least
+//! a TTL. It never changes what another owner holds, and it refuses requests that arrive too late.
+//! How it does that (scripts, pipelining, batching, reconnecting) is up to the backend.
 
 mod abilities;
 mod cause;
@@ -80,134 +80,148 @@ pub type NodeFuture<T> = Pin<Box<dyn Future<Output = Result<T, NodeError>> + Sen
 pub type Watch = NodeFuture<()>;
 
 /// One independent lock store: a Redis master, an etcd ensemble, a table in memory, or your own
-/// implementation. To wrap a node, implement [`NodeWrapper`](wrapper::NodeWrapper) instead: it forwards the
-/// optional methods, on which the restart guard depends.
+/// implementation. To wrap a node, implement [`NodeWrapper`](wrapper::NodeWrapper) instead: it
+/// forwards the optional methods, on which the restart guard depends.
 ///
 /// # Contract
-/// The conformance suite (`redlock::testing::conformance`) checks these rules, those of each method, and those of [`Fence`].
+/// The conformance suite (`redlock::testing::conformance`) checks these rules, those of each
+/// method, and those of [`Fence`].
 ///
-/// * **Atomicity.** A request checks and writes in one atomic step, such as a script, a transaction or a
-///   compare-and-swap. A read with a later, unconditional write can give a lock two holders.
-/// * **Owners.** A name has one owner at a time. Ownership is determined by the owner token, whichever client sends it.
-/// * **Expiry.** A grant lasts for at least its TTL, and no acquire or extension shortens it. Without an
-///   extension it ends soon afterwards.
+/// * **Atomicity.** A request checks and writes in one atomic step, such as a script, a transaction
+///   or a compare-and-swap. A read with a later, unconditional write can give a lock two holders.
+/// * **Owners.** A name has one owner at a time. Ownership is determined by the owner token,
+///   whichever client sends it.
+/// * **Expiry.** A grant lasts for at least its TTL, and no acquire or extension shortens it.
+///   Without an extension it ends soon afterwards.
 /// * **Refusals** change nothing but the wait queue. [`RefusalReason::Held`] comes with the
 ///   [remaining time](Refusal::remaining), and names the [current owner](Refusal::owner) or nobody.
-/// * **Names** are any bytes, up to [`LockName::MAX_BYTES`]. Different names or prefixes are different locks,
-///   and no name collides with the backend's internal keys.
-/// * **Polling.** The first poll sends the request, which then takes effect without further polling. On one
-///   connection, requests run in the order of their first polls, so that a later release cannot overtake an
-///   earlier acquire. With an async driver, pass the requests through a channel to one task.
-/// * **Runtimes.** Any executor may poll the futures, and the first poll may run in the caller's thread. A future
-///   may use tokio's timers and tasks if the program uses its locks only within a tokio runtime. For the
-///   blocking API, leave them to that one task.
-/// * **No blocking.** Neither a method nor its future may block its thread. That thread also renews all locks of the
-///   client, so a blocking call stops their renewals. Run a blocking driver on a thread of its own.
+/// * **Names** are any bytes, up to [`LockName::MAX_BYTES`]. Different names or prefixes are
+///   different locks, and no name collides with the backend's internal keys.
+/// * **Polling.** The first poll sends the request, which then takes effect without further
+///   polling. On one connection, requests run in the order of their first polls, so that a later
+///   release cannot overtake an earlier acquire. With an async driver, pass the requests through a
+///   channel to one task.
+/// * **Runtimes.** Any executor may poll the futures, and the first poll may run in the caller's
+///   thread. A future may use tokio's timers and tasks if the program uses its locks only within a
+///   tokio runtime. For the blocking API, leave them to that one task.
+/// * **No blocking.** Neither a method nor its future may block its thread. That thread also renews
+///   all locks of the client, so a blocking call stops their renewals. Run a blocking driver on a
+///   thread of its own.
 /// * **Panics.** A panic fails only that request, with [`Effect::Unknown`].
-/// * **Dropping** a returned future abandons the reply, not the request. Its effect is then unknown.
-/// * **No retries.** A request takes effect at most once. The caller decides whether to send it again.
+/// * **Dropping** a returned future abandons the reply, not the request. Its effect is then
+///   unknown.
+/// * **No retries.** A request takes effect at most once. The caller decides whether to send it
+///   again.
 /// * **Deadlines.** A store refuses a request that it would run after its `deadline`
-///   ([`RefusalReason::Stale`]). The store's own time counts, because a paused server runs its queued
-///   requests when it wakes. A store that cannot refuse late requests must ensure that their grants end no
-///   later than if they had run in time ([`Abilities::late_requests`]).
-/// * **Errors.** A store that does not reply does not vote. An error has [`Effect::None`] only if the request
-///   has not run, and never will.
-/// * **Durability.** A [durable](Durability::Durable) store keeps its locks and counters across a restart.
-/// * **Bounded memory.** A store that does not reply costs a bounded amount of memory. Further requests are
-///   refused with [`NodeErrorKind::Overloaded`] and [`Effect::None`].
+///   ([`RefusalReason::Stale`]). The store's own time counts, because a paused server runs its
+///   queued requests when it wakes. A store that cannot refuse late requests must ensure that their
+///   grants end no later than if they had run in time ([`Abilities::late_requests`]).
+/// * **Errors.** A store that does not reply does not vote. An error has [`Effect::None`] only if
+///   the request has not run, and never will.
+/// * **Durability.** A [durable](Durability::Durable) store keeps its locks and counters across a
+///   restart.
+/// * **Bounded memory.** A store that does not reply costs a bounded amount of memory. Further
+///   requests are refused with [`NodeErrorKind::Overloaded`] and [`Effect::None`].
 ///
 /// The trait is dyn-safe. Requests and replies may get new fields.
 ///
-/// With hooks to pause, restart and empty the store, the conformance suite checks more. Throw that store away
-/// afterwards.
+/// With hooks to pause, restart and empty the store, the conformance suite checks more. Throw that
+/// store away afterwards.
 pub trait Node: Send + Sync + fmt::Debug + 'static {
-    /// The display name of this node: its address without credentials. The nodes of a quorum must have
-    /// different addresses. It never changes, and is the same for all clients of a store. `Debug` must not
-    /// show secrets either.
+    /// The display name of this node: its address without credentials. The nodes of a quorum must
+    /// have different addresses. It never changes, and is the same for all clients of a store.
+    /// `Debug` must not show secrets either.
     fn address(&self) -> &str;
 
-    /// The abilities of this kind of node. They never change, and are the same for all clients of a store.
-    /// The default promises little.
+    /// The abilities of this kind of node. They never change, and are the same for all clients of a
+    /// store. The default promises little.
     fn abilities(&self) -> Abilities {
         Abilities::default()
     }
 
-    /// Connects if necessary, and returns the identity of the node. All clients of a store see the same
-    /// [instance](Identity::instance), and no fencing counter exceeds the [ceiling](Identity::ceiling).
+    /// Connects if necessary, and returns the identity of the node. All clients of a store see the
+    /// same [instance](Identity::instance), and no fencing counter exceeds the
+    /// [ceiling](Identity::ceiling).
     ///
-    /// Idempotent. Completes as soon as the node is usable or the first attempt has failed. After a failure,
-    /// further attempts are made in the background.
+    /// Idempotent. Completes as soon as the node is usable or the first attempt has failed. After a
+    /// failure, further attempts are made in the background.
     fn probe(self: Arc<Self>) -> NodeFuture<Identity>;
 
-    /// Shortens the pause before the next attempt to connect, because a caller needs this node. Optional: `None`
-    /// means that the node keeps its pace.
+    /// Shortens the pause before the next attempt to connect, because a caller needs this node.
+    /// Optional: `None` means that the node keeps its pace.
     ///
-    /// The call requests one early attempt, and the future requests more while it is polled. It completes
-    /// when the node is connected, or immediately if it already is. It fails if early attempts cannot help.
-    /// The node must limit the rate of attempts, however often this is called.
+    /// The call requests one early attempt, and the future requests more while it is polled. It
+    /// completes when the node is connected, or immediately if it already is. It fails if early
+    /// attempts cannot help. The node must limit the rate of attempts, however often this is
+    /// called.
     fn reconnect(&self) -> Option<NodeFuture<()>> {
         None
     }
 
     /// Grants `name` to `owner` for at least `ttl`, unless somebody else holds it.
     ///
-    /// Idempotent for one owner: if `owner` already holds the name, it is granted again. The later of the two
-    /// expiries then applies, and the fencing counter does not change.
+    /// Idempotent for one owner: if `owner` already holds the name, it is granted again. The later
+    /// of the two expiries then applies, and the fencing counter does not change.
     ///
-    /// If the request has a [`Fence`], the grant must contain the counter, because a lock is held only once a
-    /// quorum stores its token. A node without [counters](Abilities::fencing) never grants such a request. A
-    /// TTL above [`Abilities::longest_ttl`] fails with [`NodeErrorKind::Unsupported`] and [`Effect::None`].
+    /// If the request has a [`Fence`], the grant must contain the counter, because a lock is held
+    /// only once a quorum stores its token. A node without [counters](Abilities::fencing) never
+    /// grants such a request. A TTL above [`Abilities::longest_ttl`] fails with
+    /// [`NodeErrorKind::Unsupported`] and [`Effect::None`].
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply>;
 
     /// Extends the hold of `owner` to at least `ttl` from now on, and never shortens it.
     ///
-    /// Refused as [`Held`](RefusalReason::Held) if another owner holds the name. A free name is refused as
-    /// [`Missing`](RefusalReason::Missing), unless the request says to [restore](ExtendRequest::restore) it.
-    /// A grant, including a restore, applies the request's [`Raise`] and
-    /// [description](ExtendRequest::description).
+    /// Refused as [`Held`](RefusalReason::Held) if another owner holds the name. A free name is
+    /// refused as [`Missing`](RefusalReason::Missing), unless the request says to
+    /// [restore](ExtendRequest::restore) it. A grant, including a restore, applies the request's
+    /// [`Raise`] and [description](ExtendRequest::description).
     ///
     /// Idempotent.
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply>;
 
-    /// Raises the fencing counter of the name to at least `to`, and returns the counter. The description
-    /// stays. Refused as [`Held`](RefusalReason::Held) or [`Missing`](RefusalReason::Missing) unless `owner`
-    /// holds the name.
+    /// Raises the fencing counter of the name to at least `to`, and returns the counter. The
+    /// description stays. Refused as [`Held`](RefusalReason::Held) or
+    /// [`Missing`](RefusalReason::Missing) unless `owner` holds the name.
     ///
-    /// Idempotent. A request whose reply was abandoned can still raise the counter, but has no other effect.
+    /// Idempotent. A request whose reply was abandoned can still raise the counter, but has no
+    /// other effect.
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply>;
 
-    /// Removes the name from `owner`. Never affects another owner, and is never refused, however late it
-    /// arrives. The description is removed with the lock, and the fencing counter stays.
+    /// Removes the name from `owner`. Never affects another owner, and is never refused, however
+    /// late it arrives. The description is removed with the lock, and the fencing counter stays.
     ///
     /// The reply says whether the owner [had the name](Released::was_held). It is
-    /// [settled](Released::settled) only if the owner's [unanswered requests](ReleaseRequest::unsettled) have
-    /// left nothing, and can no longer take effect. This must be true immediately if there are none, and
-    /// otherwise some time after their deadline.
+    /// [settled](Released::settled) only if the owner's
+    /// [unanswered requests](ReleaseRequest::unsettled) have left nothing, and can no longer take
+    /// effect. This must be true immediately if there are none, and otherwise some time after their
+    /// deadline.
     ///
     /// Idempotent.
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released>;
 
-    /// Sends a request immediately, and passes the reply to its callback. Optional: by default the request is
-    /// handed back, and the caller uses the methods above.
+    /// Sends a request immediately, and passes the reply to its callback. Optional: by default the
+    /// request is handed back, and the caller uses the methods above.
     ///
-    /// This saves a task that polls a future. The contract is the same. The callback is called exactly once,
-    /// on any thread, possibly before this returns, and while the node holds no lock. It must not block.
-    /// Without a reply it is called soon after `give_up_at`, with [`NodeErrorKind::Timeout`] and
-    /// [`Effect::Unknown`].
+    /// This saves a task that polls a future. The contract is the same. The callback is called
+    /// exactly once, on any thread, possibly before this returns, and while the node holds no lock.
+    /// It must not block. Without a reply it is called soon after `give_up_at`, with
+    /// [`NodeErrorKind::Timeout`] and [`Effect::Unknown`].
     fn submit(self: Arc<Self>, request: NodeRequest, _give_up_at: Instant) -> Option<NodeRequest> {
         Some(request)
     }
 
     /// Whether [`revoke`](Node::revoke) works. Implement both, or neither.
     ///
-    /// This is not one of the [`Abilities`], because a wrapper may pass those on without passing on `revoke`.
+    /// This is not one of the [`Abilities`], because a wrapper may pass those on without passing on
+    /// `revoke`.
     fn can_revoke(&self) -> bool {
         false
     }
 
-    /// Puts the [tombstone](crate::OwnerToken::tombstone) of an owner in the owner's place, or where nobody has the name.
-    /// The tombstone stays for `ttl`, and no shorter than the owner would have had the name. Refused if another
-    /// owner has it. Optional: by default it is unsupported.
+    /// Puts the [tombstone](crate::OwnerToken::tombstone) of an owner in the owner's place, or
+    /// where nobody has the name. The tombstone stays for `ttl`, and no shorter than the owner
+    /// would have had the name. Refused if another owner has it. Optional: by default it is
+    /// unsupported.
     ///
     /// The owner's later extensions are refused as held by the tombstone.
     ///
@@ -222,8 +236,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node cannot list its locks")
     }
 
-    /// As [`list`](Node::list), for a store that needs many requests for it. Each page has its own timeout.
-    /// Optional: by default the whole list is one page.
+    /// As [`list`](Node::list), for a store that needs many requests for it. Each page has its own
+    /// timeout. Optional: by default the whole list is one page.
     fn list_pages(self: Arc<Self>) -> NodeFuture<NamePage> {
         let names = self.list();
         Box::pin(async move { Ok(NamePage::new(names.await?, None)) })
@@ -231,35 +245,38 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 
     /// Returns who holds the name, and for how long. Read-only.
     ///
-    /// The reply has the fencing counter, even if the name is free. A name that was never used has none. With
-    /// [`Abilities::descriptions`], it has the current [owner and its description](Inspection::of_owner),
-    /// byte for byte, and neither for a free name. [`Election::leader`](crate::Election::leader) needs both.
+    /// The reply has the fencing counter, even if the name is free. A name that was never used has
+    /// none. With [`Abilities::descriptions`], it has the current
+    /// [owner and its description](Inspection::of_owner), byte for byte, and neither for a free
+    /// name. [`Election::leader`](crate::Election::leader) needs both.
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection>;
 
-    /// Watches `name` for a caller that waits for it. Optional: by default a node does not notify, and is
-    /// polled.
+    /// Watches `name` for a caller that waits for it. Optional: by default a node does not notify,
+    /// and is polled.
     ///
-    /// Completes when the watch is active. From then on no release is missed. Either the name was free at
-    /// that moment, or the returned [`Watch`] completes soon after it becomes free, by anybody's release or
-    /// by the end of its TTL. A watch completes once, and may also complete spuriously. An error from either
-    /// future means that the node cannot notify, or no longer can. Callers must always confirm with
-    /// [`acquire`](Node::acquire), and also poll periodically without a notification.
+    /// Completes when the watch is active. From then on no release is missed. Either the name was
+    /// free at that moment, or the returned [`Watch`] completes soon after it becomes free, by
+    /// anybody's release or by the end of its TTL. A watch completes once, and may also complete
+    /// spuriously. An error from either future means that the node cannot notify, or no longer can.
+    /// Callers must always confirm with [`acquire`](Node::acquire), and also poll periodically
+    /// without a notification.
     ///
-    /// A watch of a free name completes soon. Watches of a held name must not keep completing immediately.
-    /// Without [`Abilities::notification`], the call fails.
+    /// A watch of a free name completes soon. Watches of a held name must not keep completing
+    /// immediately. Without [`Abilities::notification`], the call fails.
     ///
-    /// Read-only and idempotent; watches of the same name are independent. Dropping either future ends the
-    /// watch. What the store remembers of it disappears with the next change of the name, or with the
-    /// connection.
+    /// Read-only and idempotent; watches of the same name are independent. Dropping either future
+    /// ends the watch. What the store remembers of it disappears with the next change of the name,
+    /// or with the connection.
     fn watch(self: Arc<Self>, _name: LockName) -> NodeFuture<Watch> {
         unsupported(self.address(), "this node sends no release notifications")
     }
 
     /// Whether the node keeps wait queues. Optional. A quorum uses them if all of its nodes do.
     ///
-    /// Such a node implements [`leave_queue`](Node::leave_queue) and [`watch_blocker`](Node::watch_blocker). It
-    /// refuses an acquire with a [`place`](AcquireRequest::place) while an earlier ticket has a live entry, and names
-    /// the nearest one ([`Refusal::behind`]). That refusal, and one for a holder, stores an entry for
+    /// Such a node implements [`leave_queue`](Node::leave_queue) and
+    /// [`watch_blocker`](Node::watch_blocker). It refuses an acquire with a
+    /// [`place`](AcquireRequest::place) while an earlier ticket has a live entry, and names the
+    /// nearest one ([`Refusal::behind`]). That refusal, and one for a holder, stores an entry for
     /// [`QueuePlace::lifetime`]. Writers without a place ignore the queue.
     fn has_queue(&self) -> bool {
         false
@@ -272,29 +289,35 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node has no wait queue")
     }
 
-    /// As [`watch`](Node::watch), for a waiter in the queue. The watch also completes for a waiter that has left
-    /// within the last [`QueuePlace::MAX_LIFETIME`].
+    /// As [`watch`](Node::watch), for a waiter in the queue. The watch also completes for a waiter
+    /// that has left within the last [`QueuePlace::MAX_LIFETIME`].
     fn watch_blocker(self: Arc<Self>, _blocker: Blocker) -> NodeFuture<Watch> {
         unsupported(self.address(), "this kind of node has no wait queue")
     }
 
-    /// Whether the node accepts requests with [`LockMode::Shared`]. Optional. Other nodes never get one.
+    /// Whether the node accepts requests with [`LockMode::Shared`]. Optional. Other nodes never get
+    /// one.
     ///
-    /// Such a node also [has a queue](Node::has_queue). It keeps one entry for each reader, with its own expiry.
-    /// The operations treat that entry as they treat the name for a writer, and use the name's fencing counter.
+    /// Such a node also [has a queue](Node::has_queue). It keeps one entry for each reader, with
+    /// its own expiry. The operations treat that entry as they treat the name for a writer, and use
+    /// the name's fencing counter.
     ///
     /// * While an entry lasts, writers find the name held by [`OwnerId::SHARED`].
-    /// * No request adds an entry while a writer has the name, or alongside the reader's own tombstone.
-    /// * An acquire is refused behind the ticket of an earlier writer; without a place, of any writer. It is
-    ///   also refused at [`ReaderEntry::MAX_PER_NAME`] entries. Neither applies to a restore.
+    /// * No request adds an entry while a writer has the name, or alongside the reader's own
+    ///   tombstone.
+    /// * An acquire is refused behind the ticket of an earlier writer; without a place, of any
+    ///   writer. It is also refused at [`ReaderEntry::MAX_PER_NAME`] entries. Neither applies to a
+    ///   restore.
     /// * The tombstone of a reader bars that reader and all writers, but no other reader.
-    /// * A reader's [watch](Node::watch_blocker) of a writer also completes if other readers have followed that writer.
+    /// * A reader's [watch](Node::watch_blocker) of a writer also completes if other readers have
+    ///   followed that writer.
     fn can_share(&self) -> bool {
         false
     }
 
-    /// Whether the node keeps the records of [`Lock::once_per`](crate::Lock::once_per). Optional. Such a node
-    /// implements [`period`](Node::period), and has [fencing counters](Abilities::fencing).
+    /// Whether the node keeps the records of [`Lock::once_per`](crate::Lock::once_per). Optional.
+    /// Such a node implements [`period`](Node::period), and has
+    /// [fencing counters](Abilities::fencing).
     fn has_periods(&self) -> bool {
         false
     }
@@ -302,7 +325,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// Returns the period record of a name. A write first stores its record, atomically, if it
     /// [replaces](PeriodWrite::replaces) the stored one.
     ///
-    /// The record is separate from the lock, and outlives the client. A quarantine does not affect it.
+    /// The record is separate from the lock, and outlives the client. A quarantine does not affect
+    /// it.
     ///
     /// Idempotent, and harmless however late it arrives.
     fn period(self: Arc<Self>, _request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
@@ -314,8 +338,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         unsupported(self.address(), "this kind of node cannot list its period records")
     }
 
-    /// As [`list_periods`](Node::list_periods), for all prefixes that share the store. Each name includes its
-    /// prefix, as `prefix:name`. A change of the node set copies these records.
+    /// As [`list_periods`](Node::list_periods), for all prefixes that share the store. Each name
+    /// includes its prefix, as `prefix:name`. A change of the node set copies these records.
     ///
     /// The default suits a store without prefixes. Implement both this and
     /// [`period_by_key`](Node::period_by_key), or neither.
@@ -323,65 +347,66 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         self.list_periods()
     }
 
-    /// As [`period`](Node::period), for a name from [`list_period_keys`](Node::list_period_keys). The node
-    /// does not add a prefix.
+    /// As [`period`](Node::period), for a name from [`list_period_keys`](Node::list_period_keys).
+    /// The node does not add a prefix.
     fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         self.period(request)
     }
 
-    /// Reads the configuration of the store for [`preflight`](crate::preflight), without modifying it. A
-    /// setting that cannot be read is reported as [`FindingKind::Unreadable`], not as an error. By default
-    /// nothing is known. The first call may report readings that were taken with the latest
-    /// [probe](Node::probe).
+    /// Reads the configuration of the store for [`preflight`](crate::preflight), without modifying
+    /// it. A setting that cannot be read is reported as [`FindingKind::Unreadable`], not as an
+    /// error. By default nothing is known. The first call may report readings that were taken with
+    /// the latest [probe](Node::probe).
     ///
     /// Idempotent.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async { Ok(Examination::default()) })
     }
 
-    /// The store's own clock according to its latest reply. `None` before the first reply, and if the store
-    /// does not report its time. A store with a [settable clock](Abilities::settable_clock) must report it, or it
-    /// never votes. That ability is on by default, so turn it off if this always returns `None`.
+    /// The store's own clock according to its latest reply. `None` before the first reply, and if
+    /// the store does not report its time. A store with a
+    /// [settable clock](Abilities::settable_clock) must report it, or it never votes. That ability
+    /// is on by default, so turn it off if this always returns `None`.
     fn clock(&self) -> Option<ClockReading>;
 
     /// The known status of the node's data, without a request. It may be outdated.
     ///
-    /// By default the node does not keep a marker, and [`mark`](Node::mark) fails. These rules apply to a
-    /// node that keeps one:
+    /// By default the node does not keep a marker, and [`mark`](Node::mark) fails. These rules
+    /// apply to a node that keeps one:
     ///
     /// * It does not grant locks after losing its data, until it has a new marker.
     /// * Its grants and [`incarnation`](Node::incarnation) name the marker's incarnation.
     /// * A change of the marker becomes visible to other clients after their next probe.
-    /// * In quarantine, it refuses acquires as [`Quarantined`](RefusalReason::Quarantined), with the
-    ///   remaining time. Releases, extensions and restores still work.
-    /// * A quarantine counts from the creation of the marker, by the store's clock. [`Mark::Admit`] cannot
-    ///   end it early. [`Mark::Init`] ends it immediately, and keeps the incarnation.
+    /// * In quarantine, it refuses acquires as [`Quarantined`](RefusalReason::Quarantined), with
+    ///   the remaining time. Releases, extensions and restores still work.
+    /// * A quarantine counts from the creation of the marker, by the store's clock. [`Mark::Admit`]
+    ///   cannot end it early. [`Mark::Init`] ends it immediately, and keeps the incarnation.
     /// * [`Mark::Join`] changes only the node set, and only in quarantine.
     /// * Fencing counters begin above the marker's [floor](Marker::floor), which never decreases.
     fn standing(&self) -> MemoryStatus {
         MemoryStatus::Unguarded
     }
 
-    /// The node's current incarnation, as far as it is known; `None` if the node has nothing
-    /// that identifies it. An extension restores an owner's name only if the incarnation is not the one that
-    /// granted it. The [preflight checks](Node::examine) are repeated when it changes.
+    /// The node's current incarnation, as far as it is known; `None` if the node has nothing that
+    /// identifies it. An extension restores an owner's name only if the incarnation is not the one
+    /// that granted it. The [preflight checks](Node::examine) are repeated when it changes.
     fn incarnation(&self) -> Option<Incarnation> {
         None
     }
 
-    /// Changes the node's marker, provided that it is still the one that [`standing`](Node::standing)
-    /// returns. Returns the state after the change.
+    /// Changes the node's marker, provided that it is still the one that
+    /// [`standing`](Node::standing) returns. Returns the state after the change.
     ///
-    /// Idempotent in its effect. If two clients change the same marker concurrently, only the first request
-    /// has an effect.
+    /// Idempotent in its effect. If two clients change the same marker concurrently, only the first
+    /// request has an effect.
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         let _ = request;
         unsupported(self.address(), "the node keeps no marker")
     }
 
-    /// Replaces the node's [roster](Identity::roster) atomically, if it is still `expected`. Returns the roster
-    /// that is stored afterwards. An empty text stands for none. Optional: without it, an edited list of nodes
-    /// is not detected.
+    /// Replaces the node's [roster](Identity::roster) atomically, if it is still `expected`.
+    /// Returns the roster that is stored afterwards. An empty text stands for none. Optional:
+    /// without it, an edited list of nodes is not detected.
     ///
     /// The roster is part of the node's data. A quarantine does not affect it.
     fn swap_roster(self: Arc<Self>, _expected: Vec<u8>, _new: Vec<u8>) -> NodeFuture<Vec<u8>> {

@@ -1,8 +1,8 @@
 //! The safeguards of the library, each with a switch.
 //!
-//! Tests switch one safeguard off at a time, to prove that they notice its absence. With feature `testing`
-//! this works at run time, without a second build. Without the feature the switches are constants and cost
-//! nothing.
+//! Tests switch one safeguard off at a time, to prove that they notice its absence. With feature
+//! `testing` this works at run time, without a second build. Without the feature the switches are
+//! constants and cost nothing.
 
 macro_rules! protections {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
@@ -56,8 +56,8 @@ macro_rules! protections {
 }
 
 protections! {
-    /// The clock is read again when a quorum has granted. If the round took longer than the TTL allows, the
-    /// lock is not held.
+    /// The clock is read again when a quorum has granted. If the round took longer than the TTL
+    /// allows, the lock is not held.
     validity_check,
     /// The validity ends before the TTL does, by the drift allowance.
     drift_allowance,
@@ -71,7 +71,8 @@ protections! {
     extend_owner_check,
     /// An extension never shortens the time that a node keeps a name.
     never_shorten,
-    /// Nodes that did not reply to an acquire are released too, until they are certain to hold nothing.
+    /// Nodes that did not reply to an acquire are released too, until they are certain to hold
+    /// nothing.
     release_unknown,
     /// Requests that are still in flight when the caller has gone are followed to their end.
     adopt_stragglers,
@@ -83,11 +84,14 @@ protections! {
     lost_ahead,
     /// A lock is held only if a quorum of nodes stores its fencing token, or a greater one.
     fence_quorum,
-    /// A node follows a client's hint for a fencing counter only up to one second from its own time.
+    /// A node follows a client's hint for a fencing counter only up to one second from its own
+    /// time.
     fence_clamp,
-    /// On memcached without the restart guard, tokens follow the client's wall clock, and a new counter starts ahead.
+    /// On memcached without the restart guard, tokens follow the client's wall clock, and a new
+    /// counter starts ahead.
     fence_coarse_clock,
-    /// An extension carries the fencing token, so that a node that has lost its counter stores it again.
+    /// An extension carries the fencing token, so that a node that has lost its counter stores it
+    /// again.
     fence_extend,
     /// A repeated request with the same owner token does not advance the fencing counter again.
     fence_once,
@@ -97,42 +101,46 @@ protections! {
     sentinel_majority,
     /// A node grants nothing if its marker is not the one that the client has judged.
     marker_check,
-    /// A node that has lost its data grants no new locks until every lock that it may have forgotten has ended.
+    /// A node that has lost its data grants no new locks until every lock that it may have
+    /// forgotten has ended.
     quarantine,
     /// A quarantine counts from the creation of the marker, not from the start of the process.
     quarantine_from_marker,
-    /// With `trustAof`, a restarted server keeps its marker only if it has replayed all of a recently signed
-    /// append only file.
+    /// With `trustAof`, a restarted server keeps its marker only if it has replayed all of a
+    /// recently signed append only file.
     aof_replay,
     /// After its quarantine, the fencing counters of a node start above those of the other nodes.
     fence_floor,
-    /// If too few other nodes can provide a floor, a node is admitted one longest TTL after its quarantine,
-    /// not at its end.
+    /// If too few other nodes can provide a floor, a node is admitted one longest TTL after its
+    /// quarantine, not at its end.
     late_admission,
-    /// A provisional floor is raised when the other nodes are back. Until then no other floor relies on it.
+    /// A provisional floor is raised when the other nodes are back. Until then no other floor
+    /// relies on it.
     provisional_floor,
     /// An extension restores the lock on a node that has lost its data, or has not voted for a TTL.
     restore,
-    /// An extension does not restore the lock on a node that has lost the key early, but not its other data.
+    /// An extension does not restore the lock on a node that has lost the key early, but not its
+    /// other data.
     restore_new_only,
     /// A vote counts only while the clock of its node is trusted.
     clock_guard,
-    /// A vote with a fencing token counts only if the clock of its node differs from the others by at most
-    /// one longest TTL.
+    /// A vote with a fencing token counts only if the clock of its node differs from the others by
+    /// at most one longest TTL.
     near_clocks,
-    /// If the clocks of a quorum jump together, this machine's clock is considered wrong, and all its locks
-    /// are lost.
+    /// If the clocks of a quorum jump together, this machine's clock is considered wrong, and all
+    /// its locks are lost.
     own_clock,
     /// A `Locks` cannot be built on nodes that can lose locks.
     preflight,
     /// A hold ends when its lease is handed over, whatever happens to the lease later.
     handoff_hold,
-    /// A lease is handed over only with enough validity for the next holder. Otherwise it is extended first.
+    /// A lease is handed over only with enough validity for the next holder. Otherwise it is
+    /// extended first.
     handoff_validity,
     /// Each holder of a lease has its own fencing token.
     handoff_token,
-    /// A lease is handed over only a limited number of times and for a limited time, before other processes
-    /// may ask for the lock.
+    /// A lease is handed over only a limited number of times and for a limited time, before other
+    /// processes may ask for the lock.
     handoff_bound,
     /// Extensions of a lease carry the last token of its span, not the token of its current holder.
     fence_top,
@@ -142,7 +150,8 @@ protections! {
     await_work,
     /// The work of a leader is ended before the validity of its leadership.
     stop_in_time,
-    /// If the validity of a holder ends without a release, the nodes keep others out for the takeover delay.
+    /// If the validity of a holder ends without a release, the nodes keep others out for the
+    /// takeover delay.
     takeover_delay,
     /// A lock that its holder ends early stays on the nodes for its minimum hold time.
     at_least,
@@ -150,16 +159,17 @@ protections! {
     revoke_seen,
     /// The keys of a revoked holder stay on the nodes until its work has stopped.
     revoke_keeps_out,
-    /// A vote counts only if the node belongs to the client's node set, or to the next one while that is open
-    /// to the client.
+    /// A vote counts only if the node belongs to the client's node set, or to the next one while
+    /// that is open to the client.
     node_set_epoch,
-    /// A change of the node set is completed only if every node of the old set refuses its clients, or is
-    /// permanently gone.
+    /// A change of the node set is completed only if every node of the old set refuses its clients,
+    /// or is permanently gone.
     node_set_closed,
-    /// A change of the node set is completed only after everything that was granted to clients of the old set
-    /// has ended.
+    /// A change of the node set is completed only after everything that was granted to clients of
+    /// the old set has ended.
     node_set_wait,
-    /// When a change of the node set is completed, the fencing counters start above those of the old set.
+    /// When a change of the node set is completed, the fencing counters start above those of the
+    /// old set.
     node_set_floor,
     /// A server that is reached under two addresses counts once.
     distinct_servers,
@@ -169,15 +179,18 @@ protections! {
     returned_server,
     /// A change of the node set is refused if the nodes know another list for one of its numbers.
     node_set_plan,
-    /// A node is admitted one longest TTL after its quarantine during a change of the node set, too.
+    /// A node is admitted one longest TTL after its quarantine during a change of the node set,
+    /// too.
     late_admission_in_change,
-    /// A query rules out a holder only with replies that count, and that meet the quorums of neighbouring node sets.
+    /// A query rules out a holder only with replies that count, and that meet the quorums of
+    /// neighbouring node sets.
     query_sets,
     /// A change of the node set copies the period records of all prefixes.
     copy_all_periods,
     /// A client leaves a server when its host name has moved to another one.
     moved_name,
-    /// A holder gives up its locks before a quarantine ends that a smaller `maxExpiration` has made too short.
+    /// A holder gives up its locks before a quarantine ends that a smaller `maxExpiration` has made
+    /// too short.
     max_ttl_lowered,
     /// A node grants nothing to a reader while a writer has the name.
     reader_exclusion,
@@ -199,7 +212,8 @@ protections! {
     period_token,
     /// A job starts only if its lock is still held after the record was read and written.
     period_recheck,
-    /// A skipped job, and a change of the node set, copy the latest period record to the nodes that lack it.
+    /// A skipped job, and a change of the node set, copy the latest period record to the nodes that
+    /// lack it.
     period_repair,
     /// A start that has failed or was cancelled takes its period record back.
     period_rollback,
@@ -209,7 +223,8 @@ protections! {
     mixed_list,
     /// A member that has joined another fleet only loses its vote.
     stray_member,
-    /// A running client gets no new lock from another fleet until the locks of its old fleet have ended.
+    /// A running client gets no new lock from another fleet until the locks of its old fleet have
+    /// ended.
     fleet_wait,
     /// The tokens that a running client gets from another fleet are above those of its old fleet.
     fleet_floor,
@@ -219,12 +234,16 @@ protections! {
     prompt_restore,
     /// Each process of a server must pass the preflight checks, not only the first at its address.
     process_check,
-    /// A reply of Redis counts only for the call whose id it returns, not for the one whose turn it is.
+    /// A reply of Redis counts only for the call whose id it returns, not for the one whose turn it
+    /// is.
     reply_id,
-    /// Behind Sentinel, a grant counts only if no replica was promoted, and a renewal waits for the replicas.
+    /// Behind Sentinel, a grant counts only if no replica was promoted, and a renewal waits for the
+    /// replicas.
     planned_failover,
-    /// A lock that is restored on a single node is lost if the fencing counter shows that a rival has had it.
+    /// A lock that is restored on a single node is lost if the fencing counter shows that a rival
+    /// has had it.
     rival_token,
-    /// If the addresses of a node lead to different stores, only a store with a majority of them is used.
+    /// If the addresses of a node lead to different stores, only a store with a majority of them is
+    /// used.
     one_store,
 }

@@ -1,11 +1,13 @@
 //! The protocol as pure state machines.
 //!
-//! There is no I/O, clock, random source or async code here. Time and replies are passed in as arguments, and decisions
-//! are returned. That way tests can try every order of replies, and simulations run the same code as production.
+//! There is no I/O, clock, random source or async code here. Time and replies are passed in as
+//! arguments, and decisions are returned. That way tests can try every order of replies, and
+//! simulations run the same code as production.
 //!
 //! # Terms
-//! `docs/glossary.md` and the last section of `docs/protocol.md` define the main terms, such as *fleet*, *marker*,
-//! *roster*, *incarnation* and *floor*. This module and the engine also use the following ones:
+//! `docs/glossary.md` and the last section of `docs/protocol.md` define the main terms, such as
+//! *fleet*, *marker*, *roster*, *incarnation* and *floor*. This module and the engine also use the
+//! following ones:
 //!
 //! | term | meaning |
 //! |---|---|

@@ -1,9 +1,10 @@
 //! Everything that the library reports to operators: metrics (feature `metrics`), spans and events.
 //! `docs/monitoring.md` and `telemetry/events.md` list them all.
 //!
-//! All names, levels, fields and texts are defined here, to keep them uniform. Owner tokens, passwords and
-//! URLs must never be reported. The name of a lock may be a field of events and spans, but not a label of a
-//! metric, because there can be too many. Names of elections may be labels.
+//! All names, levels, fields and texts are defined here, to keep them uniform. Owner tokens,
+//! passwords and URLs must never be reported. The name of a lock may be a field of events and
+//! spans, but not a label of a metric, because there can be too many. Names of elections may be
+//! labels.
 
 mod acquisition;
 mod conflicts;
@@ -40,8 +41,8 @@ pub(crate) use names::describe as describe_metrics;
 pub(crate) use node_status::{NodeFault, NodeStatus};
 pub(crate) use node_warnings::NodeWarnings;
 
-/// The targets of spans and events. They do not depend on module names, so filters keep working when modules
-/// change.
+/// The targets of spans and events. They do not depend on module names, so filters keep working
+/// when modules change.
 mod target {
     /// A node as a server: its connection, data and clock.
     pub(super) const NODE: &str = "redlock::node";

@@ -1,5 +1,5 @@
-//! Tools for tests, never for production: real servers on this machine, a virtual environment, and fault
-//! injection. The servers need Linux or macOS.
+//! Tools for tests, never for production: real servers on this machine, a virtual environment, and
+//! fault injection. The servers need Linux or macOS.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "servers run in real time")]
 
 pub mod conformance;
@@ -16,8 +16,8 @@ pub mod virtual_env;
 pub use real_env::real_env;
 pub use tokio_env::tokio_env;
 
-/// The owner token that the nodes store for this lock. If a lock is handed over within a process, the next
-/// holder has the same token.
+/// The owner token that the nodes store for this lock. If a lock is handed over within a process,
+/// the next holder has the same token.
 pub fn owner_of(held: &crate::Held) -> crate::OwnerToken {
     held.holds[0].lease.owner
 }
@@ -32,8 +32,8 @@ pub fn throttled_rounds(locks: &crate::Locks) -> u64 {
     locks.client.driver.dispatcher.arrivals()
 }
 
-/// Where the library locked a mutex under which it then called the user's code, if that has happened
-/// on this thread since the previous call. That would be a bug in the library.
+/// Where the library locked a mutex under which it then called the user's code, if that has
+/// happened on this thread since the previous call. That would be a bug in the library.
 ///
 /// It covers subscribers, recorders, hooks, nodes and the wakers of the virtual environment. The
 /// caller counts as the user's code too, so call it from a waker to check that waker. Without debug
@@ -48,8 +48,8 @@ pub fn held_of(term: &crate::Term) -> crate::Held {
     term.held.clone()
 }
 
-/// Whether the log and the metrics report a term that was resigned as a loss, because it could not be
-/// renewed.
+/// Whether the log and the metrics report a term that was resigned as a loss, because it could not
+/// be renewed.
 pub fn was_forced_to_resign(term: &crate::Term) -> bool {
     !matches!(term.ending.end(None), crate::telemetry::TermEnd::Resigned)
 }

@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Checks that programs, scripts and stored data of the released versions still work: run.sh [--installed]
+# Checks that programs, scripts and stored data of the released versions still work: run.sh
+# [--installed]
 #
-# It uses the build of the tests, which has all features. With --installed, the command has only its default features,
-# and the programs only those that they name.
-# The rolling upgrade starts from the first release of each stored format, and from the last release. With --installed,
-# it starts from every release.
-# RELEASED_COMMANDS names a folder with redlock-COMMIT or redlock-COMMIT.xz for each commit in `released`.
-# Without that variable they are built from the repository's history.
+# It uses the build of the tests, which has all features. With --installed, the command has only its
+# default features, and the programs only those that they name. The rolling upgrade starts from the
+# first release of each stored format, and from the last release. With --installed, it starts from
+# every release. RELEASED_COMMANDS names a folder with redlock-COMMIT or redlock-COMMIT.xz for each
+# commit in `released`. Without that variable they are built from the repository's history.
 set -euo pipefail
 folder=${RELEASED_COMMANDS:+$(realpath -m "$RELEASED_COMMANDS")}
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Builds the client against each version of the library, and runs the drills. tests/drills/README.md describes them.
+# Builds the client against each version of the library, and runs the drills. tests/drills/README.md
+# describes them.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . .ci/common
@@ -37,8 +38,8 @@ name_of() { # BUILD
     echo "$1"
 }
 
-# add_client OPTION BUILD: builds the client, and adds it to `arguments`.
-# All clients have the same profile, lock file and target folder. So they share their compiled dependencies.
+# add_client OPTION BUILD: builds the client, and adds it to `arguments`. All clients have the same
+# profile, lock file and target folder. So they share their compiled dependencies.
 add_client() {
     local id=tree library="path = '$PWD/redlock'" name package
     if [ "$2" != tree ]; then

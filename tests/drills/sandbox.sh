@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
-# Runs a command in private user, network, mount and PID namespaces, in which the drills build their networks.
-# No link leads out of them. All processes and temporary files vanish with the command, even if it is killed.
+# Runs a command in private user, network, mount and PID namespaces, in which the drills build their
+# networks. No link leads out of them. All processes and temporary files vanish with the command,
+# even if it is killed.
 set -euo pipefail
 PATH=$PATH:/usr/sbin:/sbin
 . .ci/common
@@ -62,7 +63,8 @@ case ${1:?usage: tests/drills/sandbox.sh --prepare | COMMAND...} in
         mount -t tmpfs none /run
         export TMPDIR=/run
 
-        # Each network has its own name server at this address. The resolver keeps its default timeouts.
+        # Each network has its own name server at this address. The resolver keeps its default
+        # timeouts.
         replace_file /etc/resolv.conf "nameserver 192.0.2.53"
         replace_file /etc/nsswitch.conf "hosts: files dns"
         unset RES_OPTIONS LOCALDOMAIN

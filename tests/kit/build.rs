@@ -18,7 +18,8 @@ fn main() {
     let shim = Path::new(&variable("OUT_DIR")).join("libredlock_clock.so");
     let mut rustc = Command::new(variable("RUSTC"));
     rustc.args(["--edition", "2024", "--crate-type", "cdylib", "--crate-name", "redlock_clock"]);
-    // The shim has no unwinding and no standard library. It is linked dynamically even where static is the default.
+    // The shim has no unwinding and no standard library. It is linked dynamically even where static
+    // is the default.
     rustc.args(["-C", "opt-level=2", "-C", "panic=abort", "-C", "target-feature=-crt-static"]);
     rustc.args(["--target", &variable("TARGET")]);
     if let Ok(linker) = env::var("RUSTC_LINKER") {

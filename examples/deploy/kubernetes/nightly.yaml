@@ -1,4 +1,5 @@
-# A job that runs once a night, even if Kubernetes or a person starts it twice. Its image is that of reports.yaml.
+# A job that runs once a night, even if Kubernetes or a person starts it twice. Its image is that of
+# reports.yaml.
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -8,14 +9,17 @@ metadata:
 spec:
   schedule: "0 3 * * *"
   timeZone: Etc/UTC
-  # The period of a late start must end before the next night. So both deadlines and --once-per add up to less than a day.
+  # The period of a late start must end before the next night. So both deadlines and --once-per add
+  # up to less than a day.
   startingDeadlineSeconds: 3600
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      # A pod that is killed has used its period. A second pod would skip the work, and the Job would count as complete.
+      # A pod that is killed has used its period. A second pod would skip the work, and the Job
+      # would count as complete.
       backoffLimit: 0
-      # Without this, a pod that cannot start would never fail, and would block all later nights. It exceeds --wait plus --max-time.
+      # Without this, a pod that cannot start would never fail, and would block all later nights. It
+      # exceeds --wait plus --max-time.
       activeDeadlineSeconds: 9000
       template:
         metadata:
@@ -26,7 +30,8 @@ spec:
         spec:
           restartPolicy: Never
           automountServiceAccountToken: false
-          # This is longer than --stop-timeout, so that redlock can give the period back and release the lock.
+          # This is longer than --stop-timeout, so that redlock can give the period back and release
+          # the lock.
           terminationGracePeriodSeconds: 15
           securityContext:
             runAsNonRoot: true
@@ -38,7 +43,8 @@ spec:
               image: registry.example.com/reports:1.0.0
               command: ["redlock", "run", "--once-per", "20h", "--retry-failed", "--max-time", "2h", "--stop-timeout", "5s"]
               args:
-                # A run is skipped if it is not due, or if its lock stays held. It then succeeds, and logs the reason.
+                # A run is skipped if it is not due, or if its lock stays held. It then succeeds,
+                # and logs the reason.
                 - --conflict-exit-code=0
                 - --verbose
                 # The job waits through a short outage of the nodes.

@@ -1,35 +1,41 @@
-# Five independent Redis masters as lock nodes, of which two may fail. They have no replicas and no failover, evict nothing, and write
-# to disk before they reply. So they forget nothing in a restart, and clients with `trustAof` usually need no quarantine.
-# A server still gets one if it had no client for about maxExpiration, or has just rewritten its append only file.
+# Five independent Redis masters as lock nodes, of which two may fail. They have no replicas and no
+# failover, evict nothing, and write to disk before they reply. So they forget nothing in a restart,
+# and clients with `trustAof` usually need no quarantine. A server still gets one if it had no
+# client for about maxExpiration, or has just rewritten its append only file.
 #
-# The cluster needs a default StorageClass, and five machines with the label topology.kubernetes.io/zone. Otherwise pods stay Pending.
-# Locks survive the loss of a zone only if there are three zones. Let the cluster's DNS cache its names for 5 s at most.
+# The cluster needs a default StorageClass, and five machines with the label
+# topology.kubernetes.io/zone. Otherwise pods stay Pending. Locks survive the loss of a zone only if
+# there are three zones. Let the cluster's DNS cache its names for 5 s at most.
 #
-# First change the passwords, here and in secret.yaml, and the image in the other files. Then run this once:
+# First change the passwords, here and in secret.yaml, and the image in the other files. Then run
+# this once:
 #   kubectl apply -f secret.yaml -f redis.yaml
 #   kubectl wait --timeout=10m --for=jsonpath='{.status.readyReplicas}'=5 statefulset/redlock-redis
 #   ./kubectl-redlock wait
 #   ./kubectl-redlock doctor --fail-on error
 #   kubectl apply -f reports.yaml
-# `wait` takes maxExpiration (30 s) on new servers. It is safe at any time, so a deploy script can repeat it.
+# `wait` takes maxExpiration (30 s) on new servers. It is safe at any time, so a deploy script can
+# repeat it.
 #
-# For a small cluster, such as kind or minikube, remove the rules of placement before you apply this file, and delete pods that are
-# already Pending. One machine can then take all locks down.
+# For a small cluster, such as kind or minikube, remove the rules of placement before you apply this
+# file, and delete pods that are already Pending. One machine can then take all locks down.
 #   sed -i.orig '/^ *# Placement begins/,/^ *# Placement ends/d' redis.yaml
 #
-# `kubectl apply` restarts no server, so a new image, ACL file or redis.conf has no effect yet. Run this as a script after each
-# change or upgrade of this file, and apply a new secret.yaml only afterwards. It stops at the first server that cannot grant:
+# `kubectl apply` restarts no server, so a new image, ACL file or redis.conf has no effect yet. Run
+# this as a script after each change or upgrade of this file, and apply a new secret.yaml only
+# afterwards. It stops at the first server that cannot grant:
 #   ./kubectl-redlock wait || exit
 #   for index in 4 3 2 1 0; do
 #     kubectl delete pod "redlock-redis-$index" || exit
 #     ./kubectl-redlock wait --timeout 10m || exit
 #   done
 #
-# A new password needs two such restarts, because the servers must first list both passwords. docs/kubernetes.md has these steps,
-# and those for a lost volume and for more or fewer servers.
+# A new password needs two such restarts, because the servers must first list both passwords.
+# docs/kubernetes.md has these steps, and those for a lost volume and for more or fewer servers.
 #
-# Clients trust the volumes. Never repair, copy or restore one, and never switch the append only file off: a lock could get two
-# holders. Delete a damaged volume instead. docs/operations.md has all duties, under "Persistence".
+# Clients trust the volumes. Never repair, copy or restore one, and never switch the append only
+# file off: a lock could get two holders. Delete a damaged volume instead. docs/operations.md has
+# all duties, under "Persistence".
 ---
 apiVersion: v1
 kind: Secret
@@ -38,9 +44,10 @@ metadata:
   labels: {app.kubernetes.io/name: redlock-redis, app.kubernetes.io/part-of: redlock}
 type: Opaque
 stringData:
-  # - default: Nobody can log in as it. Redis 7.0 to 8.4 and Valkey replay their append only file with these permissions,
-  #   and drop locks without them.
-  # - locker: Clients and the command. `trustAof` needs +config|get. `redlock list`, `init` and `nodes` need +scan.
+  # - default: Nobody can log in as it. Redis 7.0 to 8.4 and Valkey replay their append only file
+  #   with these permissions, and drop locks without them.
+  # - locker: Clients and the command. `trustAof` needs +config|get. `redlock list`, `init` and
+  #   `nodes` need +scan.
   # - admin: People who follow the runbook with redis-cli.
   users.acl: |
     user default off ~* +@all
@@ -58,7 +65,8 @@ data:
     protected-mode no
     aclfile /etc/redis/users/users.acl
     dir /data
-    # Every grant is on disk before the reply, and a server with a damaged AOF does not start. `trustAof` relies on both.
+    # Every grant is on disk before the reply, and a server with a damaged AOF does not start.
+    # `trustAof` relies on both.
     appendonly yes
     appendfsync always
     no-appendfsync-on-rewrite no
@@ -94,7 +102,8 @@ spec:
   replicas: 5
   serviceName: redlock-redis
   podManagementPolicy: Parallel
-  # A rolling update could delete a pod while two others are down, and no probe shows whether clients can use a server.
+  # A rolling update could delete a pod while two others are down, and no probe shows whether
+  # clients can use a server.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: redlock-redis}
@@ -132,8 +141,9 @@ spec:
           command: ["redis-server", "/etc/redis/redis.conf"]
           ports:
             - {name: redis, containerPort: 6379}
-          # A restarted node normally grants at once. But its new address takes time to pass DNS caches, and after a long absence or on an
-          # empty volume it has a quarantine of maxExpiration (30 s). The delay keeps a drain from stopping the next node earlier.
+          # A restarted node normally grants at once. But its new address takes time to pass DNS
+          # caches, and after a long absence or on an empty volume it has a quarantine of
+          # maxExpiration (30 s). The delay keeps a drain from stopping the next node earlier.
           readinessProbe:
             tcpSocket: {port: redis}
             initialDelaySeconds: 45
@@ -145,7 +155,8 @@ spec:
             failureThreshold: 6
           resources:
             requests: {cpu: 100m, memory: 128Mi}
-            # This is more than maxmemory, because a copy of the process rewrites the append only file.
+            # This is more than maxmemory, because a copy of the process rewrites the append only
+            # file.
             limits: {memory: 640Mi}
           securityContext:
             allowPrivilegeEscalation: false

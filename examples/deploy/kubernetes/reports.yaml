@@ -1,5 +1,5 @@
-# A service with three replicas, of which one works and two stand by. Its image is based on that of redlock (see Dockerfile).
-# docs/kubernetes.md describes its rollouts and alerts.
+# A service with three replicas, of which one works and two stand by. Its image is based on that of
+# redlock (see Dockerfile). docs/kubernetes.md describes its rollouts and alerts.
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -24,7 +24,8 @@ spec:
       annotations: {kubectl.kubernetes.io/default-container: reports}
     spec:
       automountServiceAccountToken: false
-      # This is longer than --stop-timeout. The service ends or is killed first, then redlock resigns, and the next replica leads at once.
+      # This is longer than --stop-timeout. The service ends or is killed first, then redlock
+      # resigns, and the next replica leads at once.
       terminationGracePeriodSeconds: 15
       securityContext:
         runAsNonRoot: true
@@ -42,11 +43,13 @@ spec:
       containers:
         - name: reports
           image: registry.example.com/reports:1.0.0
-          # After SIGTERM the service has --stop-timeout to end. When the leadership is lost, it has --grace.
+          # After SIGTERM the service has --stop-timeout to end. When the leadership is lost, it has
+          # --grace.
           command: ["redlock", "elect", "--log", "text", "--grace", "5s", "--stop-timeout", "5s", "--health-file", "/run/redlock/health"]
           args:
             - --metrics-file=/run/redlock/reports.prom
-            # If your service has a check, uncomment and adapt these lines. The image has no shell, so the check is a JSON array.
+            # If your service has a check, uncomment and adapt these lines. The image has no shell,
+            # so the check is a JSON array.
             # - '--check=["/usr/local/bin/reports", "ping"]'
             # - --check-start-period=60s
             - reports
@@ -54,14 +57,16 @@ spec:
             - /usr/local/bin/reports
           env:
             - {name: REDLOCK_CONFIG, value: /etc/redlock/etc.toml}
-          # A new pod is ready once it is able to lead, even as a standby. The high threshold keeps an outage from restarting it.
+          # A new pod is ready once it is able to lead, even as a standby. The high threshold keeps
+          # an outage from restarting it.
           startupProbe:
             exec:
               command: ["redlock", "doctor", "--fail-on", "error"]
             periodSeconds: 5
             timeoutSeconds: 30
             failureThreshold: 1000000
-          # A standby is healthy, and so is a leader. A process is unhealthy if it hangs, or still works after it has lost the leadership.
+          # A standby is healthy, and so is a leader. A process is unhealthy if it hangs, or still
+          # works after it has lost the leadership.
           livenessProbe:
             exec:
               command: ["redlock", "elect", "--probe", "/run/redlock/health"]
@@ -69,10 +74,11 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 3
-          # Uncomment the next probe only if a Service must route to the leader alone. Standbys are then never ready. So set both
-          # `maxUnavailable` in this file to "100%", or rollouts and drains stall. `kubectl rollout status` will never report success,
-          # and a bad revision replaces all pods.
-          # With --check, the leader gets traffic only after its first good check.
+          # Uncomment the next probe only if a Service must route to the leader alone. Standbys are
+          # then never ready. So set both `maxUnavailable` in this file to "100%", or rollouts and
+          # drains stall. `kubectl rollout status` will never report success, and a bad revision
+          # replaces all pods. With --check, the leader gets traffic only after its first good
+          # check.
           # readinessProbe: {exec: {command: ["redlock", "leading", "--ready", "/run/redlock/health"]}, periodSeconds: 2, timeoutSeconds: 5, failureThreshold: 1}
           resources:
             requests: {cpu: 50m, memory: 64Mi}

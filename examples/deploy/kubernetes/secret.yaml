@@ -1,4 +1,5 @@
-# The configuration of all clients of these nodes, with the password of the user `locker` in redis.yaml.
+# The configuration of all clients of these nodes, with the password of the user `locker` in
+# redis.yaml.
 ---
 apiVersion: v1
 kind: Secret
@@ -7,7 +8,8 @@ metadata:
   labels: {app.kubernetes.io/part-of: redlock}
 type: Opaque
 stringData:
-  # Clients read this file for each new connection. To change it, follow docs/kubernetes.md, under "A new password".
+  # Clients read this file for each new connection. To change it, follow docs/kubernetes.md, under
+  # "A new password".
   password: CHANGE-ME
   etc.toml: |
     [lock.redlock]

@@ -14,7 +14,8 @@ fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(3)?;
     let locks = redlock::Locks::builder().nodes(nodes.urls()).build_blocking()?;
 
-    // Threads wait in line for the lock. A thread of the library renews it, however long its holder is busy.
+    // Threads wait in line for the lock. A thread of the library renews it, however long its holder
+    // is busy.
     thread::scope(|scope| {
         let locks = &locks;
         let mut workers = Vec::new();

@@ -9,7 +9,8 @@
 //!
 //! `deposits unfenced` relies on the lock alone, and loses deposits when a holder is paused.
 //!
-//! Each run needs a new database, because `deposits check` also counts the receipts of earlier runs.
+//! Each run needs a new database, because `deposits check` also counts the receipts of earlier
+//! runs.
 
 use std::env;
 use std::time::Duration;

@@ -8,8 +8,8 @@
 //! cargo run -p redlock-examples --bin due_memcache -- examples/etc/memcache.toml
 //! ```
 //!
-//! A file with both `[lock.redis]` and `[lock.memcache]` must say which one to use: `default = "memcache"` in
-//! `[lock]`.
+//! A file with both `[lock.redis]` and `[lock.memcache]` must say which one to use:
+//! `default = "memcache"` in `[lock]`.
 
 use std::env;
 use std::path::Path;

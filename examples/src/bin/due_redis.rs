@@ -1,5 +1,5 @@
-//! The program of the manual of *due* (a Go framework) on one Redis, with due's own `etc.toml`. It is in
-//! `src/due.rs`.
+//! The program of the manual of *due* (a Go framework) on one Redis, with due's own `etc.toml`. It
+//! is in `src/due.rs`.
 //!
 //! ```sh
 //! # With etc/etc.toml, on a Redis of its own:

@@ -1,7 +1,7 @@
 //! A lock on an etcd ensemble, of which one member fails while the lock is held.
 //!
-//! The ensemble is one node with one vote, because its members agree among themselves. The example starts
-//! three members.
+//! The ensemble is one node with one vote, because its members agree among themselves. The example
+//! starts three members.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --features etcd --bin etcd

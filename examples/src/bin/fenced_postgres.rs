@@ -1,6 +1,8 @@
-//! Protects data in PostgreSQL from former holders: one row under a lock, and many rows under a leader.
+//! Protects data in PostgreSQL from former holders: one row under a lock, and many rows under a
+//! leader.
 //!
-//! The statements are in `src/fencing`. The example starts a private PostgreSQL, which must be installed.
+//! The statements are in `src/fencing`. The example starts a private PostgreSQL, which must be
+//! installed.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin fenced_postgres

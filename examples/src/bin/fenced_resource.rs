@@ -1,8 +1,8 @@
 //! A resource that refuses late writes by former holders, which no lock can prevent.
 //!
-//! A process may be paused between its read and its write, and lose its lock meanwhile. So every holder
-//! sends its fencing token with each read and each write. The resource stores the token, and refuses smaller
-//! ones. `docs/fencing.md` has the same for PostgreSQL and Redis.
+//! A process may be paused between its read and its write, and lose its lock meanwhile. So every
+//! holder sends its fencing token with each read and each write. The resource stores the token, and
+//! refuses smaller ones. `docs/fencing.md` has the same for PostgreSQL and Redis.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin fenced_resource

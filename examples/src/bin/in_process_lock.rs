@@ -1,8 +1,9 @@
-//! The lock within one process, without a server: 1000 tasks add 1 to a number, without the lock and with it.
+//! The lock within one process, without a server: 1000 tasks add 1 to a number, without the lock
+//! and with it.
 //!
-//! This is the first program of the chapter on locks in *Advanced Go Programming*. The memory backend is for
-//! tests and for programs that run as a single process. With other nodes, the same code takes a lock between
-//! machines.
+//! This is the first program of the chapter on locks in *Advanced Go Programming*. The memory
+//! backend is for tests and for programs that run as a single process. With other nodes, the same
+//! code takes a lock between machines.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin in_process_lock

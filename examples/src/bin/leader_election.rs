@@ -1,5 +1,5 @@
-//! Leader election: one of two candidates leads, steps down, and the other one takes over. An observer
-//! watches.
+//! Leader election: one of two candidates leads, steps down, and the other one takes over. An
+//! observer watches.
 //!
 //! In production each candidate is a process of its own, and only needs `keep_running`.
 //!
@@ -50,7 +50,8 @@ async fn lead(name: &str, term: Term) -> anyhow::Result<()> {
             // This is optional. Work that does not stop by itself is cancelled.
             reason = term.stop_requested() => break reason,
             _ = ticks.tick() => {
-                // The leader works here. It fences reads and writes by `term.epoch()`: see `fenced_postgres`.
+                // The leader works here. It fences reads and writes by `term.epoch()`: see
+                // `fenced_postgres`.
             }
         }
     };

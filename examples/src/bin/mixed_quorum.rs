@@ -1,8 +1,9 @@
-//! A quorum over stores of different kinds: two Redis masters and a memcached. One of them fails while the
-//! lock is held.
+//! A quorum over stores of different kinds: two Redis masters and a memcached. One of them fails
+//! while the lock is held.
 //!
-//! Each node has one vote, whatever its kind, and two of three must grant. Such a quorum can use stores that
-//! are already in operation, and a bug in one kind of store does not take down all nodes.
+//! Each node has one vote, whatever its kind, and two of three must grant. Such a quorum can use
+//! stores that are already in operation, and a bug in one kind of store does not take down all
+//! nodes.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin mixed_quorum
@@ -23,8 +24,8 @@ async fn main() -> anyhow::Result<()> {
 
     let mut nodes = redis.admin_urls();
     nodes.push(memcached.url());
-    // New nodes grant nothing for as long as an old lock may last. `init` skips that wait, because nobody
-    // holds a lock here.
+    // New nodes grant nothing for as long as an old lock may last. `init` skips that wait, because
+    // nobody holds a lock here.
     let locks = Locks::builder().nodes(nodes).ttl(Duration::from_secs(5)).init().await?;
     println!("quorum: {} of {}", locks.quorum().size(), locks.quorum().nodes());
 

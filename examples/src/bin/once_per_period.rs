@@ -1,5 +1,5 @@
-//! Sends a daily report once, although three hosts try it. A failed run gives its period back, so the next
-//! host takes over.
+//! Sends a daily report once, although three hosts try it. A failed run gives its period back, so
+//! the next host takes over.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin once_per_period

@@ -1,5 +1,5 @@
-//! A default for the whole process, as *due* (a Go framework) has it. It is set when the program starts, and
-//! locks are then created by name wherever they are needed.
+//! A default for the whole process, as *due* (a Go framework) has it. It is set when the program
+//! starts, and locks are then created by name wherever they are needed.
 //!
 //! | due | here |
 //! |---|---|

@@ -43,14 +43,14 @@ async fn connect(nodes: &str) -> Result<Locks, BuildError> {
 
 async fn take_turn(name: &str, locks: &Locks) -> Result<(), RunError> {
     println!("  {name:5} waits for the lock");
-    // Waits up to 10 s for a majority, renews the lock while the work runs, and cancels the work if it is
-    // lost.
+    // Waits up to 10 s for a majority, renews the lock while the work runs, and cancels the work if
+    // it is lost.
     locks.lock("cache").wait_at_most(Duration::from_secs(10)).run(|held| work(name, held)).await
 }
 
 async fn work(name: &str, held: Held) {
-    // Each holder gets a greater token. A database that checks it can refuse the late write of an earlier
-    // holder.
+    // Each holder gets a greater token. A database that checks it can refuse the late write of an
+    // earlier holder.
     let token = held.fencing_token().map_or("none".to_owned(), |token| token.to_string());
     println!("  {name:5} holds it: valid for {:.1} s, fencing token {token}", held.remaining().as_secs_f64());
     tokio::time::sleep(Duration::from_secs(1)).await;

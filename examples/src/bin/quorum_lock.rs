@@ -15,18 +15,19 @@ use redlock_examples::Nodes;
 async fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(5)?;
 
-    // Build this once per program, since it connects to all nodes. Clone it or pass `&Locks` to where locks
-    // are needed.
+    // Build this once per program, since it connects to all nodes. Clone it or pass `&Locks` to
+    // where locks are needed.
     let locks = Locks::builder().nodes(nodes.urls()).build().await?;
     println!("quorum: {} of {}", locks.quorum().size(), locks.quorum().nodes());
 
-    // This waits for the lock, but not longer than 30 s. The nodes keep it for 10 s after the last renewal.
+    // This waits for the lock, but not longer than 30 s. The nodes keep it for 10 s after the last
+    // renewal.
     let lock = locks.lock("invoice:42").ttl(Duration::from_secs(10)).wait_at_most(Duration::from_secs(30));
     let guard = lock.acquire().await?;
     println!("held: {}", guard.name());
 
-    // The guard renews the lock. But the nodes may be unreachable for longer than the TTL, so check the lock
-    // right before a step that needs it.
+    // The guard renews the lock. But the nodes may be unreachable for longer than the TTL, so check
+    // the lock right before a step that needs it.
     if !guard.is_valid() {
         anyhow::bail!("the lock was lost before the work began");
     }
@@ -37,13 +38,13 @@ async fn main() -> anyhow::Result<()> {
     let after = guard.extend().await?;
     println!("extended: {}", after > before);
 
-    // This waits for the release. It returns no error, because the work is done anyway. A dropped guard
-    // releases in the background.
+    // This waits for the release. It returns no error, because the work is done anyway. A dropped
+    // guard releases in the background.
     guard.finish().await;
     println!("released");
 
-    // At the end of a program, this waits for releases in the background. Otherwise a lock may stay on a node
-    // until its TTL is over.
+    // At the end of a program, this waits for releases in the background. Otherwise a lock may stay
+    // on a node until its TTL is over.
     locks.shutdown(Duration::from_secs(1)).await;
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! `run` acquires the lock, does the work and releases. It cancels the work when the lock is lost.
 //!
-//! The example kills three of its five servers in the middle of the work, so that nobody can renew the lock.
-//! With `REDLOCK_NODES` it leaves the servers alone, and the work is finished.
+//! The example kills three of its five servers in the middle of the work, so that nobody can renew
+//! the lock. With `REDLOCK_NODES` it leaves the servers alone, and the work is finished.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin run_with_cancellation
@@ -31,8 +31,8 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Works in many steps. If the lock is lost, this ends at one of its `await`s. So put what must be finished
-/// between two of them, or into a `Drop`.
+/// Works in many steps. If the lock is lost, this ends at one of its `await`s. So put what must be
+/// finished between two of them, or into a `Drop`.
 async fn migrate(held: Held, nodes: &Nodes) -> u32 {
     let _cleanup = Cleanup;
     for step in 1..=STEPS {

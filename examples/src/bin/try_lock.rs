@@ -1,5 +1,5 @@
-//! Gives up at once if the lock is taken. This is for work that only one of many has to do, such as a nightly
-//! report.
+//! Gives up at once if the lock is taken. This is for work that only one of many has to do, such as
+//! a nightly report.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin try_lock
@@ -31,8 +31,8 @@ async fn main() -> anyhow::Result<()> {
 
     guard.release().await?;
 
-    // A single try can also fail because two clients ask at the same moment and split the votes. A short wait
-    // avoids that.
+    // A single try can also fail because two clients ask at the same moment and split the votes. A
+    // short wait avoids that.
     let guard = loser.lock("report:nightly").wait_at_most(Duration::from_secs(5)).acquire().await?;
     println!("loser: has it after the winner's release");
     guard.release().await?;

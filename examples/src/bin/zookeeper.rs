@@ -1,7 +1,7 @@
 //! A lock on a ZooKeeper ensemble: contenders take turns, and one member fails meanwhile.
 //!
-//! The ensemble is one node with one vote, because its members agree among themselves. The example starts
-//! three members.
+//! The ensemble is one node with one vote, because its members agree among themselves. The example
+//! starts three members.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin zookeeper

@@ -15,7 +15,8 @@ CREATE TABLE product (
 );
 ";
 
-/// Reads a price, unless a later writer has changed it. Locks out earlier writers. Creates a missing product.
+/// Reads a price, unless a later writer has changed it. Locks out earlier writers. Creates a
+/// missing product.
 pub async fn read(db: &Client, id: i64, token: FencingToken) -> Result<i64, StoreError> {
     let sql = "INSERT INTO product (id, any_token) VALUES ($1, $2)
                ON CONFLICT (id) DO UPDATE SET any_token = greatest(product.any_token, $2)
@@ -25,7 +26,8 @@ pub async fn read(db: &Client, id: i64, token: FencingToken) -> Result<i64, Stor
     Ok(row.ok_or(StoreError::StaleToken)?.try_get("price")?)
 }
 
-/// Writes a price after `read`, unless a later reader or writer has used it. Needs the exclusive lock.
+/// Writes a price after `read`, unless a later reader or writer has used it. Needs the exclusive
+/// lock.
 pub async fn write(db: &Client, id: i64, token: FencingToken, price: i64) -> Result<(), StoreError> {
     let sql = "UPDATE product SET price = $3, write_token = $2, any_token = $2
                WHERE id = $1 AND any_token <= $2";

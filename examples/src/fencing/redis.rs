@@ -1,6 +1,8 @@
-//! Fences values in Redis. Each key is a hash with the fields `value` and `token`, and has a lock of its own.
+//! Fences values in Redis. Each key is a hash with the fields `value` and `token`, and has a lock
+//! of its own.
 //!
-//! The scripts store a token as the text that they received: Lua's `tostring` and `cjson` would round it.
+//! The scripts store a token as the text that they received: Lua's `tostring` and `cjson` would
+//! round it.
 
 use fred::clients::Client;
 use fred::interfaces::{ClientLike, LuaInterface};

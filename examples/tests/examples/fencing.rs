@@ -1,6 +1,7 @@
 //! Forces a former holder's late write against each fencing recipe, on real servers.
 //!
-//! Each schedule also runs with the weaker rule, to show that the schedule does damage without the recipe.
+//! Each schedule also runs with the weaker rule, to show that the schedule does damage without the
+//! recipe.
 
 use std::time::Duration;
 
@@ -62,8 +63,8 @@ fn is_accepted<T>(result: Result<T, StoreError>) -> bool {
     }
 }
 
-/// Two holders add 10 to 100. The first one's write arrives between the second one's read and write.
-/// Returns which writes were accepted, and the balance.
+/// Two holders add 10 to 100. The first one's write arrives between the second one's read and
+/// write. Returns which writes were accepted, and the balance.
 async fn late_write(
     read: impl AsyncFn(FencingToken) -> Result<i64, StoreError>,
     write: impl AsyncFn(FencingToken, i64) -> Result<(), StoreError>,

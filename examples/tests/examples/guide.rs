@@ -1,4 +1,5 @@
-//! Runs every Rust block of `docs/guide.md`, `docs/elections.md`, `docs/migrating.md`, `docs/choosing.md` and `README.md`.
+//! Runs every Rust block of `docs/guide.md`, `docs/elections.md`, `docs/migrating.md`,
+//! `docs/choosing.md` and `README.md`.
 
 use redlock_testkit::markdown;
 

@@ -238,7 +238,8 @@ fn late_write_creates_no_money() {
     assert_eq!(statuses, [409, 200]);
 }
 
-/// Starts an instance, and a transfer of a whole balance. Returns once its write is held up in the network.
+/// Starts an instance, and a transfer of a whole balance. Returns once its write is held up in the
+/// network.
 fn begin_transfer(stage: &Stage) -> (Arc<Network>, Instance, TcpStream) {
     stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
     let network = Arc::new(Network::start(&[stage.accounts.address()], 1).unwrap());

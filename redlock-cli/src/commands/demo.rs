@@ -1,4 +1,5 @@
-//! `redlock demo`: contenders in several processes increment a counter that only the lock protects, while nodes are killed.
+//! `redlock demo`: contenders in several processes increment a counter that only the lock protects,
+//! while nodes are killed.
 
 mod client;
 mod clients;
@@ -38,10 +39,10 @@ type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// See the lock in action: clients increment a counter while Redis servers are killed
 ///
-/// The demo starts its own Redis servers on free ports. Contenders in several processes increment a number in
-/// a file, which only the lock protects. Meanwhile a minority of the servers is killed. The demo succeeds if
-/// no increment was lost, no two holders overlapped, and every contender has finished. If redis-server is not
-/// installed, the demo uses in-process nodes.
+/// The demo starts its own Redis servers on free ports. Contenders in several processes increment a
+/// number in a file, which only the lock protects. Meanwhile a minority of the servers is killed.
+/// The demo succeeds if no increment was lost, no two holders overlapped, and every contender has
+/// finished. If redis-server is not installed, the demo uses in-process nodes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
@@ -75,7 +76,8 @@ pub(crate) struct Args {
     /// Print plain lines instead of a live view
     #[arg(long)]
     plain: bool,
-    /// Print the result as one JSON object, which `redlock man demo` describes; progress goes to stderr
+    /// Print the result as one JSON object, which `redlock man demo` describes; progress goes to
+    /// stderr
     #[arg(long)]
     json: bool,
     /// Disable a safeguard, or the `lock` itself, to see what it is for

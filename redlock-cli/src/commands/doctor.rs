@@ -28,11 +28,11 @@ use attempt::Attempt;
 
 /// Check the nodes, and report problems and how to fix them
 ///
-/// Checks how each node is configured, and whether the nodes are consistent with each other. Findings are
-/// listed with advice, most severe first, followed by the impact of restarting each node and how to avoid it.
-/// The last line shows whether a lock can be acquired now, and if not, why. Settings that this user may not
-/// read are reported as unknown. Without --try the command does not modify keys or settings, so you can run
-/// it at any time.
+/// Checks how each node is configured, and whether the nodes are consistent with each other.
+/// Findings are listed with advice, most severe first, followed by the impact of restarting each
+/// node and how to avoid it. The last line shows whether a lock can be acquired now, and if not,
+/// why. Settings that this user may not read are reported as unknown. Without --try the command
+/// does not modify keys or settings, so you can run it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the clients' configuration, because the checks use its TTL, maxExpiration, trustAof and node timeout.
@@ -54,8 +54,8 @@ pub(crate) struct Args {
     /// The lowest severity that makes the command fail. Clients refuse to start on errors
     #[arg(long, value_name = "SEVERITY", value_parser = Lenient(clap::value_parser!(Threshold)), default_value = "warning")]
     fail_on: Threshold,
-    /// Also acquire and release a lock under a dedicated name, and test renewal, wake-ups, the wait queue and
-    /// a shared lock on each node
+    /// Also acquire and release a lock under a dedicated name, and test renewal, wake-ups, the wait
+    /// queue and a shared lock on each node
     #[arg(long = "try")]
     tries: bool,
 }
@@ -195,8 +195,8 @@ impl Args {
     }
 }
 
-/// A warning for a node whose vote does not count, unless the report has the cause. Other obstacles follow from
-/// findings, or from the node's [`markers`].
+/// A warning for a node whose vote does not count, unless the report has the cause. Other obstacles
+/// follow from findings, or from the node's [`markers`].
 fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
     let ObstacleKind::Failed(error) = &obstacle.kind else { return None };
     if !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Clock) {

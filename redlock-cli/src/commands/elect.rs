@@ -1,7 +1,7 @@
 //! `redlock elect`: runs a command while this process is the leader.
 //!
-//! Without `--restart` it exits with its command, and leaves backoff and restart limits to the service
-//! manager.
+//! Without `--restart` it exits with its command, and leaves backoff and restart limits to the
+//! service manager.
 
 mod check;
 mod executable;
@@ -39,20 +39,20 @@ const MAX_REFUSALS: u32 = 4;
 
 /// Run a command while this process is the leader
 ///
-/// Among the processes that use the same election name, one leads at a time and runs the command while the
-/// others wait. The command gets the election's name in REDLOCK_NAME, and the leader's epoch in
-/// REDLOCK_FENCING_TOKEN.
+/// Among the processes that use the same election name, one leads at a time and runs the command
+/// while the others wait. The command gets the election's name in REDLOCK_NAME, and the leader's
+/// epoch in REDLOCK_FENCING_TOKEN.
 ///
-/// If the leadership cannot be renewed, the command is stopped before the next leader starts, as with
-/// `redlock run`. This process then campaigns again.
+/// If the leadership cannot be renewed, the command is stopped before the next leader starts, as
+/// with `redlock run`. This process then campaigns again.
 ///
 /// If the command exits by itself, this process exits with its code, and another leader takes over
-/// immediately. A supervisor such as systemd can restart it. With --restart, this process resigns, waits for
-/// a second, and campaigns again.
+/// immediately. A supervisor such as systemd can restart it. With --restart, this process resigns,
+/// waits for a second, and campaigns again.
 ///
-/// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`. When it has
-/// exited, this process resigns and exits. There is no time limit unless you pass --stop-timeout. HUP, USR1
-/// and USR2 are reload signals, which a standby ignores.
+/// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`.
+/// When it has exited, this process resigns and exits. There is no time limit unless you pass
+/// --stop-timeout. HUP, USR1 and USR2 are reload signals, which a standby ignores.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. While too few of them can be \
@@ -73,16 +73,17 @@ pub(crate) struct Args {
     /// Campaign again after the command has exited by itself
     #[arg(long)]
     restart: bool,
-    /// The time between SIGTERM and SIGKILL when the leadership cannot be renewed [default: a quarter of the TTL]
+    /// The time between SIGTERM and SIGKILL when the leadership cannot be renewed
+    /// [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
     #[command(flatten)]
     signals: SignalArgs,
-    /// How much longer than the TTL others must wait if this leader dies or is cut off [default: from the
-    /// configuration, or 0]
+    /// How much longer than the TTL others must wait if this leader dies or is cut off
+    /// [default: from the configuration, or 0]
     ///
-    /// Requests that the command has already sent can finish in this time. A leader that resigns is replaced
-    /// immediately. The TTL and the delay together must not exceed maxExpiration.
+    /// Requests that the command has already sent can finish in this time. A leader that resigns is
+    /// replaced immediately. The TTL and the delay together must not exceed maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     #[command(flatten)]
@@ -90,11 +91,12 @@ pub(crate) struct Args {
     /// Text to show with the leader's name, such as the leader's address
     #[arg(long, value_name = "TEXT")]
     value: Option<String>,
-    /// Write this process's health to this file about once a second, for --probe and `redlock leading`;
-    /// prefer a tmpfs such as /run
+    /// Write this process's health to this file about once a second, for --probe and
+    /// `redlock leading`; prefer a tmpfs such as /run
     #[arg(long, value_name = "FILE")]
     health_file: Option<PathBuf>,
-    /// Only check the process that writes this health file, as a liveness probe: 0 means healthy, 1 that it should be restarted
+    /// Only check the process that writes this health file, as a liveness probe: 0 means healthy, 1
+    /// that it should be restarted
     #[arg(long, value_name = "FILE", exclusive = true)]
     probe: Option<PathBuf>,
     #[command(flatten)]
@@ -146,7 +148,8 @@ impl Args {
         LockName::new(name).map_err(|error| CliError::Usage(error.to_string()))
     }
 
-    /// Refuses wrong options at the start. Some would otherwise fail only when this candidate leads.
+    /// Refuses wrong options at the start. Some would otherwise fail only when this candidate
+    /// leads.
     fn validate(&self) -> Result<(), CliError> {
         self.election_name()?;
         self.check.validate()?;
@@ -164,7 +167,8 @@ impl Args {
     async fn elect(&self, name: &LockName, front: &mut FrontLink) -> Result<ExitCode, CliError> {
         self.warn_of_missing_program(front);
 
-        // A candidate waits for a quorum. If it exited, a service manager would only start it again.
+        // A candidate waits for a quorum. If it exited, a service manager would only start it
+        // again.
         let mut builder = self.source.builder()?.start_without_quorum().holder_pid(front.pid);
         if let Some(delay) = self.takeover_delay {
             builder = self.source.allow_extra_time(builder, delay);
@@ -200,7 +204,8 @@ impl Args {
         result
     }
 
-    /// A standby would notice it only at the failover. It is no error, because the program may be installed until then.
+    /// A standby would notice it only at the failover. It is no error, because the program may be
+    /// installed until then.
     fn warn_of_missing_program(&self, front: &mut FrontLink) {
         let Some(program) = self.words.first().and_then(|program| program.to_str()) else { return };
         if let Err(why) = executable::require(program, "install it, or correct the command") {
@@ -242,7 +247,8 @@ impl Args {
         }
     }
 
-    /// Runs the command as the leader. Breaks with the exit code if this process is not to campaign again.
+    /// Runs the command as the leader. Breaks with the exit code if this process is not to campaign
+    /// again.
     async fn lead(
         &self,
         election: &Election,
@@ -258,7 +264,8 @@ impl Args {
             }
         }
 
-        // After slow replies, too little validity may be left for the command. A renewal restores it.
+        // After slow replies, too little validity may be left for the command. A renewal restores
+        // it.
         if !margins.allow_start(leadership.remaining()) && leadership.verify().await.is_err() {
             front.warn("the leadership could not be renewed; the command was not started");
             return Ok(ControlFlow::Continue(()));
@@ -267,7 +274,8 @@ impl Args {
             front.info(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
 
-        // The term counts as failed until it has ended well. A process that is killed could not record that afterwards.
+        // The term counts as failed until it has ended well. A process that is killed could not
+        // record that afterwards.
         let job = Job::new(leadership.name(), self.words.clone());
         reporter.set_used_priority(self.priority.get());
         let watch = self.watch_health(election, &leadership, reporter);
@@ -287,7 +295,8 @@ impl Args {
         Ok(self.next_step(&outcome, &resigned, reporter.is_stalled()))
     }
 
-    /// Reports a leader in the health file while it runs. Completes with the reason if the check or the client fails.
+    /// Reports a leader in the health file while it runs. Completes with the reason if the check or
+    /// the client fails.
     async fn watch_health(&self, election: &Election, term: &Term, reporter: &Reporter) -> String {
         let _leading = reporter.leading();
         let why = tokio::select! {
@@ -339,7 +348,8 @@ impl Args {
             return ControlFlow::Continue(());
         }
 
-        // The command's own code would hide a failed check, or a leadership that was lost as the command ended.
+        // The command's own code would hide a failed check, or a leadership that was lost as the
+        // command ended.
         if is_stalled || matches!(resigned, Err(ReleaseError::NotHeld { .. })) {
             return ControlFlow::Break(exit::TRY_LATER.into());
         }
@@ -348,8 +358,8 @@ impl Args {
     }
 }
 
-/// Campaigns, and gives up if the nodes keep refusing the settings of this candidate. A short conflict is normal while an
-/// operator changes the nodes.
+/// Campaigns, and gives up if the nodes keep refusing the settings of this candidate. A short
+/// conflict is normal while an operator changes the nodes.
 async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadership, CampaignError>, CliError> {
     let mut campaign = std::pin::pin!(unless_client_fails(election, election.campaign()));
     let mut refusals = 0;
@@ -366,7 +376,8 @@ async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadershi
     }
 }
 
-/// Completes with the reason once a background task of the client has ended. Only a new process helps then.
+/// Completes with the reason once a background task of the client has ended. Only a new process
+/// helps then.
 async fn client_failure(election: &Election) -> String {
     while election.health() != Health::Panicked {
         sleep(POLL_INTERVAL).await;

@@ -1,4 +1,5 @@
-//! `redlock init`: lets new nodes grant locks at once. The operator confirms that nobody holds a lock.
+//! `redlock init`: lets new nodes grant locks at once. The operator confirms that nobody holds a
+//! lock.
 
 mod traces;
 
@@ -24,18 +25,20 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Let new nodes grant locks immediately, by confirming that nobody holds one
 ///
-/// A restarted or flushed node may have forgotten locks, so it does not grant new ones until the longest TTL
-/// (maxExpiration) has passed. New servers wait too, once. This command skips the wait. Use it in
-/// development, and to change maxExpiration or the list of nodes while all clients are stopped. In production
-/// and in deploy scripts, use `redlock wait`, which admits new and restarted nodes safely.
+/// A restarted or flushed node may have forgotten locks, so it does not grant new ones until the
+/// longest TTL (maxExpiration) has passed. New servers wait too, once. This command skips the wait.
+/// Use it in development, and to change maxExpiration or the list of nodes while all clients are
+/// stopped. In production and in deploy scripts, use `redlock wait`, which admits new and restarted
+/// nodes safely.
 ///
-/// The command changes nothing while it sees a held lock. It waits up to maxExpiration for such locks to end,
-/// and then fails. It cannot see locks that all nodes have forgotten, locks under other prefixes, or any on
-/// memcached or without the Redis permission +scan. A second client could acquire such a lock.
+/// The command changes nothing while it sees a held lock. It waits up to maxExpiration for such
+/// locks to end, and then fails. It cannot see locks that all nodes have forgotten, locks under
+/// other prefixes, or any on memcached or without the Redis permission +scan. A second client could
+/// acquire such a lock.
 ///
-/// Nodes that are already admitted with the same settings stay unchanged, so the command can be repeated.
-/// Unless a maxExpiration is given, it keeps a stored value above 30 s. Directories, etcd and ZooKeeper do
-/// not need init.
+/// Nodes that are already admitted with the same settings stay unchanged, so the command can be
+/// repeated. Unless a maxExpiration is given, it keeps a stored value above 30 s. Directories, etcd
+/// and ZooKeeper do not need init.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine can read the \

@@ -17,13 +17,14 @@ use crate::table::align;
 
 /// List all held locks
 ///
-/// Each line shows a lock, its holder, how long it has been held, and how long it will last without renewal.
-/// The command is read-only and does not take any lock. Locks that are acquired or released meanwhile may or
-/// may not appear. A shared lock has one line per reader. A second table shows the --once-per jobs that are
-/// not yet due.
+/// Each line shows a lock, its holder, how long it has been held, and how long it will last without
+/// renewal. The command is read-only and does not take any lock. Locks that are acquired or
+/// released meanwhile may or may not appear. A shared lock has one line per reader. A second table
+/// shows the --once-per jobs that are not yet due.
 ///
-/// On Redis the ACL user needs the +scan permission, which locking itself does not require. memcached cannot
-/// list its locks. With an empty prefix, Redis and etcd list only locks with fencing tokens.
+/// On Redis the ACL user needs the +scan permission, which locking itself does not require.
+/// memcached cannot list its locks. With an empty prefix, Redis and etcd list only locks with
+/// fencing tokens.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. The configuration also sets the \

@@ -1,4 +1,5 @@
-//! `redlock man`: manual pages, generated from the texts of `--help` and the sections in `man/details`.
+//! `redlock man`: manual pages, generated from the texts of `--help` and the sections in
+//! `man/details`.
 
 mod codes;
 mod json;

@@ -15,16 +15,18 @@ use crate::exit::{self, CliError};
 
 /// Add, remove or replace nodes while locks are held
 ///
-/// Each change adds or removes one node, and gives the list of nodes a new number (nodeSet). The clients have both in their configuration. A
-/// change has two steps:
+/// Each change adds or removes one node, and gives the list of nodes a new number (nodeSet). The
+/// clients have both in their configuration. A change has two steps:
 ///
-/// 1. Run the command with --step 1. From now on, the nodes accept clients with either the old list or the
-///    new one. Restart the clients, one at a time, with the list and number that the command prints.
+/// 1. Run the command with --step 1. From now on, the nodes accept clients with either the old list
+///    or the new one. Restart the clients, one at a time, with the list and number that the command
+///    prints.
 ///
-/// 2. Run the same command with --step 2. Now the nodes refuse clients that still have the old list.
+/// 2. Run the same command with --step 2. Now the nodes refuse clients that still have the old
+///    list.
 ///
-/// A replacement is two changes, and has three steps. An interrupted step can be repeated, since its state is
-/// stored on the nodes. Without --step, each run takes the next step.
+/// A replacement is two changes, and has three steps. An interrupted step can be repeated, since
+/// its state is stored on the nodes. Without --step, each run takes the next step.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Pass the configuration that the clients had before the change, or have now: --config, --nodes with --node-set, REDLOCK_CONFIG, or \

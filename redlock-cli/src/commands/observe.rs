@@ -15,11 +15,11 @@ use crate::source::LockSource;
 
 /// Show the leader, and print a line whenever it changes
 ///
-/// The first line shows the current state. Each line shows a leader with its epoch and --value, or reports
-/// that there is no leader or that the leader is not known. "disconnected" means that fewer than a majority
-/// of the nodes reply. "unknown" means that a majority replies but cannot rule out a leader, for example
-/// after a restart or during a change of the node set. In both cases the last leader may still lead. A leader
-/// that has died is shown until its lock has expired.
+/// The first line shows the current state. Each line shows a leader with its epoch and --value, or
+/// reports that there is no leader or that the leader is not known. "disconnected" means that fewer
+/// than a majority of the nodes reply. "unknown" means that a majority replies but cannot rule out
+/// a leader, for example after a restart or during a change of the node set. In both cases the last
+/// leader may still lead. A leader that has died is shown until its lock has expired.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.

@@ -14,7 +14,8 @@ use crate::{duration, output};
 
 /// Let a `run --once-per` job run again before its period ends
 ///
-/// Briefly takes the lock, so a job that is still running is not reset. A quorum of nodes is enough.
+/// Briefly takes the lock, so a job that is still running is not reset. A quorum of nodes is
+/// enough.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.

@@ -17,15 +17,16 @@ use crate::{output, permits};
 
 /// Tell the holder of a lock to stop, and wait until the lock has ended
 ///
-/// Use this on a hung holder when you cannot log in to its machine. It loses the lock at its next renewal:
-/// `redlock run` then stops its command, and a program that uses the library is notified. Nobody else gets
-/// the lock before the holder's validity has ended, so this takes up to a TTL. If more than a minute and more
-/// than three times --ttl is left, the holder is notified, but the command does not wait.
+/// Use this on a hung holder when you cannot log in to its machine. It loses the lock at its next
+/// renewal: `redlock run` then stops its command, and a program that uses the library is notified.
+/// Nobody else gets the lock before the holder's validity has ended, so this takes up to a TTL. If
+/// more than a minute and more than three times --ttl is left, the holder is notified, but the
+/// command does not wait.
 ///
 /// On a shared lock, all current readers are revoked. New readers can still join.
 ///
-/// A dead holder's lock expires by itself, and revoking does not speed that up. A holder running redlock 0.1
-/// can no longer renew the lock, and stops when it expires.
+/// A dead holder's lock expires by itself, and revoking does not speed that up. A holder running
+/// redlock 0.1 can no longer renew the lock, and stops when it expires.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.

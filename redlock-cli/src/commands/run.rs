@@ -27,28 +27,29 @@ use crate::telemetry::{TelemetryArgs, warnings};
 /// Run a command while holding a lock
 ///
 /// Waits for the lock, runs the command, and releases the lock. The command gets the lock's name in
-/// REDLOCK_NAME, and its fencing token in REDLOCK_FENCING_TOKEN. Send the token with every read and write of
-/// the protected data. The data store must record it each time, and reject lower tokens.
+/// REDLOCK_NAME, and its fencing token in REDLOCK_FENCING_TOKEN. Send the token with every read and
+/// write of the protected data. The data store must record it each time, and reject lower tokens.
 ///
-/// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen before another client can get the lock.
-/// Processes that the command has started are stopped too.
+/// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen
+/// before another client can get the lock. Processes that the command has started are stopped too.
 ///
-/// If the command exits and leaves processes running, they have --grace to exit too. After that they are
-/// stopped, and the lock is released. If any process needs SIGKILL, an exit code of 0 becomes 137. With
-/// --close leftover processes keep running, and the lock is released immediately. If redlock itself is
-/// killed, so are the command and everything it started (on macOS, except daemons).
+/// If the command exits and leaves processes running, they have --grace to exit too. After that
+/// they are stopped, and the lock is released. If any process needs SIGKILL, an exit code of 0
+/// becomes 137. With --close leftover processes keep running, and the lock is released immediately.
+/// If redlock itself is killed, so are the command and everything it started (on macOS, except
+/// daemons).
 ///
-/// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`. There is no
-/// time limit unless you pass --stop-timeout. These signals cancel a wait for the lock, as do HUP, USR1, USR2
-/// and ALRM.
+/// Signals are forwarded to the command. TERM, INT and QUIT ask it to stop, even behind `sh -c`.
+/// There is no time limit unless you pass --stop-timeout. These signals cancel a wait for the lock,
+/// as do HUP, USR1, USR2 and ALRM.
 ///
-/// The command runs in its own process group and borrows the terminal. Pass --foreground if the caller uses
-/// the terminal too. A command that is suspended with Ctrl-Z keeps its lock. So does one that cleans up after
-/// Ctrl-C, even if the caller kills redlock in response.
+/// The command runs in its own process group and borrows the terminal. Pass --foreground if the
+/// caller uses the terminal too. A command that is suspended with Ctrl-Z keeps its lock. So does
+/// one that cleans up after Ctrl-C, even if the caller kills redlock in response.
 ///
 /// redlock cannot stop another user's processes, so write `sudo redlock run NAME COMMAND`, not
-/// `redlock run NAME sudo COMMAND`. Nor can it stop work that the command has started elsewhere, as with
-/// curl, ssh or `docker exec`.
+/// `redlock run NAME sudo COMMAND`. Nor can it stop work that the command has started elsewhere, as
+/// with curl, ssh or `docker exec`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine \
@@ -79,65 +80,73 @@ pub(crate) struct Args {
     /// Do not wait for the lock, even with --wait
     #[arg(short, long, visible_aliases = ["nonblock", "nb"])]
     no_wait: bool,
-    /// How long to wait for the lock and for nodes that are down: 30s, 1m30s; a plain number is seconds
+    /// How long to wait for the lock and for nodes that are down: 30s, 1m30s; a plain number is
+    /// seconds
     ///
     /// Without this option, redlock waits indefinitely for the lock, but does not wait for nodes.
     #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
     wait: Option<Duration>,
-    /// Keep others out for at least this long, however early the command ends: 10s, 30s; a plain number is seconds
+    /// Keep others out for at least this long, however early the command ends: 10s, 30s; a plain
+    /// number is seconds
     ///
-    /// This makes a job run once when several machines start it within a few seconds. Unless --wait is given,
-    /// redlock does not wait for the lock, because a caller that waited this long would run the job again.
-    /// The maximum is maxExpiration (30 s by default). ZooKeeper does not support this. With -s, only writers
-    /// are kept out. For hours or days, use --once-per.
+    /// This makes a job run once when several machines start it within a few seconds. Unless --wait
+    /// is given, redlock does not wait for the lock, because a caller that waited this long would
+    /// run the job again. The maximum is maxExpiration (30 s by default). ZooKeeper does not
+    /// support this. With -s, only writers are kept out. For hours or days, use --once-per.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     at_least: Option<Duration>,
     /// Start the command at most once per period, across all machines: 20h, 7d, up to 365d
     ///
-    /// The period is measured from the job's start, so make it shorter than the schedule: 20h for a daily
-    /// job. A skipped run exits as with -n, and -v shows who ran the job and when it is due. Only --wait
-    /// waits for the lock, and nothing waits for the period. A failed command still consumes its period,
-    /// unless you pass --retry-failed or run `redlock reset`. With --local, a reboot usually ends the period.
+    /// The period is measured from the job's start, so make it shorter than the schedule: 20h for a
+    /// daily job. A skipped run exits as with -n, and -v shows who ran the job and when it is due.
+    /// Only --wait waits for the lock, and nothing waits for the period. A failed command still
+    /// consumes its period, unless you pass --retry-failed or run `redlock reset`. With --local, a
+    /// reboot usually ends the period.
     #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
     once_per: Option<Duration>,
     #[command(flatten)]
     retry: retry::RetryArgs,
     /// Let this many commands run at the same time: 1 to 64
     ///
-    /// The command gets its slot in REDLOCK_SLOT: a number from 0 that no other running command has.
-    /// Use it to choose a resource, such as an account. It does not divide work, because the next
-    /// command reuses a released slot. All callers must use the same number. A lock with slots and
-    /// one without do not exclude each other.
+    /// The command gets its slot in REDLOCK_SLOT: a number from 0 that no other running command
+    /// has. Use it to choose a resource, such as an account. It does not divide work, because the
+    /// next command reuses a released slot. All callers must use the same number. A lock with slots
+    /// and one without do not exclude each other.
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32).range(1..=64)))]
     slots: Option<u32>,
     /// The exit code if another client holds the lock
     #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1, value_parser = Lenient(clap::value_parser!(u8)))]
     conflict_exit_code: u8,
-    /// The time between SIGTERM and SIGKILL when the lock cannot be renewed [default: a quarter of the TTL]
+    /// The time between SIGTERM and SIGKILL when the lock cannot be renewed
+    /// [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     grace: Option<Duration>,
-    /// Stop the command if it is still running after this time, and exit with 124: 90s, 1h; 0 means no limit
+    /// Stop the command if it is still running after this time, and exit with 124: 90s, 1h; 0 means
+    /// no limit
     ///
-    /// The time is measured from the start of the command. Its processes get SIGTERM, and SIGKILL after
-    /// --stop-timeout, or else after --grace. The lock is released when all its processes have ended, even
-    /// with --close.
+    /// The time is measured from the start of the command. Its processes get SIGTERM, and SIGKILL
+    /// after --stop-timeout, or else after --grace. The lock is released when all its processes
+    /// have ended, even with --close.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     max_time: Option<Duration>,
     #[command(flatten)]
     signals: SignalArgs,
-    /// Release the lock as soon as the command has ended, and leave any processes that it started running
+    /// Release the lock as soon as the command has ended, and leave any processes that it started
+    /// running
     #[arg(short = 'o', long)]
     close: bool,
-    /// Take a shared (read) lock: run alongside other commands with -s, but never alongside one without it
+    /// Take a shared (read) lock: run alongside other commands with -s, but never alongside one
+    /// without it
     ///
-    /// A new reader lets a waiting writer go first. Up to 128 readers run at a time. All nodes must be Redis
-    /// or Valkey, so --local is not supported.
+    /// A new reader lets a waiting writer go first. Up to 128 readers run at a time. All nodes must
+    /// be Redis or Valkey, so --local is not supported.
     #[arg(short = 's', long, overrides_with = "exclusive", conflicts_with = "slots")]
     shared: bool,
     /// Take an exclusive (write) lock, which is the default
     #[arg(short = 'x', visible_short_alias = 'e', long)]
     exclusive: bool,
-    /// Ignored, since signals and the exit code are always forwarded; accepted for compatibility with flock
+    /// Ignored, since signals and the exit code are always forwarded; accepted for compatibility
+    /// with flock
     #[arg(short = 'F', long, conflicts_with = "close")]
     no_fork: bool,
     #[command(flatten)]
@@ -209,7 +218,8 @@ impl Args {
             Err(interrupted) => Err(interrupted),
         };
 
-        // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
+        // Nodes may have granted the lock too late, or not have confirmed its release. This
+        // releases it there.
         let unsettled = shutdown::after_release(&locks).await;
         if unsettled > 0 {
             front.warn_if_unconfirmed(&released);
@@ -219,7 +229,8 @@ impl Args {
         result
     }
 
-    /// Starts a client and waits for the lock. Begins again with a new client if the nodes store another maxExpiration.
+    /// Starts a client and waits for the lock. Begins again with a new client if the nodes store
+    /// another maxExpiration.
     async fn connect_and_acquire(&self, name: &LockName, front: &mut FrontLink) -> Result<Attempt, CliError> {
         let started = Instant::now();
         let builder = self.builder(front)?;
@@ -284,13 +295,14 @@ impl Args {
         self.wait.filter(|limit| !limit.is_zero())
     }
 
-    /// How long a wait must last until the service manager learns that this process is a standby. A command that
-    /// starts at once reports its readiness itself.
+    /// How long a wait must last until the service manager learns that this process is a standby. A
+    /// command that starts at once reports its readiness itself.
     fn standby_after(&self) -> Duration {
         if self.waits_forever() { Duration::from_secs(1) } else { Duration::MAX }
     }
 
-    /// Whether the wait has no limit. `--at-least` and `--once-per` skip a job that runs elsewhere, and so do not wait.
+    /// Whether the wait has no limit. `--at-least` and `--once-per` skip a job that runs elsewhere,
+    /// and so do not wait.
     fn waits_forever(&self) -> bool {
         !self.no_wait && self.wait.is_none() && self.at_least.is_none() && self.once_per.is_none()
     }
@@ -351,7 +363,8 @@ impl Args {
         self.conflict_exit_code.into()
     }
 
-    /// Runs the command and releases the lock. Returns the exit code, and the result of the release.
+    /// Runs the command and releases the lock. Returns the exit code, and the result of the
+    /// release.
     async fn run_command(
         &self,
         guard: LockGuard,

@@ -18,9 +18,10 @@ use crate::terminal;
 
 /// Show every node, and who holds a lock
 ///
-/// The first lines show whether locks can be acquired now, and if not, which nodes prevent it, why, and until
-/// when. For each NAME, the command shows who holds the lock and for how long, as reported by the holder.
-/// Without a NAME, it shows only the nodes. It is read-only and does not take any lock.
+/// The first lines show whether locks can be acquired now, and if not, which nodes prevent it, why,
+/// and until when. For each NAME, the command shows who holds the lock and for how long, as
+/// reported by the holder. Without a NAME, it shows only the nodes. It is read-only and does not
+/// take any lock.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. The configuration also sets the key prefix.
@@ -82,7 +83,8 @@ impl Args {
         let names: Vec<_> =
             names.collect::<Result<_, _>>().map_err(|error| CliError::Usage(error.to_string()))?;
 
-        // Each name may be a semaphore. All its possible permits are inspected, and those in use are shown.
+        // Each name may be a semaphore. All its possible permits are inspected, and those in use
+        // are shown.
         let all: Vec<_> = names.iter().cloned().chain(names.iter().flat_map(permits::names)).collect();
         let mut view = self.source.builder()?.view(&all).await?;
         let slots = view.locks.split_off(names.len());

@@ -13,8 +13,8 @@ use crate::parse::{boolean, normalized};
 /// The switches that have a value in the configuration file.
 const SETTINGS: [&str; 3] = ["--trust-aof", "--cluster", "--allow-eviction"];
 
-/// Refuses `--trust-aof true NAME CMD`, which would lock "true" and run NAME. Words such as `1` only get a warning,
-/// because they are plausible names of locks.
+/// Refuses `--trust-aof true NAME CMD`, which would lock "true" and run NAME. Words such as `1`
+/// only get a warning, because they are plausible names of locks.
 pub(crate) fn refuse_switch_values(words: &[OsString]) -> Result<(), CliError> {
     // The keeper gets a command line that was checked already.
     if words.get(1).is_some_and(|word| word.to_string_lossy().ends_with("-keeper")) {
@@ -48,7 +48,8 @@ pub(crate) fn refuse_switch_values(words: &[OsString]) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Whether the word is an option of ours without a value. It could also belong to the command that is run.
+/// Whether the word is an option of ours without a value. It could also belong to the command that
+/// is run.
 fn is_switch(before: &[OsString], word: &str) -> bool {
     let with_value = before.iter().cloned().chain([OsString::from(format!("{word}=true"))]);
     word.starts_with("--")

@@ -26,15 +26,16 @@ const TIME_TO_START: Duration = Duration::from_secs(60);
 
 /// Wait until every node can grant locks, for example between two restarts
 ///
-/// A node can grant locks if it replies, is a member of the node set, and is not in quarantine. Each
-/// configured member of an etcd or ZooKeeper ensemble must be serving too. The command acts as a client: it
-/// starts the quarantine of a new or restarted node, and admits the node afterwards. It never shortens a
-/// quarantine or takes a lock, and you can interrupt it at any time.
+/// A node can grant locks if it replies, is a member of the node set, and is not in quarantine.
+/// Each configured member of an etcd or ZooKeeper ensemble must be serving too. The command acts as
+/// a client: it starts the quarantine of a new or restarted node, and admits the node afterwards.
+/// It never shortens a quarantine or takes a lock, and you can interrupt it at any time.
 ///
-/// If two host names resolve to the same server, the command waits up to a minute for that to change, because
-/// one may be stale after a restart.
+/// If two host names resolve to the same server, the command waits up to a minute for that to
+/// change, because one may be stale after a restart.
 ///
-/// On a terminal, progress is shown live. Otherwise a line is written to stderr whenever a node's state changes.
+/// On a terminal, progress is shown live. Otherwise a line is written to stderr whenever a node's
+/// state changes.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the clients' configuration, especially their maxExpiration and trustAof.
@@ -49,7 +50,8 @@ Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the t
 pub(crate) struct Args {
     #[command(flatten)]
     source: Source,
-    /// Give up after this time: 90s, 10m; a plain number is seconds, and 0 checks once [default: twice maxExpiration, plus a minute]
+    /// Give up after this time: 90s, 10m; a plain number is seconds, and 0 checks once
+    /// [default: twice maxExpiration, plus a minute]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     timeout: Option<Duration>,
     /// Print one JSON object at the end, which `redlock man wait` describes
@@ -88,7 +90,8 @@ impl Args {
         error.map_or(Ok(ExitCode::SUCCESS), Err)
     }
 
-    /// Checks the nodes until all can grant, waiting cannot help, or the time is up. Returns their state and the timeout.
+    /// Checks the nodes until all can grant, waiting cannot help, or the time is up. Returns their
+    /// state and the timeout.
     async fn poll(
         &self,
         watcher: &mut Watcher,
@@ -159,8 +162,9 @@ fn to_json(fleet: &FleetState, waited: Duration, limit: Duration, error: Option<
     })
 }
 
-/// Completes on SIGINT or SIGTERM in the first process of a container, which ignores signals without a handler. Any
-/// other process must die of the signal: only then does a shell leave its loop of restarts.
+/// Completes on SIGINT or SIGTERM in the first process of a container, which ignores signals
+/// without a handler. Any other process must die of the signal: only then does a shell leave its
+/// loop of restarts.
 async fn interrupted() -> CliError {
     if std::process::id() != 1 {
         return std::future::pending().await;

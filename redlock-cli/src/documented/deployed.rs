@@ -1,4 +1,5 @@
-//! Finds uses of the command in examples/deploy: in the systemd unit, in the manifests and in the Dockerfile.
+//! Finds uses of the command in examples/deploy: in the systemd unit, in the manifests and in the
+//! Dockerfile.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -66,7 +67,8 @@ fn in_unit(at: &str, text: &str) -> Vec<Usage> {
     usages.collect()
 }
 
-/// The image's entry point is `redlock`, so `CMD` has only the words after it. One `CMD` is in a comment.
+/// The image's entry point is `redlock`, so `CMD` has only the words after it. One `CMD` is in a
+/// comment.
 fn in_dockerfile(at: &str, text: &str) -> Vec<Usage> {
     let lines = text.lines().filter_map(|line| line.trim_start_matches(['#', ' ']).strip_prefix("CMD "));
     let usages = lines.map(|line| {

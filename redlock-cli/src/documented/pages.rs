@@ -1,4 +1,5 @@
-//! Finds uses of the command in README.md and docs/*.md: lines of code blocks, and mentions such as `redlock init`.
+//! Finds uses of the command in README.md and docs/*.md: lines of code blocks, and mentions such as
+//! `redlock init`.
 
 use std::fs;
 use std::path::Path;

@@ -26,7 +26,8 @@ pub(super) fn split(line: &str) -> Vec<String> {
     words
 }
 
-/// The words after `redlock`, or after `cargo run ... redlock-cli ... --`. `None` if the line runs something else.
+/// The words after `redlock`, or after `cargo run ... redlock-cli ... --`. `None` if the line runs
+/// something else.
 pub(super) fn after_redlock(words: &[String]) -> Option<&[String]> {
     let is_assignment = |word: &String| word.contains('=') && !word.starts_with('-');
     let start = words

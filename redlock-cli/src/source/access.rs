@@ -1,4 +1,5 @@
-//! Applies the variables for login and TLS to the nodes of an option, as the library does to those of the environment.
+//! Applies the variables for login and TLS to the nodes of an option, as the library does to those
+//! of the environment.
 
 use std::env;
 use std::ffi::OsString;
@@ -21,7 +22,8 @@ const PASSWORD_FILE: &str = "REDLOCK_PASSWORD_FILE";
 const USERNAME: &str = "REDLOCK_USERNAME";
 
 impl Source {
-    /// A reader with the password, unless the library reads that itself, or the builder gets it with the user.
+    /// A reader with the password, unless the library reads that itself, or the builder gets it
+    /// with the user.
     pub(super) fn reader(&self) -> Result<Reader, CliError> {
         let reads_variable = self.has_node_option() && self.password_file.is_none();
         if reads_variable && matches!(env::var(PASSWORD), Err(env::VarError::NotUnicode(_))) {
@@ -51,7 +53,8 @@ impl Source {
             Ok(reader) => Ok(reader),
             // This is no error yet, because each node may have its own password.
             Err(error) => {
-                // The path may be a password in the wrong variable. So the message is shown only without it.
+                // The path may be a password in the wrong variable. So the message is shown only
+                // without it.
                 let message = error.to_string();
                 let problem = message.strip_prefix(error.origin()).unwrap_or(": the file cannot be used");
                 log::warn(format!("{PASSWORD_FILE}{problem}"));
@@ -92,7 +95,8 @@ impl Source {
         Some(parse::trim(&name.to_string_lossy()).to_owned())
     }
 
-    /// A sentence for each of these variables that has no effect. `is_local` means that there are no servers.
+    /// A sentence for each of these variables that has no effect. `is_local` means that there are
+    /// no servers.
     pub(super) fn unused_variables(&self, is_local: bool) -> Vec<Ignored> {
         let list = if is_local || self.is_file() {
             None

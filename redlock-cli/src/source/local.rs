@@ -1,8 +1,10 @@
-//! Where `--local` keeps its locks. Every process of a user must find the directory, whatever its environment is.
+//! Where `--local` keeps its locks. Every process of a user must find the directory, whatever its
+//! environment is.
 //!
-//! `XDG_RUNTIME_DIR` does not qualify: cron jobs do not have it, and it is removed when the user logs out. `HOME` can be set to anything,
-//! and is often on a network. `/run/lock` is meant for locks, and only a boot empties it. `/var/tmp` may lose files that were not used
-//! for a month, but none that a process has open.
+//! `XDG_RUNTIME_DIR` does not qualify: cron jobs do not have it, and it is removed when the user
+//! logs out. `HOME` can be set to anything, and is often on a network. `/run/lock` is meant for
+//! locks, and only a boot empties it. `/var/tmp` may lose files that were not used for a month, but
+//! none that a process has open.
 //!
 //! Each user has a separate directory, because any user could fill or block a common one.
 
@@ -51,8 +53,8 @@ fn parent_directory(user: u32) -> &'static Path {
     Path::new(if may_write { PREFERRED } else { FALLBACK })
 }
 
-/// Whether other processes of the machine have another folder at this path. `first` is its mount in the first process,
-/// unless `/proc` hides that.
+/// Whether other processes of the machine have another folder at this path. `first` is its mount in
+/// the first process, unless `/proc` hides that.
 fn is_private_mount(path: &Path, own: &Mount, first: Option<&Mount>) -> bool {
     if own.point != path {
         return false;

@@ -1,11 +1,13 @@
-//! Finds variables that spell a setting, but are not read. Reading them would move upgraded clients to other keys.
+//! Finds variables that spell a setting, but are not read. Reading them would move upgraded clients
+//! to other keys.
 
 use std::env;
 use std::sync::{Once, OnceLock};
 
 use crate::log;
 
-/// A sentence about a variable that has no effect, and the advice. Both omit the value, which may be a secret.
+/// A sentence about a variable that has no effect, and the advice. Both omit the value, which may
+/// be a secret.
 pub(crate) type Ignored = (String, &'static str);
 
 /// The keys of the configuration that have no variable, and other usual names for settings.

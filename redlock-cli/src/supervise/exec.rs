@@ -1,4 +1,5 @@
-//! The last step before the command: this program sets up what survives `exec`, and becomes the command.
+//! The last step before the command: this program sets up what survives `exec`, and becomes the
+//! command.
 
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
@@ -21,7 +22,8 @@ const NOT_FOUND: u8 = 127;
 pub(crate) struct Args {
     keeper: i32,
     /// Stdin is a socket. The keeper sends the real one when it has set up job control.
-    // Outside Linux, a waiting keeper of 0.2.4 starts this version after an upgrade, and uses the alias.
+    // Outside Linux, a waiting keeper of 0.2.4 starts this version after an upgrade, and uses the
+    // alias.
     #[arg(long, alias = "on-terminal")]
     await_stdin: bool,
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
@@ -38,7 +40,8 @@ pub(crate) fn exec(args: Args) -> ExitCode {
         );
     }
 
-    // `exec` keeps ignored signals ignored, and restores SIGPIPE to what it was when this program started.
+    // `exec` keeps ignored signals ignored, and restores SIGPIPE to what it was when this program
+    // started.
     let error = Command::new(program).args(arguments).exec();
     let code = if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE };
     fail(format!("{}: {error}", program.display()), code)
@@ -50,7 +53,8 @@ fn fail(message: String, code: u8) -> ExitCode {
     ExitCode::from(code)
 }
 
-/// Ties the life of this process to the keeper's, and sets up the signals and the stdin of the command.
+/// Ties the life of this process to the keeper's, and sets up the signals and the stdin of the
+/// command.
 fn prepare(args: &Args) -> io::Result<()> {
     system::die_with_parent()?;
 

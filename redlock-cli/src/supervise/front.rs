@@ -35,8 +35,8 @@ const MIN_OPEN_FILES: u64 = 15;
 /// The exit code of a Rust program that has panicked.
 const PANIC_EXIT_CODE: u8 = 101;
 
-/// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does. Calls `clean_up` before
-/// that, because the process may die of a signal instead.
+/// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does.
+/// Calls `clean_up` before that, because the process may die of a signal instead.
 pub(crate) fn front(options: &SignalArgs, workload: Workload, clean_up: impl FnOnce()) -> ExitCode {
     if let Some(limit) = getrlimit(Resource::Nofile).current
         && limit < MIN_OPEN_FILES
@@ -72,7 +72,8 @@ fn require_proc() -> Result<(), CliError> {
     Ok(())
 }
 
-/// Starts the keeper and watches it to its end. Returns the exit code, and any signal to die of instead.
+/// Starts the keeper and watches it to its end. Returns the exit code, and any signal to die of
+/// instead.
 async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Signal>), CliError> {
     // Conflicting options are refused before any process starts.
     options.rule(workload)?;
@@ -89,7 +90,8 @@ async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Sig
     let mut children = signal(SignalKind::child())?;
     let mut front = Front::start(workload, grouping, options.stop_timeout, witness, signals.ignored)?;
 
-    // The keeper and the command must inherit the ignored signals, so handlers are installed after the start.
+    // The keeper and the command must inherit the ignored signals, so handlers are installed after
+    // the start.
     signals.catch_ignored()?;
     let lends_terminal = front.had_terminal && grouping == Grouping::Own;
     let mut terminal_requests =
@@ -132,7 +134,8 @@ async fn run(options: &SignalArgs, workload: Workload) -> Result<(u8, Option<Sig
     }
 }
 
-/// The witness has no process if its start fails, or if the command shares neither a terminal nor a group with the caller.
+/// The witness has no process if its start fails, or if the command shares neither a terminal nor a
+/// group with the caller.
 fn start_witness(grouping: Grouping) -> Witness {
     if grouping == Grouping::Own && !tty::has_terminal() {
         return Witness::default();
@@ -170,7 +173,8 @@ struct Front {
 }
 
 impl Front {
-    /// Starts the keeper, usually in a process group of its own, and passes it this process's stdin.
+    /// Starts the keeper, usually in a process group of its own, and passes it this process's
+    /// stdin.
     fn start(
         workload: Workload,
         grouping: Grouping,
@@ -251,7 +255,8 @@ impl Front {
             }
             ToFront::Free => {
                 if self.grouping == Grouping::Caller {
-                    // An interactive shell takes the terminal by itself, and cannot return it if it is killed.
+                    // An interactive shell takes the terminal by itself, and cannot return it if it
+                    // is killed.
                     self.reclaim_terminal();
                 }
                 self.watchdog.set_deadline(None);

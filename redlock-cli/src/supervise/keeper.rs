@@ -1,7 +1,8 @@
-//! The process that holds the lock. It runs outside of the caller's process group, so it renews the lock of a suspended job.
+//! The process that holds the lock. It runs outside of the caller's process group, so it renews the
+//! lock of a suspended job.
 //!
-//! The loop below collects events, [`lifecycle`] decides, and the [`supervisor`] applies that to the [`tree`] of processes.
-//! None of these three depends on [`job_control`].
+//! The loop below collects events, [`lifecycle`] decides, and the [`supervisor`] applies that to
+//! the [`tree`] of processes. None of these three depends on [`job_control`].
 
 mod by_name;
 pub(super) mod front_link;
@@ -33,8 +34,9 @@ use lifecycle::{Event, Lifecycle, LockPhase, POLL_INTERVAL};
 use stop::Stage;
 use supervisor::{Outcome, Supervisor};
 
-/// Runs a command under a lease, until it and everything that it has started have ended. Stops it when `watch` completes with
-/// a reason. `watch` is dropped as soon as the command ends or gets a request to stop.
+/// Runs a command under a lease, until it and everything that it has started have ended. Stops it
+/// when `watch` completes with a reason. `watch` is dropped as soon as the command ends or gets a
+/// request to stop.
 ///
 /// Not cancel safe: if the future is dropped, the command runs on until this process ends.
 pub(crate) async fn run(

@@ -14,33 +14,35 @@ use grouping::Grouping;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SignalArgs {
-    /// Kill the command and all its processes if they are still running this long after a stop request
-    /// [default: no limit]
+    /// Kill the command and all its processes if they are still running this long after a stop
+    /// request [default: no limit]
     ///
-    /// Every process gets SIGTERM before that: the steps of a shell script halfway to the deadline, and all
-    /// others shortly before it. The lock is renewed meanwhile. Choose a shorter timeout than systemd or
-    /// Kubernetes uses. If the lock cannot be renewed, the command may be killed earlier: see --grace. With 0
-    /// it is killed immediately.
+    /// Every process gets SIGTERM before that: the steps of a shell script halfway to the deadline,
+    /// and all others shortly before it. The lock is renewed meanwhile. Choose a shorter timeout
+    /// than systemd or Kubernetes uses. If the lock cannot be renewed, the command may be killed
+    /// earlier: see --grace. With 0 it is killed immediately.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub(super) stop_timeout: Option<Duration>,
     /// Treat this signal as a request to stop, like TERM, INT and QUIT: WINCH, SIGUSR1, 10
     ///
-    /// The command gets that same signal, and a process that is waiting for the lock exits. Repeat the option
-    /// for several signals, or separate them with commas.
+    /// The command gets that same signal, and a process that is waiting for the lock exits. Repeat
+    /// the option for several signals, or separate them with commas.
     #[arg(long, value_name = "SIGNAL", value_parser = |text: &str| parse_list(text, parse))]
     stop_signal: Vec<Signals>,
-    /// Treat this signal as a reload: the command gets it, and a process that is waiting for the lock ignores it
+    /// Treat this signal as a reload: the command gets it, and a process that is waiting for the
+    /// lock ignores it
     ///
-    /// For `redlock elect`, HUP, USR1 and USR2 are reload signals too, unless --stop-signal names them.
-    /// Repeat the option for several signals, or separate them with commas.
+    /// For `redlock elect`, HUP, USR1 and USR2 are reload signals too, unless --stop-signal names
+    /// them. Repeat the option for several signals, or separate them with commas.
     #[arg(long, value_name = "SIGNAL", value_parser = |text: &str| parse_list(text, parse_reload))]
     reload_signal: Vec<Signals>,
-    /// Leave the command in the caller's process group, as flock(1) does, so that both can use the terminal
+    /// Leave the command in the caller's process group, as flock(1) does, so that both can use the
+    /// terminal
     ///
-    /// The default is REDLOCK_FOREGROUND (true or false). Use it if a script prompts or shows a progress bar
-    /// while the command runs. `kill 0` in the command then reaches the caller too. All processes of the
-    /// command are still stopped before the lock ends. This requires Linux, and /proc without hidepid;
-    /// elsewhere the option is rejected.
+    /// The default is REDLOCK_FOREGROUND (true or false). Use it if a script prompts or shows a
+    /// progress bar while the command runs. `kill 0` in the command then reaches the caller too.
+    /// All processes of the command are still stopped before the lock ends. This requires Linux,
+    /// and /proc without hidepid; elsewhere the option is rejected.
     #[arg(long)]
     foreground: bool,
 }

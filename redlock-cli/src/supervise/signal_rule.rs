@@ -2,8 +2,8 @@
 
 use rustix::process::Signal;
 
-/// The signals that redlock handles, by name. SIGTTIN and SIGTTOU are not among them: they concern only the
-/// group that uses the terminal.
+/// The signals that redlock handles, by name. SIGTTIN and SIGTTOU are not among them: they concern
+/// only the group that uses the terminal.
 pub(super) const HANDLED: [(&str, Signal); 13] = [
     ("HUP", Signal::HUP),
     ("INT", Signal::INT),
@@ -28,7 +28,8 @@ pub(super) fn name(signal: Signal) -> &'static str {
 /// The kind of command that runs under the lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Workload {
-    /// The command of `run`. It has no reload signals by default, so a waiting job ends as under flock(1).
+    /// The command of `run`. It has no reload signals by default, so a waiting job ends as under
+    /// flock(1).
     Job,
     /// The command of `elect`.
     Service,
@@ -41,7 +42,8 @@ pub(super) enum Meaning {
     Stop,
     /// A message to the service. A standby ignores it.
     Reload,
-    /// A signal that kills a process without a handler. A standby exits. A leader stops if its command dies of it.
+    /// A signal that kills a process without a handler. A standby exits. A leader stops if its
+    /// command dies of it.
     Fatal,
     /// A signal that redlock's caller had set to be ignored. A standby ignores it.
     Ignored,
@@ -56,7 +58,8 @@ pub(super) enum Meaning {
 /// The facts beside the signal's number that decide its meaning.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Context {
-    /// The signal was ignored when redlock started, as under `nohup`, and the command has not changed that.
+    /// The signal was ignored when redlock started, as under `nohup`, and the command has not
+    /// changed that.
     pub(super) is_ignored: bool,
     /// The terminal that redlock was started on has closed.
     pub(super) has_hung_up: bool,

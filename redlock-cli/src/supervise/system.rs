@@ -6,7 +6,8 @@
 //! | orphans of the command | become our children | are known by their process group |
 //! | the keeper dies | the kernel kills the command | the listener does |
 //!
-//! `REDLOCK_BUILD_PORTABLE=1` at build time selects the portable side on Linux, so that tests can run it.
+//! `REDLOCK_BUILD_PORTABLE=1` at build time selects the portable side on Linux, so that tests can
+//! run it.
 
 pub(super) mod descendants;
 #[cfg(linux_side)]
@@ -30,7 +31,8 @@ pub(crate) use portable::*;
 /// Whether [`die_with_parent`] has an effect.
 pub(super) const KILLS_WITH_PARENT: bool = cfg!(linux_side);
 
-/// Whether orphans stay below this process. Otherwise the death of a parent cuts the way to its children.
+/// Whether orphans stay below this process. Otherwise the death of a parent cuts the way to its
+/// children.
 pub(super) fn adopts_orphans() -> bool {
     cfg!(linux_side) && adoption_error().is_none()
 }
@@ -44,8 +46,9 @@ pub(crate) fn this_program() -> std::io::Result<Command> {
 
 /// Whether the sender of a signal stands for the terminal.
 ///
-/// Linux names no sender for a key. macOS names the process that has written the key to the terminal, such as a
-/// terminal emulator or sshd. That process is outside of the terminal's session.
+/// Linux names no sender for a key. macOS names the process that has written the key to the
+/// terminal, such as a terminal emulator or sshd. That process is outside of the terminal's
+/// session.
 pub(super) fn is_terminal_program(sender: i32) -> bool {
     cfg!(target_os = "macos") && tty::has_terminal() && is_in_other_session(sender)
 }

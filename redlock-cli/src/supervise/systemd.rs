@@ -1,8 +1,9 @@
 //! The notifications of systemd's `Type=notify`; see sd_notify(3).
 //!
-//! systemd accepts them only from the main process, which is the front. So the command gets a socket of the
-//! front, and the front relays its messages. The front speaks for a standby, which has no command. Threads do
-//! the I/O, because a manager that does not read must not block supervision.
+//! systemd accepts them only from the main process, which is the front. So the command gets a
+//! socket of the front, and the front relays its messages. The front speaks for a standby, which
+//! has no command. Threads do the I/O, because a manager that does not read must not block
+//! supervision.
 
 #[cfg(linux_side)]
 mod relay;
@@ -43,7 +44,8 @@ pub(super) struct Notifier {
 }
 
 impl Notifier {
-    /// Connects if a service manager listens, and gives the keeper the variables that the command inherits.
+    /// Connects if a service manager listens, and gives the keeper the variables that the command
+    /// inherits.
     pub(super) fn start(keeper: &mut Command, stop_timeout: Option<Duration>) -> Option<Self> {
         let name = env::var_os(SOCKET).filter(|name| !name.is_empty())?;
 
@@ -77,7 +79,8 @@ impl Notifier {
         Ok(Self { queue, ping_interval, pinged_at: Instant::now(), phase, stop_timeout })
     }
 
-    /// Reports a standby. Its start is complete, or a unit on a machine that never leads would time out.
+    /// Reports a standby. Its start is complete, or a unit on a machine that never leads would time
+    /// out.
     pub(super) fn standby(&self) {
         *lock(&self.phase) = Phase::Standby;
         self.send("READY=1\nSTATUS=Standby");

@@ -1,4 +1,5 @@
-//! Shares one terminal between the caller's process group and the command's, so that both act as one job.
+//! Shares one terminal between the caller's process group and the command's, so that both act as
+//! one job.
 
 pub(super) mod callers;
 pub(super) mod listener;

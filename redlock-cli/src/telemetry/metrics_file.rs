@@ -1,5 +1,5 @@
-//! A file of metrics in Prometheus' text format. Commands do not live long enough to be scraped, so each adds its counts to those in
-//! the file.
+//! A file of metrics in Prometheus' text format. Commands do not live long enough to be scraped, so
+//! each adds its counts to those in the file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -17,11 +17,13 @@ use crate::atomic_file;
 
 /// Upper bounds in seconds, as in docs/monitoring.md.
 const BUCKETS: [f64; 11] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
-/// Upper bounds of the other histograms, which count rounds. A summary could not be added up over runs.
+/// Upper bounds of the other histograms, which count rounds. A summary could not be added up over
+/// runs.
 const COUNT_BUCKETS: [f64; 7] = [1.0, 2.0, 3.0, 5.0, 10.0, 30.0, 100.0];
 /// The collector runs as another user. The file holds no secret.
 const MODE: u32 = 0o644;
-/// A killed command leaves its gauges in the file. Alerts ignore them when this timestamp stops changing.
+/// A killed command leaves its gauges in the file. Alerts ignore them when this timestamp stops
+/// changing.
 const TIMESTAMP: &str = "redlock_file_timestamp_seconds";
 
 pub(super) struct MetricsFile {
@@ -59,7 +61,8 @@ impl MetricsFile {
         metrics::gauge!(TIMESTAMP).set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let now = Families::parse(&self.handle.render()).map_err(io::Error::other)?;
 
-        // Other processes may update the file at the same time. It is replaced, so the lock is on its folder.
+        // Other processes may update the file at the same time. It is replaced, so the lock is on
+        // its folder.
         let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
         let folder = File::open(folder.unwrap_or(Path::new(".")))?;
         flock(&folder, FlockOperation::LockExclusive)?;
@@ -89,7 +92,8 @@ struct Family {
 }
 
 impl Families {
-    /// The metrics in a file. They begin anew if a power failure has cut the file, or left zeros in it.
+    /// The metrics in a file. They begin anew if a power failure has cut the file, or left zeros in
+    /// it.
     fn stored(text: &str) -> Result<Self, String> {
         let is_ours = text.starts_with("# HELP redlock_") || text.bytes().all(|byte| byte == 0);
         if is_ours && !text.ends_with('\n') { Ok(Self::default()) } else { Self::parse(text) }
@@ -113,7 +117,8 @@ impl Families {
         Ok(families)
     }
 
-    /// Records `HELP NAME TEXT` or `TYPE NAME KIND`, and returns the name. `None` for any other comment.
+    /// Records `HELP NAME TEXT` or `TYPE NAME KIND`, and returns the name. `None` for any other
+    /// comment.
     fn add_comment<'a>(&mut self, comment: &'a str) -> Option<&'a str> {
         let mut words = comment.splitn(3, ' ');
         let keyword = words.next()?;
@@ -141,7 +146,8 @@ impl Families {
         Some(())
     }
 
-    /// Adds what was counted between `before` and `now`. Gauges are replaced by those of `now`, or left out.
+    /// Adds what was counted between `before` and `now`. Gauges are replaced by those of `now`, or
+    /// left out.
     fn with(mut self, now: &Self, before: &Self, with_gauges: bool) -> Self {
         self.0.retain(|_, family| family.kind != "gauge");
         for (name, counted) in &now.0 {

@@ -1,7 +1,8 @@
-//! Shows four of the library's warnings without `--log`: conflicting settings, a server that is no member, a stray
-//! address, and an unprotected failover. The end of the last one is shown too.
+//! Shows four of the library's warnings without `--log`: conflicting settings, a server that is no
+//! member, a stray address, and an unprotected failover. The end of the last one is shown too.
 //!
-//! Locks work in these cases, so the user would not notice them. Other events stay silent, because cron mails all output.
+//! Locks work in these cases, so the user would not notice them. Other events stay silent, because
+//! cron mails all output.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -59,8 +60,8 @@ pub(super) fn collect() {
     let _ = tracing::subscriber::set_global_default(subscriber);
 }
 
-/// Shows the collected warnings, and later ones at once. Call it when the client has started: the error of a
-/// failed start would repeat them.
+/// Shows the collected warnings, and later ones at once. Call it when the client has started: the
+/// error of a failed start would repeat them.
 pub(crate) fn show() {
     let deferred = state().deferred.take();
     for warning in deferred.unwrap_or_default() {

@@ -1,4 +1,5 @@
-//! Advice fits its situation, and works. During an outage, `redlock init` is advised only for new nodes.
+//! Advice fits its situation, and works. During an outage, `redlock init` is advised only for new
+//! nodes.
 
 mod clean_ups;
 mod errors;

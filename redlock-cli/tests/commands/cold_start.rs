@@ -1,4 +1,5 @@
-//! The round trips and bytes of the first lock, with a password, the documented permissions and `trustAof`.
+//! The round trips and bytes of the first lock, with a password, the documented permissions and
+//! `trustAof`.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

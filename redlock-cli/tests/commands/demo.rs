@@ -44,7 +44,8 @@ fn json_goes_to_stdout_and_progress_to_stderr() {
     assert_eq!((&result["counter"], &result["expected"]), (&10.into(), &10.into()), "{result}");
     assert_eq!(result["nodes"][0]["state"], "killed", "{result}");
     assert_eq!(result["nodes"][4]["state"], "up", "{result}");
-    // Each process needs the grants of a majority at least once. It hands the lock on to its own contenders.
+    // Each process needs the grants of a majority at least once. It hands the lock on to its own
+    // contenders.
     let granted = result["nodes"].as_array().unwrap().iter().map(|node| node["granted"].as_u64().unwrap());
     assert!(granted.sum::<u64>() >= 6, "{result}");
 }

@@ -1,4 +1,5 @@
-//! The demo on a terminal: what is redrawn, what is left at the end, and that the terminal is as it was.
+//! The demo on a terminal: what is redrawn, what is left at the end, and that the terminal is as it
+//! was.
 
 use std::process::Command;
 
@@ -24,7 +25,8 @@ fn demo(columns: u16, options: &[&str], environment: &[(&str, &str)]) -> Shown {
     shown
 }
 
-/// How many control sequences end with this letter: `A` moves the cursor up to redraw the view, `m` sets a colour.
+/// How many control sequences end with this letter: `A` moves the cursor up to redraw the view, `m`
+/// sets a colour.
 fn sequences(written: &str, letter: char) -> usize {
     let sequences = written.split("\x1b[").skip(1);
     sequences.filter(|text| text.trim_start_matches(|c: char| !c.is_alphabetic()).starts_with(letter)).count()

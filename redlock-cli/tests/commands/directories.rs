@@ -1,4 +1,5 @@
-//! Directories of locks that root shares with a service user, and `--local` in a private `/var/tmp`.
+//! Directories of locks that root shares with a service user, and `--local` in a private
+//! `/var/tmp`.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -73,7 +74,8 @@ fn links_of_a_user_are_not_followed_as_root() {
         assert_eq!(state(), before, "{place}");
     }
 
-    // Left-overs are removed, and never opened. A user can make a hard link unless the kernel's setting forbids it.
+    // Left-overs are removed, and never opened. A user can make a hard link unless the kernel's
+    // setting forbids it.
     machine
         .user("rm -rf home/*; ./redlock run a true; cd home/state/locks; rm mark; mkdir clock-old")
         .exits(0);
@@ -110,7 +112,8 @@ fn doctor_names_files_that_were_left_as_root() {
 
 #[test]
 fn private_var_tmp_gets_a_warning_in_pid_namespace() {
-    // The program stays open, because it may lie below /var/tmp. The inner namespace makes its user an ordinary one.
+    // The program stays open, because it may lie below /var/tmp. The inner namespace makes its user
+    // an ordinary one.
     let script = r#"exec 3<"$0"; mount -t tmpfs -o mode=755 none /run/lock; mount -t tmpfs none /var/tmp
         mkdir -p /var/tmp/unit/tmp; run='unshare --user --map-user=1000 /proc/self/fd/3 run --local a true'
         $run 2>&1; unshare --mount sh -ec "mount --bind /var/tmp/unit/tmp /var/tmp; $run"

@@ -1,4 +1,5 @@
-//! `redlock doctor` on real servers: what it prints, and its exit code. The library's own tests show what is found on which server.
+//! `redlock doctor` on real servers: what it prints, and its exit code. The library's own tests
+//! show what is found on which server.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use redlock_testkit::support::Certificates;
 use crate::support::{Finished, Sandbox, at, client, configured, finish, redlock};
 use crate::terminal::Terminal;
 
-/// Well configured servers, and a configuration file for them. Its limits are wide, so that a busy machine is no finding.
+/// Well configured servers, and a configuration file for them. Its limits are wide, so that a busy
+/// machine is no finding.
 struct Fleet {
     servers: RedisFleet,
     sandbox: Sandbox,

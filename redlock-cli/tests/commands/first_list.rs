@@ -1,4 +1,5 @@
-//! The first command has a wrong list of nodes. After the correction, the commands name a remedy that works.
+//! The first command has a wrong list of nodes. After the correction, the commands name a remedy
+//! that works.
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet};
 
@@ -17,7 +18,8 @@ enum Mistake {
 }
 
 impl Mistake {
-    /// The wrong list. The first three URLs are the right one, and the server of the fourth is stopped.
+    /// The wrong list. The first three URLs are the right one, and the server of the fourth is
+    /// stopped.
     fn list(self, urls: &[String]) -> Vec<String> {
         let mut list = urls[..2].to_vec();
         match self {

@@ -7,7 +7,8 @@ use redlock_testkit::support::{Certificates, LIMIT, poll};
 
 use crate::support::{Finished, Sandbox, at, finish, redlock};
 
-/// Returns the first run that prints this text. A list has the default timeouts, which a busy machine can exceed.
+/// Returns the first run that prints this text. A list has the default timeouts, which a busy
+/// machine can exceed.
 fn run_until(command: &mut Command, text: &str) -> Finished {
     let has_text = |ran: &Finished| ran.stdout.contains(text) || ran.stderr.contains(text);
     let ran = poll(LIMIT, || finish(&mut *command), has_text);

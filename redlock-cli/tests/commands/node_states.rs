@@ -1,4 +1,5 @@
-//! Log, metrics, `readiness()`, `doctor` and `wait` agree on a node that cannot vote, and on its return.
+//! Log, metrics, `readiness()`, `doctor` and `wait` agree on a node that cannot vote, and on its
+//! return.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -21,7 +22,8 @@ const FOREIGN: [&str; 2] = ["node cannot be used", "node is out of quarantine"];
 /// The function that ends a fault.
 type Repair<'a> = Box<dyn FnOnce() + 'a>;
 
-/// Defines a test for each row: the fault, the metric's reason, the two events, and a text that names the cause.
+/// Defines a test for each row: the fault, the metric's reason, the two events, and a text that
+/// names the cause.
 macro_rules! states {
     ($($(#[$tier:meta])? $name:ident: $store:ident, $fault:expr, $reason:literal, $events:ident, $cause:literal;)*) => {$(
         #[test]

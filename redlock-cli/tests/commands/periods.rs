@@ -4,7 +4,8 @@ use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, ZooKeeperEnsemble
 
 use crate::support::{Finished, at, finish, fleet, on};
 
-/// Each step is a new process. The period is longer than the 30 days of a relative TTL on memcached.
+/// Each step is a new process. The period is longer than the 30 days of a relative TTL on
+/// memcached.
 fn runs_again_only_after_a_reset(call: impl Fn(&[&str]) -> Finished) {
     let job = ["run", "--once-per", "40d", "-w", "30", "a/b {c}", "sh", "-c", "exit 7"];
     call(&job).exits(7);

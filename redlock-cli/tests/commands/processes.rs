@@ -58,7 +58,8 @@ pub(crate) fn children(pid: i32) -> Vec<i32> {
     lists.join(" ").split_whitespace().map(|child| child.parse().unwrap()).collect()
 }
 
-/// The process that holds the lock for this front. On a terminal, the front has another child before it.
+/// The process that holds the lock for this front. On a terminal, the front has another child
+/// before it.
 #[track_caller]
 pub(crate) fn keeper(front: i32) -> i32 {
     *children(front).last().unwrap()

@@ -1,4 +1,5 @@
-//! Rules that all queries share: unknown is never "free", readers write nothing, and they agree with `run`.
+//! Rules that all queries share: unknown is never "free", readers write nothing, and they agree
+//! with `run`.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -174,7 +175,8 @@ fn a_list_may_take_longer_than_the_timeout_of_one_page() {
     let _guard = locks.lock("a").acquire().unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let reader = runtime.block_on(client(&fleet.urls()).inspector()).unwrap();
-    // The next page is requested only when the list is polled, so fifty pages take more than ten seconds.
+    // The next page is requested only when the list is polled, so fifty pages take more than ten
+    // seconds.
     let mut list = Box::pin(reader.list());
     let slowly = std::future::poll_fn(|context| {
         std::thread::sleep(Duration::from_millis(250));

@@ -12,7 +12,8 @@ use crate::support::{Sandbox, at, client, configured, finish, redlock};
 
 const PASSWORD: &str = "sesame";
 
-/// A listener that reports the first bytes of each connection and closes it, as a server with TLS does.
+/// A listener that reports the first bytes of each connection and closes it, as a server with TLS
+/// does.
 fn recorder() -> (String, Receiver<String>) {
     let (sender, receiver) = channel();
     let address = fake_server(move |mut stream| {

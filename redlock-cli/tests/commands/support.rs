@@ -1,4 +1,5 @@
-//! Common fixtures: the binary and its configuration, directories with locks, and fleets of servers.
+//! Common fixtures: the binary and its configuration, directories with locks, and fleets of
+//! servers.
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -14,7 +15,8 @@ pub(crate) use redlock_testkit::support::eventually;
 use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT};
 use tempfile::{NamedTempFile, TempDir};
 
-/// The longest TTL in tests that wait for a quarantine. It also limits the node timeout, so it must outlast a stall.
+/// The longest TTL in tests that wait for a quarantine. It also limits the node timeout, so it must
+/// outlast a stall.
 pub(crate) const SHORT_TTL: Duration = Duration::from_secs(4);
 
 /// The binary with these arguments, but without any configuration and without input.
@@ -70,7 +72,8 @@ pub(crate) fn unguarded(fleet: &RedisFleet, arguments: &[&str]) -> Command {
     configured(&fleet.urls(), "restartGuard = false", arguments)
 }
 
-/// The binary with only a list of nodes, so it reads the longest TTL from them. It has the default timeouts.
+/// The binary with only a list of nodes, so it reads the longest TTL from them. It has the default
+/// timeouts.
 pub(crate) fn listed(fleet: &RedisFleet, arguments: &[&str]) -> Command {
     let mut command = redlock(arguments);
     command.env("REDLOCK_NODES", fleet.urls().join(","));
@@ -151,7 +154,8 @@ pub(crate) fn fleet(count: usize) -> RedisFleet {
     fleet
 }
 
-/// Servers for [`unguarded`] clients. Their clocks run ten times slower, so a stalled waiter keeps its place in the queue.
+/// Servers for [`unguarded`] clients. Their clocks run ten times slower, so a stalled waiter keeps
+/// its place in the queue.
 pub(crate) fn fleet_with_slow_clocks(count: usize) -> RedisFleet {
     let fleet = RedisFleet::start_with(count, &RedisServer::options().clock_shim(clock_shim())).unwrap();
     fleet.iter().for_each(|server| server.slew_clock(-900_000).unwrap());

@@ -14,7 +14,8 @@ use crate::support::eventually;
 pub(crate) struct Terminal {
     /// The user's side.
     master: File,
-    /// The side of the programs. It stays open until [`Terminal::finish`], so that the terminal outlives them.
+    /// The side of the programs. It stays open until [`Terminal::finish`], so that the terminal
+    /// outlives them.
     slave: Option<File>,
     columns: usize,
     output: Arc<Mutex<Vec<u8>>>,
@@ -93,7 +94,8 @@ pub(crate) struct Shown {
 }
 
 impl Shown {
-    /// The final lines, scrolled back to the first one. Panics at control sequences that our programs do not use.
+    /// The final lines, scrolled back to the first one. Panics at control sequences that our
+    /// programs do not use.
     pub(crate) fn lines(&self) -> Vec<String> {
         let mut screen: Vec<Vec<char>> = vec![Vec::new()];
         let (mut row, mut column) = (0_usize, 0_usize);

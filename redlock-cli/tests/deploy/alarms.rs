@@ -1,4 +1,5 @@
-//! The Prometheus rules and the Grafana dashboard run under promtool, and use the metrics of `docs/monitoring.md`.
+//! The Prometheus rules and the Grafana dashboard run under promtool, and use the metrics of
+//! `docs/monitoring.md`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -136,7 +137,8 @@ fn real_series() -> Vec<(String, f64)> {
     samples.map(|(series, value)| (scraped(series), value.parse().unwrap())).collect()
 }
 
-/// Checks whether each expression has a result on the series of a real leader. All but the timestamp keep their values for ten minutes.
+/// Checks whether each expression has a result on the series of a real leader. All but the
+/// timestamp keep their values for ten minutes.
 fn assert_results(expressions: impl Iterator<Item = (String, bool)>) {
     let series = real_series().into_iter();
     let series = series.map(|(series, value)| {

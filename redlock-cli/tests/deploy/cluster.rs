@@ -1,7 +1,8 @@
-//! Runs the manifests on Docker, as a kubelet would: a container for each pod, with its command, user, files and host name.
+//! Runs the manifests on Docker, as a kubelet would: a container for each pod, with its command,
+//! user, files and host name.
 //!
-//! It has no scheduler and no timers: a test restarts pods and runs their probes itself. The images are local ones.
-//! Sidecars and scheduled jobs run only in `.ci/kubernetes`.
+//! It has no scheduler and no timers: a test restarts pods and runs their probes itself. The images
+//! are local ones. Sidecars and scheduled jobs run only in `.ci/kubernetes`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -44,8 +45,8 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Follows the instructions at the top of `redis.yaml`, which must apply every manifest but the optional job.
-    /// `adapt` can change the objects first.
+    /// Follows the instructions at the top of `redis.yaml`, which must apply every manifest but the
+    /// optional job. `adapt` can change the objects first.
     pub(crate) fn set_up(adapt: fn(&mut Value)) -> Self {
         let sandbox = Sandbox::new();
         let reports = sandbox.service_image(&sandbox.redlock_image());
@@ -185,7 +186,8 @@ impl Cluster {
         run
     }
 
-    /// Starts a pod. Like one of Kubernetes it gets a new address, and keeps only its persistent volume.
+    /// Starts a pod. Like one of Kubernetes it gets a new address, and keeps only its persistent
+    /// volume.
     pub(crate) fn start(&mut self, name: &str) {
         finish(self.prepare(name)).exits(0);
     }

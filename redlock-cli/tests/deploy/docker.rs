@@ -49,7 +49,8 @@ impl Sandbox {
         self.base_image("redis")
     }
 
-    /// The image of the Dockerfile. Unless `.ci/image` has built it, this is its last stage with the command of this build.
+    /// The image of the Dockerfile. Unless `.ci/image` has built it, this is its last stage with
+    /// the command of this build.
     pub(crate) fn redlock_image(&self) -> String {
         env::var(BUILT_IMAGE).unwrap_or_else(|_| {
             let dockerfile = read(&deploy("Dockerfile"));
@@ -80,7 +81,8 @@ impl Sandbox {
         image
     }
 
-    /// Creates a network without a way out. Docker accepts fixed addresses only in a stated subnet, so it chooses a free one first.
+    /// Creates a network without a way out. Docker accepts fixed addresses only in a stated subnet,
+    /// so it chooses a free one first.
     fn create_network(&self) -> Ipv4Addr {
         let mut subnet = String::new();
         eventually("no other test takes the subnet first", || {

@@ -1,4 +1,5 @@
-//! Servers that are heading for an outage, and the scheduled check of `docs/operations.md` that finds them.
+//! Servers that are heading for an outage, and the scheduled check of `docs/operations.md` that
+//! finds them.
 
 use std::fs;
 use std::net::TcpStream;

@@ -1,4 +1,5 @@
-//! Causes incidents on real servers, and checks which alerts fire on the metrics that the product exports.
+//! Causes incidents on real servers, and checks which alerts fire on the metrics that the product
+//! exports.
 
 mod commands;
 mod elections;

@@ -24,7 +24,8 @@ fn leader(cluster: &Cluster, replicas: &[String]) -> String {
     starts[0].clone()
 }
 
-/// Lets the service ignore SIGTERM, and adds the probe and the check that `reports.yaml` offers in comments.
+/// Lets the service ignore SIGTERM, and adds the probe and the check that `reports.yaml` offers in
+/// comments.
 fn adapt_reports(object: &mut Value) {
     if object["kind"] == "Deployment" {
         let manifest = read(&deploy("kubernetes/reports.yaml"));

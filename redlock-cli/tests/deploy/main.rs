@@ -1,6 +1,7 @@
 //! Runs the files of `examples/deploy`, the compose file and the commands of `docs/operations.md`.
 //!
-//! `src/documented.rs` also parses their command lines, without any server. `.ci/kubernetes` runs the manifests on a real cluster.
+//! `src/documented.rs` also parses their command lines, without any server. `.ci/kubernetes` runs
+//! the manifests on a real cluster.
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
 
 mod alarms;
@@ -30,7 +31,8 @@ redlock_testkit::prepare_environment!();
 
 /// The test that runs each file.
 const TESTS: [(&str, fn()); 12] = [
-    // `.ci/image` builds the whole Dockerfile, from the context of the ignore file, and then runs this test.
+    // `.ci/image` builds the whole Dockerfile, from the context of the ignore file, and then runs
+    // this test.
     ("Dockerfile", image::proposed_command_leads_in_containers),
     ("Dockerfile.dockerignore", image::proposed_command_leads_in_containers),
     ("grafana-dashboard.json", alarms::dashboard_queries_find_data_with_promtool),

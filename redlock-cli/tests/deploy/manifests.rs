@@ -102,13 +102,15 @@ pub(crate) fn recipe(start: &str) -> String {
     blocks.find(|block| block.starts_with(start)).unwrap()
 }
 
-/// Writes an executable script. A child does that: the file would be busy if another test forked while it was open here.
+/// Writes an executable script. A child does that: the file would be busy if another test forked
+/// while it was open here.
 pub(crate) fn install(folder: &Path, name: &str, script: &str) {
     finish(shell(r#"printf '#!/bin/sh\n%s\n' "$1" >"$0"; chmod +x "$0""#, folder).args([name, script]))
         .exits(0);
 }
 
-/// Runs the script `kubectl-redlock` with a kubectl that records its arguments. Returns the pod that those describe.
+/// Runs the script `kubectl-redlock` with a kubectl that records its arguments. Returns the pod
+/// that those describe.
 pub(crate) fn one_off_pod(arguments: &[String]) -> Value {
     let folder = tempfile::tempdir().unwrap();
     let kubectl = r#"case $1 in get) echo 75 ;; logs) echo {} ;; *) printf '%s\0' "$@" >"$1" ;; esac"#;

@@ -1,4 +1,5 @@
-//! Redis processes with the settings and permissions of the manifest, and the clients' configuration of the manual.
+//! Redis processes with the settings and permissions of the manifest, and the clients'
+//! configuration of the manual.
 
 use std::fs;
 use std::io::{self, Write as _};

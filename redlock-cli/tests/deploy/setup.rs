@@ -1,6 +1,8 @@
-//! Sets up, empties and replaces nodes with the code blocks of `docs/operations.md`, with TLS and host names.
+//! Sets up, empties and replaces nodes with the code blocks of `docs/operations.md`, with TLS and
+//! host names.
 //!
-//! A machine is a folder and a loopback address. The test plays systemd, and a private `/etc/hosts` plays the DNS.
+//! A machine is a folder and a loopback address. The test plays systemd, and a private `/etc/hosts`
+//! plays the DNS.
 
 use std::fs;
 use std::net::TcpStream;

@@ -16,7 +16,8 @@ pub(crate) use redlock_testkit::support::eventually;
 pub(crate) const REDLOCK: &str = env!("CARGO_BIN_EXE_redlock");
 /// The line that `reports.c` prints when it starts, up to its token.
 pub(crate) const WORKS: &str = "works with token ";
-/// A wait limit that suits a busy machine. It is shorter than a quarantine and the TTL of the shipped files.
+/// A wait limit that suits a busy machine. It is shorter than a quarantine and the TTL of the
+/// shipped files.
 pub(crate) const PATIENCE: &str = "20s";
 
 pub(crate) fn root() -> PathBuf {
@@ -99,7 +100,8 @@ impl<const N: usize> Ports<N> {
         Self([(); N].map(|()| free_port("127.0.0.1").unwrap()))
     }
 
-    /// Replaces the ports in a text. Markers come first, because a free port may contain the digits of another one.
+    /// Replaces the ports in a text. Markers come first, because a free port may contain the digits
+    /// of another one.
     pub(crate) fn insert(&self, text: &str) -> String {
         let text =
             (1..=N).fold(text.to_owned(), |text, n| text.replace(&format!("700{n}"), &format!("<{n}>")));
@@ -112,7 +114,8 @@ pub(crate) struct CleanUp(Process);
 
 impl CleanUp {
     pub(crate) fn new(script: &str, folder: &Path) -> Self {
-        // The shell waits for the end of its input. In its own group, it survives a signal to the test's.
+        // The shell waits for the end of its input. In its own group, it survives a signal to the
+        // test's.
         let mut shell = shell(&format!("read -r _ || true\n{script}"), folder);
         shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
         Self(Process::spawn(shell))

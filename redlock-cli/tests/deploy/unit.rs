@@ -14,7 +14,8 @@ use crate::support::{
     stop_timeout, tokens, words,
 };
 
-/// Settings that systemd 247 knows. Look up a new one in systemd.directives(7) of that version before you add it.
+/// Settings that systemd 247 knows. Look up a new one in systemd.directives(7) of that version
+/// before you add it.
 const PORTABLE: &str = "After AmbientCapabilities CapabilityBoundingSet Description Documentation DynamicUser \
     Environment ExecStart KillMode KillSignal LoadCredential LockPersonality MemoryDenyWriteExecute NoNewPrivileges \
     PrivateDevices PrivateTmp PrivateUsers ProcSubset ProtectClock ProtectControlGroups ProtectHome ProtectHostname \

@@ -1,11 +1,12 @@
 //! The same API for code without an async runtime.
 //!
-//! Every call blocks its thread. Renewal, releases and loss detection run on the library's own threads.
+//! Every call blocks its thread. Renewal, releases and loss detection run on the library's own
+//! threads.
 //!
 //! # Inside an async runtime
-//! Use the async API there. These calls also work on a worker thread, and log once when used there. However,
-//! a blocked worker cannot run other tasks, so the call deadlocks if one of them holds the lock that it is
-//! waiting for. Run blocking code in `tokio::task::spawn_blocking`.
+//! Use the async API there. These calls also work on a worker thread, and log once when used there.
+//! However, a blocked worker cannot run other tasks, so the call deadlocks if one of them holds the
+//! lock that it is waiting for. Run blocking code in `tokio::task::spawn_blocking`.
 
 mod election;
 mod semaphore;
@@ -123,7 +124,8 @@ pub fn close_default(timeout: Duration) -> Option<ShutdownReport> {
     block_on(crate::close_default(timeout))
 }
 
-/// Locks over several groups of nodes. Created by [`LockGroups::blocking`](crate::LockGroups::blocking).
+/// Locks over several groups of nodes. Created by
+/// [`LockGroups::blocking`](crate::LockGroups::blocking).
 #[derive(Debug, Clone)]
 pub struct LockGroups {
     inner: crate::LockGroups,
@@ -151,8 +153,8 @@ impl LockGroups {
     }
 }
 
-/// A lock that has not been acquired yet, created by [`Locks::lock`]. There is no `run`, because a thread
-/// cannot be cancelled.
+/// A lock that has not been acquired yet, created by [`Locks::lock`]. There is no `run`, because a
+/// thread cannot be cancelled.
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until it is acquired"]
 #[doc(alias = "mutex")]
@@ -209,7 +211,8 @@ impl Lock {
         Self { inner: self.inner.description(text) }
     }
 
-    /// As [`Lock::acquire`](crate::Lock::acquire); blocks until the lock is held or a limit is reached.
+    /// As [`Lock::acquire`](crate::Lock::acquire); blocks until the lock is held or a limit is
+    /// reached.
     ///
     /// # Errors
     /// As [`Lock::acquire`](crate::Lock::acquire).
@@ -226,7 +229,8 @@ impl Lock {
         Ok(block_on(self.inner.try_acquire())?.map(|inner| LockGuard { inner }))
     }
 
-    /// As [`Lock::acquire_each`](crate::Lock::acquire_each); blocks until all are held or a limit is reached.
+    /// As [`Lock::acquire_each`](crate::Lock::acquire_each); blocks until all are held or a limit
+    /// is reached.
     ///
     /// # Errors
     /// As [`Lock::acquire_each`](crate::Lock::acquire_each).
@@ -236,7 +240,8 @@ impl Lock {
         Ok(into_collection::<S, _>(guards.into_iter().map(|inner| LockGuard { inner }).collect()))
     }
 
-    /// As [`Lock::acquire_all`](crate::Lock::acquire_all); blocks until all are held or a limit is reached.
+    /// As [`Lock::acquire_all`](crate::Lock::acquire_all); blocks until all are held or a limit is
+    /// reached.
     ///
     /// # Errors
     /// As [`Lock::acquire_all`](crate::Lock::acquire_all).
@@ -247,8 +252,8 @@ impl Lock {
     }
 }
 
-/// A lock that is held. It is renewed until the guard is dropped, which releases it in the background without
-/// blocking. Methods of [`Held`] that do not wait can be called on it directly.
+/// A lock that is held. It is renewed until the guard is dropped, which releases it in the
+/// background without blocking. Methods of [`Held`] that do not wait can be called on it directly.
 #[derive(Debug)]
 #[must_use = "the lock is released as soon as its guard is dropped"]
 pub struct LockGuard {

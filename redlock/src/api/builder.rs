@@ -43,7 +43,8 @@ pub(crate) use node_config::NodeConfig;
 #[cfg(all(feature = "config", feature = "redis"))]
 pub(crate) use node_config::backend_of;
 
-/// Nodes and settings for a [`Locks`]. [`build`](LocksBuilder::build) checks them all, and connects.
+/// Nodes and settings for a [`Locks`]. [`build`](LocksBuilder::build) checks them all, and
+/// connects.
 ///
 /// Only the nodes are required. The defaults of all other settings suit most programs.
 ///
@@ -150,8 +151,8 @@ impl LocksBuilder {
 
 /// # Nodes and keys
 impl LocksBuilder {
-    /// Adds nodes by URL. Use an odd number of nodes, at most 63; five tolerate two failures. An invalid URL
-    /// is reported by [`build`](LocksBuilder::build).
+    /// Adds nodes by URL. Use an odd number of nodes, at most 63; five tolerate two failures. An
+    /// invalid URL is reported by [`build`](LocksBuilder::build).
     ///
     /// | URL | the node |
     /// |---|---|
@@ -163,8 +164,8 @@ impl LocksBuilder {
     /// | `zookeeper://host[:port],...` | a ZooKeeper ensemble, given by some of its members |
     /// | `file:///directory` | a directory on this machine |
     ///
-    /// Every node has one vote, whatever its kind. Whitespace around a server's URL is ignored, as is a blank
-    /// last item, so `list.split(',')` accepts a trailing comma or line break.
+    /// Every node has one vote, whatever its kind. Whitespace around a server's URL is ignored, as
+    /// is a blank last item, so `list.split(',')` accepts a trailing comma or line break.
     pub fn nodes(mut self, urls: impl IntoIterator<Item = impl Into<String>>) -> Self {
         let urls = typos::without_last_comma(urls.into_iter().map(Into::<String>::into));
         self.nodes.extend(urls.into_iter().map(Source::Url));
@@ -172,14 +173,15 @@ impl LocksBuilder {
     }
 
     /// Adds one Redis with settings that a URL cannot express: a master, a master that
-    /// [sentinels](RedisConfig::sentinel) announce, or a [Cluster](RedisConfig::cluster). Each of these has
-    /// one vote.
+    /// [sentinels](RedisConfig::sentinel) announce, or a [Cluster](RedisConfig::cluster). Each of
+    /// these has one vote.
     #[cfg(feature = "redis")]
     pub fn redis(self, config: RedisConfig) -> Self {
         self.with_node(NodeConfig::Redis(Box::new(config)))
     }
 
-    /// Adds one memcached, or several servers among which the keys are distributed. Either way it has one vote.
+    /// Adds one memcached, or several servers among which the keys are distributed. Either way it
+    /// has one vote.
     #[cfg(feature = "memcached")]
     pub fn memcached(self, config: MemcachedConfig) -> Self {
         self.with_node(NodeConfig::Memcached(Box::new(config)))
@@ -212,8 +214,8 @@ impl LocksBuilder {
 
     /// Adds a node of any kind, for example your own implementation of [`Node`].
     ///
-    /// Its methods and futures must not block their thread, because that would stop all renewals. A panic
-    /// fails only that request, with an [unknown effect](crate::node::Effect::Unknown).
+    /// Its methods and futures must not block their thread, because that would stop all renewals. A
+    /// panic fails only that request, with an [unknown effect](crate::node::Effect::Unknown).
     ///
     /// A built-in node that you start yourself does not know the
     /// [node timeout](Self::node_timeout), so it uses its connect timeout to detect an unresponsive
@@ -223,35 +225,35 @@ impl LocksBuilder {
         self
     }
 
-    /// Adds a node in this process, for locks between tasks and threads. It belongs to this `Locks` alone and
-    /// is dropped with it.
+    /// Adds a node in this process, for locks between tasks and threads. It belongs to this `Locks`
+    /// alone and is dropped with it.
     #[cfg(feature = "memory")]
     pub fn memory(self) -> Self {
         self.with_node(NodeConfig::Memory)
     }
 
-    /// The prefix of the keys on nodes given by [`nodes`](LocksBuilder::nodes): `redlock` by default. A key
-    /// is `prefix:name`, or just `name` if the prefix is empty.
+    /// The prefix of the keys on nodes given by [`nodes`](LocksBuilder::nodes): `redlock` by
+    /// default. A key is `prefix:name`, or just `name` if the prefix is empty.
     ///
     /// All other nodes, including those from a configuration file, **keep their own prefix**.
     /// [`build`](LocksBuilder::build) logs a warning if it differs from this one.
     ///
-    /// All clients of a lock must use the same prefix. Prefix `a` with name `b:c` is the same lock as prefix
-    /// `a:b` with name `c`.
+    /// All clients of a lock must use the same prefix. Prefix `a` with name `b:c` is the same lock
+    /// as prefix `a:b` with name `c`.
     pub fn prefix(mut self, prefix: impl Into<String>) -> Self {
         self.prefix = Some(prefix.into());
         self
     }
 
-    /// How many nodes must grant a lock. The default is a majority, which is also the minimum. A larger
-    /// quorum tolerates fewer failures.
+    /// How many nodes must grant a lock. The default is a majority, which is also the minimum. A
+    /// larger quorum tolerates fewer failures.
     pub fn quorum(mut self, size: usize) -> Self {
         self.quorum = Some(size);
         self
     }
 
-    /// The number of the node set (`nodeSet`) that this client's list of nodes belongs to: 0 by default.
-    /// Clients with the same number must have the same list.
+    /// The number of the node set (`nodeSet`) that this client's list of nodes belongs to: 0 by
+    /// default. Clients with the same number must have the same list.
     ///
     /// The number goes up by one when a node is added or removed while locks are held; see
     /// [`change_nodes`](LocksBuilder::change_nodes).
@@ -260,11 +262,11 @@ impl LocksBuilder {
         self
     }
 
-    /// Treats each Redis host as the endpoint of a whole Redis Cluster (`cluster`, off by default). Give one
-    /// address for each Cluster. Sentinels and Unix sockets are not affected.
+    /// Treats each Redis host as the endpoint of a whole Redis Cluster (`cluster`, off by default).
+    /// Give one address for each Cluster. Sentinels and Unix sockets are not affected.
     ///
-    /// The [restart guard](Self::restart_guard) does not cover a Cluster: after a failover or restart it can
-    /// grant a held lock again.
+    /// The [restart guard](Self::restart_guard) does not cover a Cluster: after a failover or
+    /// restart it can grant a held lock again.
     pub fn cluster(mut self, on: bool) -> Self {
         self.settings.cluster = on;
         self
@@ -284,12 +286,13 @@ impl LocksBuilder {
         self
     }
 
-    /// The longest TTL that a lock may have (`maxExpiration`), up to 365 days. The default is 30 s, or the
-    /// default TTL if that is longer. A shorter value lowers the default TTL, unless [`ttl`](Self::ttl) has set it.
+    /// The longest TTL that a lock may have (`maxExpiration`), up to 365 days. The default is 30 s,
+    /// or the default TTL if that is longer. A shorter value lowers the default TTL, unless
+    /// [`ttl`](Self::ttl) has set it.
     ///
-    /// All clients of the nodes must use the same value, including other programs. The nodes store it, and
-    /// [`build`](LocksBuilder::build) rejects a different one. To change it, stop all clients, and run
-    /// `redlock init --max-ttl=45s` (or call [`init`](LocksBuilder::init)).
+    /// All clients of the nodes must use the same value, including other programs. The nodes store
+    /// it, and [`build`](LocksBuilder::build) rejects a different one. To change it, stop all
+    /// clients, and run `redlock init --max-ttl=45s` (or call [`init`](LocksBuilder::init)).
     pub fn max_ttl(mut self, max: Duration) -> Self {
         self.max_ttl = Some(max);
         self.settings.max_ttl_source = MaxTtlSource::Client;
@@ -306,7 +309,8 @@ impl LocksBuilder {
     /// is renewed accordingly. The nodes still keep it for its whole TTL. The first such lock logs
     /// the warning "settings conflict".
     ///
-    /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one with 30 s.
+    /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one
+    /// with 30 s.
     pub fn max_ttl_from_nodes(mut self) -> Self {
         self.max_ttl = None;
         self.settings.max_ttl_source = MaxTtlSource::Nodes;
@@ -354,22 +358,22 @@ impl LocksBuilder {
     /// unless the process gets more calls than the lock can serve. It always lasts at least about
     /// two round trips, so that other clients are not starved.
     ///
-    /// **Keep the interval short if Redis cannot notify this client**, for example without the permission
-    /// `+client|tracking`. If another process keeps the lock busy, such a waiter may need about 50
-    /// intervals to get its turn: 1 s by default, 10 s at 200 ms, and 50 s at 1 s. With an interval
-    /// above 2 s or above the TTL, its place in the queue can expire between two polls, and it may
-    /// wait even longer.
+    /// **Keep the interval short if Redis cannot notify this client**, for example without the
+    /// permission `+client|tracking`. If another process keeps the lock busy, such a waiter may
+    /// need about 50 intervals to get its turn: 1 s by default, 10 s at 200 ms, and 50 s at 1 s.
+    /// With an interval above 2 s or above the TTL, its place in the queue can expire between two
+    /// polls, and it may wait even longer.
     pub fn acquire_interval(mut self, interval: Duration) -> Self {
         self.settings.acquire_interval = interval;
         self
     }
 
-    /// How long a node may take to reply to a request to acquire, extend or release: at least 1 ms, and never
-    /// more than the TTL.
+    /// How long a node may take to reply to a request to acquire, extend or release: at least 1 ms,
+    /// and never more than the TTL.
     ///
-    /// The default is a twentieth of the TTL, but at least 50 ms and at most 500 ms. If a kind of node needs
-    /// several [steps](crate::node::Abilities::steps) for a request, the default is multiplied by the largest
-    /// number of steps, up to a quarter of the TTL.
+    /// The default is a twentieth of the TTL, but at least 50 ms and at most 500 ms. If a kind of
+    /// node needs several [steps](crate::node::Abilities::steps) for a request, the default is
+    /// multiplied by the largest number of steps, up to a quarter of the TTL.
     ///
     /// The number of steps is 3 for memcached, and 4 for etcd and ZooKeeper.
     ///
@@ -380,13 +384,13 @@ impl LocksBuilder {
         self
     }
 
-    /// How many times in a row a lock may be handed to the next waiter of this `Locks` without asking the
-    /// nodes: 128 by default, at most 256. 0 disables handoffs.
+    /// How many times in a row a lock may be handed to the next waiter of this `Locks` without
+    /// asking the nodes: 128 by default, at most 256. 0 disables handoffs.
     ///
-    /// A handoff takes microseconds, whereas releasing and acquiring on the nodes takes a round trip or more.
-    /// Other processes wait meanwhile, and get their turn after this many holders or once the lock has been
-    /// in one process for 100 ms, whichever comes first. A larger number therefore gives this process higher
-    /// throughput, and a smaller one is fairer to others.
+    /// A handoff takes microseconds, whereas releasing and acquiring on the nodes takes a round
+    /// trip or more. Other processes wait meanwhile, and get their turn after this many holders or
+    /// once the lock has been in one process for 100 ms, whichever comes first. A larger number
+    /// therefore gives this process higher throughput, and a smaller one is fairer to others.
     ///
     /// Within this process the order is always FIFO. Each holder has its own fencing token and
     /// validity, and loses or releases the lock independently. The lock is handed only to waiters
@@ -397,12 +401,12 @@ impl LocksBuilder {
         self
     }
 
-    /// Whether waiters of different processes are served first come, first served. On by default. It applies if all
-    /// nodes are Redis or memory nodes.
+    /// Whether waiters of different processes are served first come, first served. On by default.
+    /// It applies if all nodes are Redis or memory nodes.
     ///
-    /// Without the queue, all waiters compete after each release. Waiting then does not write to the nodes,
-    /// and a small number of clients gets higher throughput, but one of them can starve. Clients with
-    /// different settings still exclude each other.
+    /// Without the queue, all waiters compete after each release. Waiting then does not write to
+    /// the nodes, and a small number of clients gets higher throughput, but one of them can starve.
+    /// Clients with different settings still exclude each other.
     pub fn wait_queue(mut self, on: bool) -> Self {
         self.settings.wait_queue = on;
         self
@@ -411,24 +415,26 @@ impl LocksBuilder {
 
 /// # Safeguards
 impl LocksBuilder {
-    /// Whether nodes refuse new locks while they may have forgotten held ones, or while their clocks cannot
-    /// be trusted. Enabled by default. All clients of a lock must use the same setting.
+    /// Whether nodes refuse new locks while they may have forgotten held ones, or while their
+    /// clocks cannot be trusted. Enabled by default. All clients of a lock must use the same
+    /// setting.
     ///
     /// After a restart, a flush or a promotion, a node does not grant new locks for
-    /// [`max_ttl`](LocksBuilder::max_ttl) plus an allowance for drift. Held locks are still renewed. The
-    /// nodes of a new fleet wait once too, unless the operator confirms that nobody holds a lock
-    /// ([`init`](LocksBuilder::init)).
+    /// [`max_ttl`](LocksBuilder::max_ttl) plus an allowance for drift. Held locks are still
+    /// renewed. The nodes of a new fleet wait once too, unless the operator confirms that nobody
+    /// holds a lock ([`init`](LocksBuilder::init)).
     pub fn restart_guard(mut self, on: bool) -> Self {
         self.settings.restart_guard = on;
         self
     }
 
-    /// Whether the [restart guard](LocksBuilder::restart_guard) trusts a restarted Redis to have kept its
-    /// locks, provided that it had `appendfsync always` before and after the restart. Disabled by default.
+    /// Whether the [restart guard](LocksBuilder::restart_guard) trusts a restarted Redis to have
+    /// kept its locks, provided that it had `appendfsync always` before and after the restart.
+    /// Disabled by default.
     ///
-    /// Use it only for nodes without replicas, on disks that never lose acknowledged writes. Do not change
-    /// `appendonly` or `appendfsync` while the server runs. The client checks them about every 10 s with
-    /// `CONFIG GET`, which its ACL must allow.
+    /// Use it only for nodes without replicas, on disks that never lose acknowledged writes. Do not
+    /// change `appendonly` or `appendfsync` while the server runs. The client checks them about
+    /// every 10 s with `CONFIG GET`, which its ACL must allow.
     ///
     /// The server must also show that it has replayed its whole AOF. For that, its default user
     /// needs the permissions `~* +@all`, even if that user is `off`. The server must also not have
@@ -442,30 +448,31 @@ impl LocksBuilder {
 
     /// Accepts a Redis whose `maxmemory-policy` evicts keys (`allowEviction`, off by default).
     ///
-    /// When its memory is full, such a server can evict a held lock and grant it to a second holder.
-    /// [Preflight](crate::preflight) then reports a warning instead of an error.
+    /// When its memory is full, such a server can evict a held lock and grant it to a second
+    /// holder. [Preflight](crate::preflight) then reports a warning instead of an error.
     pub fn allow_eviction(mut self, on: bool) -> Self {
         self.settings.allow_eviction = on;
         self
     }
 
-    /// Whether every acquisition gets a [fencing token](crate::Held::fencing_token). Enabled by default. All
-    /// clients of a lock must use the same setting, because an acquisition without a token does not advance
-    /// the counter.
+    /// Whether every acquisition gets a [fencing token](crate::Held::fencing_token). Enabled by
+    /// default. All clients of a lock must use the same setting, because an acquisition without a
+    /// token does not advance the counter.
     pub fn fencing(mut self, on: bool) -> Self {
         self.settings.fencing = on.then_some(self.fencing_retention);
         self
     }
 
-    /// How long the nodes keep the fencing counter of a name after its last use: 10 min by default. This
-    /// bounds the memory that unused names take. It has no effect while fencing is off.
+    /// How long the nodes keep the fencing counter of a name after its last use: 10 min by default.
+    /// This bounds the memory that unused names take. It has no effect while fencing is off.
     pub fn fencing_retention(mut self, retention: Duration) -> Self {
         self.fencing_retention = retention;
         self.settings.fencing = self.settings.fencing.and(Some(retention));
         self
     }
 
-    /// The fraction of the TTL that is reserved for clocks that run at different rates: 0.01 by default, 0 to 0.5.
+    /// The fraction of the TTL that is reserved for clocks that run at different rates: 0.01 by
+    /// default, 0 to 0.5.
     pub fn drift_factor(mut self, factor: f64) -> Self {
         self.drift_factor = factor;
         self
@@ -487,12 +494,12 @@ impl LocksBuilder {
         self
     }
 
-    /// Whether [preflight](crate::preflight) warnings make the build fail too. By default they are only
-    /// logged, once.
+    /// Whether [preflight](crate::preflight) warnings make the build fail too. By default they are
+    /// only logged, once.
     ///
-    /// Settings that could not be read are not warnings. Nodes that do not reply are not affected either: the
-    /// quorum and [`start_without_quorum`](LocksBuilder::start_without_quorum) determine how they are
-    /// handled.
+    /// Settings that could not be read are not warnings. Nodes that do not reply are not affected
+    /// either: the quorum and [`start_without_quorum`](LocksBuilder::start_without_quorum)
+    /// determine how they are handled.
     pub fn strict(mut self, strict: bool) -> Self {
         self.strict = strict;
         self
@@ -500,10 +507,11 @@ impl LocksBuilder {
 
     /// How long dropping the last handle waits for pending releases. By default it does not wait.
     ///
-    /// A guard that is dropped in the last line of `main` may not be released, because the library's threads
-    /// end with the process. Others then wait until it expires. With this setting, dropping the last handle
-    /// to a [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases are
-    /// confirmed, for at most `timeout`. A node that hangs uses up all of this time.
+    /// A guard that is dropped in the last line of `main` may not be released, because the
+    /// library's threads end with the process. Others then wait until it expires. With this
+    /// setting, dropping the last handle to a [`Locks`] (clones, [`Lock`](crate::Lock)s and guards)
+    /// blocks its thread until all releases are confirmed, for at most `timeout`. A node that hangs
+    /// uses up all of this time.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -520,10 +528,10 @@ impl LocksBuilder {
     /// # fn main() {}
     /// ```
     ///
-    /// Releases do not need the caller's runtime, so this works in async code too, but it blocks a worker
-    /// thread meanwhile. It has no effect if nothing is dropped: after [`std::process::exit`], or for a
-    /// [default](crate::set_default). In these cases call [`Locks::shutdown`], which also waits for guards
-    /// that are still open.
+    /// Releases do not need the caller's runtime, so this works in async code too, but it blocks a
+    /// worker thread meanwhile. It has no effect if nothing is dropped: after
+    /// [`std::process::exit`], or for a [default](crate::set_default). In these cases call
+    /// [`Locks::shutdown`], which also waits for guards that are still open.
     pub fn linger(mut self, timeout: Duration) -> Self {
         self.settings.linger = timeout;
         self
@@ -532,9 +540,10 @@ impl LocksBuilder {
 
 /// # Describing holders
 impl LocksBuilder {
-    /// Whether every holder stores its host name and process id on the nodes alongside the lock. Enabled by
-    /// default. They are shown in [`Locks::look`], in errors and in `redlock status`. They are removed with
-    /// the lock. A text from [`Lock::description`](crate::Lock::description) is always stored.
+    /// Whether every holder stores its host name and process id on the nodes alongside the lock.
+    /// Enabled by default. They are shown in [`Locks::look`], in errors and in `redlock status`.
+    /// They are removed with the lock. A text from [`Lock::description`](crate::Lock::description)
+    /// is always stored.
     pub fn describe_holder(mut self, on: bool) -> Self {
         self.settings.describe_holder = on;
         self

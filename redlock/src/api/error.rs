@@ -265,7 +265,8 @@ impl fmt::Display for Holders<'_> {
     }
 }
 
-/// A lock was not acquired. Nothing is held, and anything that the attempts left on nodes is being released.
+/// A lock was not acquired. Nothing is held, and anything that the attempts left on nodes is being
+/// released.
 ///
 /// # Errors of the call itself
 /// The manual's runbook covers the errors that an operator can fix. The following ones come from
@@ -294,7 +295,8 @@ pub enum AcquireError {
     /// The TTL is out of range.
     #[error(transparent)]
     InvalidTtl(#[from] InvalidTtl),
-    /// The TTL and the [takeover delay](crate::Lock::takeover_delay) together are longer than this `Locks` allows.
+    /// The TTL and the [takeover delay](crate::Lock::takeover_delay) together are longer than this
+    /// `Locks` allows.
     #[error(
         "the TTL plus any takeover_delay is {ttl:?}, but maxExpiration is {max:?}; shorten them by {:?}, or \
          stop all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`; in Rust: `.init()`, \
@@ -361,15 +363,16 @@ pub enum AcquireError {
         waited: Duration,
         /// How many rounds it made.
         attempts: u32,
-        /// The holder, according to a query after the last attempt; `None` if no quorum of nodes named one
-        /// holder.
+        /// The holder, according to a query after the last attempt; `None` if no quorum of nodes
+        /// named one holder.
         holder: Option<Box<Holding>>,
         /// The nodes' replies in the last round, or in the round before if the wait limit left them
         /// no time to reply. Empty if the call never contacted the nodes, because other callers in
         /// this process were ahead of it or held the lock the whole time.
         nodes: Vec<NodeReport>,
     },
-    /// Other callers held the permits of a semaphore, or were first in its queue, until the wait limit or the last retry.
+    /// Other callers held the permits of a semaphore, or were first in its queue, until the wait
+    /// limit or the last retry.
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {}{}",
         Attempts(*attempts),
@@ -391,8 +394,8 @@ pub enum AcquireError {
     /// Too few nodes replied or are allowed to grant, so it is not known whether the lock is free.
     /// [`AcquireError::readiness`] says which nodes are the problem, and until when.
     ///
-    /// This is also returned if the client is [overloaded](AcquireError::is_overloaded), or if the wait limit left
-    /// the nodes too little time to grant a free lock.
+    /// This is also returned if the client is [overloaded](AcquireError::is_overloaded), or if the
+    /// wait limit left the nodes too little time to grant a free lock.
     #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), UnavailableCause(nodes))]
     Unavailable {
         /// The lock.
@@ -401,8 +404,8 @@ pub enum AcquireError {
         waited: Duration,
         /// How many rounds it made.
         attempts: u32,
-        /// The nodes' replies in the last round, or in the one before it if the wait limit left them no
-        /// time to reply. Empty if the client is overloaded.
+        /// The nodes' replies in the last round, or in the one before it if the wait limit left
+        /// them no time to reply. Empty if the client is overloaded.
         nodes: Vec<NodeReport>,
     },
     /// The node set was changed, and this client still has the earlier list. It can no longer
@@ -417,11 +420,12 @@ pub enum AcquireError {
     /// The system could not provide random numbers for an owner token.
     #[error(transparent)]
     Random(#[from] RandomError),
-    /// [`Locks::shutdown`](crate::Locks::shutdown) was called, or another process-wide default replaced this
-    /// one.
+    /// [`Locks::shutdown`](crate::Locks::shutdown) was called, or another process-wide default
+    /// replaced this one.
     #[error("no lock can be acquired any more: shutdown was called, or another process-wide default was set")]
     ShutDown,
-    /// The lock is from [`redlock::lock`](crate::lock), and no process-wide default was set when it was made.
+    /// The lock is from [`redlock::lock`](crate::lock), and no process-wide default was set when it
+    /// was made.
     #[error(
         "no process-wide default is set: call redlock::set_default(locks) when the program starts, before the lock is made"
     )]
@@ -437,8 +441,8 @@ pub enum AcquireError {
         /// The lock.
         name: LockName,
     },
-    /// The `Locks` was built before this process was forked. Its threads and connections belong to the
-    /// parent.
+    /// The `Locks` was built before this process was forked. Its threads and connections belong to
+    /// the parent.
     #[error("these locks were built in the parent of this forked process: build Locks after the fork")]
     Forked,
     /// The job has already started in this [period](crate::Lock::once_per).
@@ -450,7 +454,8 @@ pub enum AcquireError {
         /// The requested period.
         period: Duration,
     },
-    /// [`Lock::once_per`](crate::Lock::once_per) was combined with [`Lock::shared`](crate::Lock::shared).
+    /// [`Lock::once_per`](crate::Lock::once_per) was combined with
+    /// [`Lock::shared`](crate::Lock::shared).
     #[error("only an exclusive holder can start or reset a period; remove shared()")]
     PeriodNotExclusive,
     /// A node lacks [period records](crate::node::Node::has_periods) or fencing counters.
@@ -462,7 +467,8 @@ pub enum AcquireError {
         /// The address of the node.
         node: Arc<str>,
     },
-    /// The lock was granted, but lost before its [period](crate::Lock::once_per) was started or reset.
+    /// The lock was granted, but lost before its [period](crate::Lock::once_per) was started or
+    /// reset.
     #[error("{name} was lost before its period was recorded: {reason}; try again, or use a longer TTL")]
     LostBeforeStart {
         /// The lock.
@@ -488,8 +494,8 @@ impl AcquireError {
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
-    /// The lock was not acquired, and the closure was not called. The replies of the nodes are in the
-    /// [source](std::error::Error::source), and in `{error:#}`.
+    /// The lock was not acquired, and the closure was not called. The replies of the nodes are in
+    /// the [source](std::error::Error::source), and in `{error:#}`.
     #[error(fmt = did_not_run)]
     Acquire(#[from] AcquireError),
     /// The lock was lost while the work ran. The future of the work was dropped.

@@ -16,8 +16,8 @@ pub use error::GroupsError;
 use rendezvous::GroupHash;
 pub use source::LockSource;
 
-/// Locks over several groups of nodes. Every name belongs to one group, so unrelated locks need not share
-/// nodes. Cloning is cheap.
+/// Locks over several groups of nodes. Every name belongs to one group, so unrelated locks need not
+/// share nodes. Cloning is cheap.
 ///
 /// Adding nodes to one [`Locks`] lets it tolerate more failures, but does not increase its
 /// throughput, because every node is asked about every name. Adding groups does increase it,
@@ -43,8 +43,9 @@ pub use source::LockSource;
 /// # fn main() {}
 /// ```
 ///
-/// All clients must use the same group names, and the same nodes and prefix for each group. Build all groups
-/// with the same settings. A configuration file describes one [`Locks`], so use one file for each group.
+/// All clients must use the same group names, and the same nodes and prefix for each group. Build
+/// all groups with the same settings. A configuration file describes one [`Locks`], so use one file
+/// for each group.
 ///
 /// To keep related names in one group, lock them under a common name. Adding groups that share the
 /// same CPU cores makes locking slower, because requests are sent in smaller batches.
@@ -61,12 +62,12 @@ pub use source::LockSource;
 ///                                  z = (z ^ z >> 27) * 0x94d049bb133111eb; z ^ z >> 31
 /// ```
 ///
-/// `name` is the lock's name without the prefix. `group` is the name of the group in UTF-8. If scores are
-/// equal, the group whose name sorts first (byte by byte) gets the name. The cost is one pass over the name
-/// and a few instructions for each group.
+/// `name` is the lock's name without the prefix. `group` is the name of the group in UTF-8. If
+/// scores are equal, the group whose name sorts first (byte by byte) gets the name. The cost is one
+/// pass over the name and a few instructions for each group.
 ///
-/// To test another implementation: `score("a", "invoice:42")` is `0xb173e572d168c10c`, and these names (in
-/// UTF-8) belong to
+/// To test another implementation: `score("a", "invoice:42")` is `0xb173e572d168c10c`, and these
+/// names (in UTF-8) belong to
 ///
 /// | name | of the groups `a`, `b`, `c` | of `a`, `b`, `c`, `d` |
 /// |---|---|---|
@@ -82,28 +83,28 @@ pub use source::LockSource;
 /// group.
 ///
 /// # Changing the groups
-/// A group that is added takes about its share of the names (1 of n + 1) from the others; no other name
-/// moves. The names of a removed group are distributed among the others.
+/// A group that is added takes about its share of the names (1 of n + 1) from the others; no other
+/// name moves. The names of a removed group are distributed among the others.
 ///
-/// While some clients use the old groups and some the new ones, a name that moves would be locked in
-/// different groups: **by two holders at once**. So every change needs a phase in which the names that move
-/// are locked in both groups ([`LockGroups::changing`]):
+/// While some clients use the old groups and some the new ones, a name that moves would be locked
+/// in different groups: **by two holders at once**. So every change needs a phase in which the
+/// names that move are locked in both groups ([`LockGroups::changing`]):
 ///
 /// 1. All clients use `LockGroups::new(old)`.
-/// 2. Restart the clients one by one with `LockGroups::changing(&old, &new)`. They and the clients of step 1
-///    exclude each other through the old groups.
+/// 2. Restart the clients one by one with `LockGroups::changing(&old, &new)`. They and the clients
+///    of step 1 exclude each other through the old groups.
 /// 3. Wait until **no client of step 1 runs** any more. Then wait for the longest TTL
-///    ([`LocksBuilder::max_ttl`]), so that the locks of killed clients have ended too. A paused client
-///    (`SIGSTOP`, a suspended machine) still counts as running.
-/// 4. Restart the clients one by one with `LockGroups::new(new)`. They and the clients of step 2 exclude each
-///    other through the new groups.
-/// 5. When no client of step 2 runs, and the longest TTL has passed, you can switch off the nodes of removed
-///    groups.
+///    ([`LocksBuilder::max_ttl`]), so that the locks of killed clients have ended too. A paused
+///    client (`SIGSTOP`, a suspended machine) still counts as running.
+/// 4. Restart the clients one by one with `LockGroups::new(new)`. They and the clients of step 2
+///    exclude each other through the new groups.
+/// 5. When no client of step 2 runs, and the longest TTL has passed, you can switch off the nodes
+///    of removed groups.
 ///
-/// One rule matters: clients of steps 1 and 4 must never run, or hold locks, at the same time. Under the same
-/// rule you can go back from any step to the one before it. One change may add and remove any number of
-/// groups. It cannot replace the nodes of a group: to do that, add a group with another name and remove this
-/// one.
+/// One rule matters: clients of steps 1 and 4 must never run, or hold locks, at the same time.
+/// Under the same rule you can go back from any step to the one before it. One change may add and
+/// remove any number of groups. It cannot replace the nodes of a group: to do that, add a group
+/// with another name and remove this one.
 ///
 /// During the change, a lock that is held in two groups is held only while it is valid in both.
 /// [`valid_until`](crate::Held::valid_until) returns the earlier of the two deadlines, and
@@ -112,11 +113,11 @@ pub use source::LockSource;
 /// they cannot deadlock. The lock in the first group is renewed while the client waits for the
 /// second.
 ///
-/// **Fencing tokens** keep increasing. The token of a lock in two groups is the larger of the two counters.
-/// The lock counts as held only when a quorum of both groups stores at least that value. A name that nobody
-/// locks during the whole change continues with the counter of its new group, which follows the clocks of
-/// that group's nodes. Its tokens still increase if the time since its last holder exceeds the clock
-/// difference between its old and its new group by 2 s.
+/// **Fencing tokens** keep increasing. The token of a lock in two groups is the larger of the two
+/// counters. The lock counts as held only when a quorum of both groups stores at least that value.
+/// A name that nobody locks during the whole change continues with the counter of its new group,
+/// which follows the clocks of that group's nodes. Its tokens still increase if the time since its
+/// last holder exceeds the clock difference between its old and its new group by 2 s.
 ///
 /// [`LocksBuilder::max_ttl`]: crate::LocksBuilder::max_ttl
 #[derive(Clone)]
@@ -142,8 +143,8 @@ impl LockGroups {
     /// Creates locks over these groups, given by name in any order.
     ///
     /// # Errors
-    /// [`GroupsError`] if there are no groups, a name is empty or given twice, two groups are clones of the
-    /// same [`Locks`], or only some groups use fencing.
+    /// [`GroupsError`] if there are no groups, a name is empty or given twice, two groups are
+    /// clones of the same [`Locks`], or only some groups use fencing.
     pub fn new(groups: impl IntoIterator<Item = (impl Into<String>, Locks)>) -> Result<Self, GroupsError> {
         let mut groups: Vec<Group> =
             groups.into_iter().map(|(name, locks)| Group::new(name.into(), locks)).collect();
@@ -179,8 +180,9 @@ impl LockGroups {
         Ok(both)
     }
 
-    /// The lock with this name, in the group that the name belongs to; see [`Locks::lock`]. Several locks can
-    /// be acquired together, even from different groups: [`Lock::acquire_each`], [`Lock::acquire_all`].
+    /// The lock with this name, in the group that the name belongs to; see [`Locks::lock`]. Several
+    /// locks can be acquired together, even from different groups: [`Lock::acquire_each`],
+    /// [`Lock::acquire_all`].
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
         let name = name.as_ref();
         let (new, old) = self.owners(name);
@@ -199,13 +201,14 @@ impl LockGroups {
         &self.owners(name.as_ref()).0.name
     }
 
-    /// The group that a name leaves in this [change](LockGroups::changing); `None` if the name does not move.
+    /// The group that a name leaves in this [change](LockGroups::changing); `None` if the name does
+    /// not move.
     pub fn leaves(&self, name: impl AsRef<[u8]>) -> Option<&str> {
         Some(&self.owners(name.as_ref()).1?.name)
     }
 
-    /// All groups with their names, sorted by name. During a [change](LockGroups::changing): the old and the
-    /// new ones.
+    /// All groups with their names, sorted by name. During a [change](LockGroups::changing): the
+    /// old and the new ones.
     pub fn groups(&self) -> impl Iterator<Item = (&str, &Locks)> {
         self.all().map(|group| (&*group.name, &group.locks))
     }

@@ -59,9 +59,10 @@ impl Held {
         self.min_of(|hold| hold.ttl)
     }
 
-    /// A number that is strictly greater for every later holder of this name. Send it with every read and
-    /// write of the protected resource, as [`FencingToken`] explains. `None` if fencing is disabled. The
-    /// tokens of [readers](crate::Lock::shared) are ordered only against those of writers.
+    /// A number that is strictly greater for every later holder of this name. Send it with every
+    /// read and write of the protected resource, as [`FencingToken`] explains. `None` if fencing is
+    /// disabled. The tokens of [readers](crate::Lock::shared) are ordered only against those of
+    /// writers.
     pub fn fencing_token(&self) -> Option<FencingToken> {
         self.holds[0].token
     }
@@ -71,8 +72,8 @@ impl Held {
         self.holds[self.holds.len() - 1].acquired_at
     }
 
-    /// The time until which the holder may act. Each renewal moves this time forward. It is read from a local
-    /// clock that includes suspend time, and has no meaning on another machine.
+    /// The time until which the holder may act. Each renewal moves this time forward. It is read
+    /// from a local clock that includes suspend time, and has no meaning on another machine.
     ///
     /// After a loss or a release it no longer changes, so check [`Held::is_valid`] too. In a forked
     /// child it is in the past.
@@ -85,12 +86,12 @@ impl Held {
         if self.is_valid() { self.valid_until().saturating_since(self.now()) } else { Duration::ZERO }
     }
 
-    /// Whether the holder may act now. The result is exact: it comes from the clock, not from a background
-    /// task.
+    /// Whether the holder may act now. The result is exact: it comes from the clock, not from a
+    /// background task.
     ///
-    /// The result can be outdated as soon as it is returned, because the process may be paused. If side
-    /// effects must never overlap, pass the [fencing token](Held::fencing_token) to the protected resource
-    /// with every read and write.
+    /// The result can be outdated as soon as it is returned, because the process may be paused. If
+    /// side effects must never overlap, pass the [fencing token](Held::fencing_token) to the
+    /// protected resource with every read and write.
     pub fn is_valid(&self) -> bool {
         matches!(self.state(), LockState::Held | LockState::Suspect { .. })
     }
@@ -100,7 +101,8 @@ impl Held {
         self.holds.iter().map(Hold::state).fold(LockState::Held, LockState::and)
     }
 
-    /// Completes with the next state that differs from `state`. Never completes if `state` is the final one.
+    /// Completes with the next state that differs from `state`. Never completes if `state` is the
+    /// final one.
     ///
     /// Cancel safe and level-triggered: if the state already differs, it completes immediately.
     pub async fn state_changed_from(&self, state: LockState) -> LockState {
@@ -118,12 +120,13 @@ impl Held {
         }
     }
 
-    /// Completes when the lock is no longer held: with the reason if it was lost, with `None` if its guard
-    /// released it.
+    /// Completes when the lock is no longer held: with the reason if it was lost, with `None` if
+    /// its guard released it.
     ///
-    /// It completes no later than [`Held::valid_until`], and earlier if a renewal or [`Held::extend`] learns
-    /// from a majority of nodes that the lock is gone. Its timer runs on a thread of the library and counts
-    /// suspend time. The task that awaits it must still be scheduled.
+    /// It completes no later than [`Held::valid_until`], and earlier if a renewal or
+    /// [`Held::extend`] learns from a majority of nodes that the lock is gone. Its timer runs on a
+    /// thread of the library and counts suspend time. The task that awaits it must still be
+    /// scheduled.
     ///
     /// While the whole process is paused (`SIGSTOP`, a paused virtual machine), nothing in it can
     /// react. When it resumes, [`Held::is_valid`] is immediately false, and this future completes
@@ -137,13 +140,14 @@ impl Held {
     }
 
     /// The error of the latest renewal if it failed, with the reply of each node. It explains
-    /// [`LockState::Suspect`] and [`LostReason::Expired`], for example by showing a rejected password.
+    /// [`LockState::Suspect`] and [`LostReason::Expired`], for example by showing a rejected
+    /// password.
     pub fn renewal_error(&self) -> Option<ExtendError> {
         self.holds.iter().find_map(Hold::renewal_error)
     }
 
-    /// Completes when less than `margin` of the validity is left, because renewals are failing, or when the
-    /// lock is lost or released. This is the signal to stop working.
+    /// Completes when less than `margin` of the validity is left, because renewals are failing, or
+    /// when the lock is lost or released. This is the signal to stop working.
     ///
     /// Use at most half of the TTL. If the margin is so long that even a healthy lock reaches it,
     /// the warning "settings conflict" is logged.
@@ -185,10 +189,11 @@ impl Held {
         self.min_of(|hold| hold.lease.driver.drift.allowance(hold.ttl))
     }
 
-    /// Extends the lock now, with one round to the nodes, and returns the new end of its validity. Renewal
-    /// happens automatically; call this before a step that needs most of the TTL.
+    /// Extends the lock now, with one round to the nodes, and returns the new end of its validity.
+    /// Renewal happens automatically; call this before a step that needs most of the TTL.
     ///
-    /// Cancel safe: if the future is dropped, the nodes may keep the lock for longer, but only for this holder.
+    /// Cancel safe: if the future is dropped, the nodes may keep the lock for longer, but only for
+    /// this holder.
     ///
     /// # Errors
     /// * [`ExtendError::Failed`] leaves everything unchanged, including [`Held::valid_until`].
@@ -206,12 +211,12 @@ impl Held {
         Ok(earliest)
     }
 
-    /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held, with one
-    /// round to the nodes. An empty text removes it. Waiters are not woken. The lock is extended only if less
-    /// than half of its TTL is left.
+    /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held,
+    /// with one round to the nodes. An empty text removes it. Waiters are not woken. The lock is
+    /// extended only if less than half of its TTL is left.
     ///
-    /// Cancel safe, as [`extend`](Held::extend). If the future is dropped, some nodes may show the new text;
-    /// all of them do after the next renewal.
+    /// Cancel safe, as [`extend`](Held::extend). If the future is dropped, some nodes may show the
+    /// new text; all of them do after the next renewal.
     ///
     /// # Errors
     /// As [`extend`](Held::extend). After [`ExtendError::Failed`] the next renewal tries again.
@@ -226,14 +231,15 @@ impl Held {
     /// or else the next caller may skip the job. It does nothing for a lock without a period. If
     /// several locks were acquired together, each guard gives back only its own period.
     ///
-    /// It never ends the period of a later holder, however late the request arrives, so it is safe to call
-    /// after the lock was lost, and can be repeated. It usually takes one round to the nodes.
+    /// It never ends the period of a later holder, however late the request arrives, so it is safe
+    /// to call after the lock was lost, and can be repeated. It usually takes one round to the
+    /// nodes.
     ///
     /// Cancel safe: if the future is dropped, the period may or may not have ended.
     ///
     /// # Errors
-    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The period may or may not have ended. Call this
-    /// again, or [`reset_period`](crate::Lock::reset_period) after the release.
+    /// [`PeriodError::Unconfirmed`] if too few nodes replied. The period may or may not have ended.
+    /// Call this again, or [`reset_period`](crate::Lock::reset_period) after the release.
     pub async fn give_back_period(&self) -> Result<(), PeriodError> {
         period::give_back(self.starts.as_deref().unwrap_or_default()).await
     }
@@ -253,24 +259,24 @@ impl fmt::Debug for Held {
 ///
 /// There are three ways to release it:
 ///
-/// * Drop the guard: the release happens in the background. It does not block or fail, does not need a
-///   runtime, and works even after the runtime that acquired the lock has ended.
+/// * Drop the guard: the release happens in the background. It does not block or fail, does not
+///   need a runtime, and works even after the runtime that acquired the lock has ended.
 /// * [`finish`](LockGuard::finish) waits for the release, and logs problems.
 /// * [`release`](LockGuard::release) waits for the release, and returns problems as errors.
 ///
-/// Dropping a future drops its guard too, and web servers drop a handler when the client disconnects. Move
-/// the guard into a spawned task if the work must run to completion. If its outcome is unknown, call
-/// [`let_expire`](LockGuard::let_expire).
+/// Dropping a future drops its guard too, and web servers drop a handler when the client
+/// disconnects. Move the guard into a spawned task if the work must run to completion. If its
+/// outcome is unknown, call [`let_expire`](LockGuard::let_expire).
 ///
 /// A [work token](crate::Working) defers all three kinds of release until its work has ended.
 ///
-/// Bind the guard to a name: `let _ = lock.acquire().await?` drops it immediately, which releases the lock. A
-/// guard that is leaked ([`std::mem::forget`]) is renewed until the process ends, or until the limit of
-/// [`Lock::renew_at_most`](crate::Lock::renew_at_most).
+/// Bind the guard to a name: `let _ = lock.acquire().await?` drops it immediately, which releases
+/// the lock. A guard that is leaked ([`std::mem::forget`]) is renewed until the process ends, or
+/// until the limit of [`Lock::renew_at_most`](crate::Lock::renew_at_most).
 ///
-/// If others in this process wait for the lock, it may be handed to the next of them instead of being
-/// released on the nodes ([`LocksBuilder::handoff`](crate::LocksBuilder::handoff)). For this guard and its
-/// views that counts as a release.
+/// If others in this process wait for the lock, it may be handed to the next of them instead of
+/// being released on the nodes ([`LocksBuilder::handoff`](crate::LocksBuilder::handoff)). For this
+/// guard and its views that counts as a release.
 #[must_use = "the lock is released as soon as its guard is dropped"]
 #[doc(alias = "lease")]
 #[doc(alias = "watchdog")]
@@ -354,7 +360,8 @@ impl LockGuard {
         Ok(())
     }
 
-    /// Gives up locks that the caller will never get, including those that were marked as delivered.
+    /// Gives up locks that the caller will never get, including those that were marked as
+    /// delivered.
     fn abandon(guards: &[Self]) {
         for hold in guards.iter().flat_map(Self::holds) {
             hold.lease.step(Event::Abandon);
@@ -391,8 +398,8 @@ impl LockGuard {
         self
     }
 
-    /// Raises the fencing token to at least `token`, and returns once a quorum stores it. Call it before the
-    /// guard is shared: existing views keep their token.
+    /// Raises the fencing token to at least `token`, and returns once a quorum stores it. Call it
+    /// before the guard is shared: existing views keep their token.
     pub(crate) async fn raise_token(&mut self, token: FencingToken) -> Result<(), ExtendError> {
         self.held.holds[0].raise_token(token).await
     }
@@ -402,8 +409,8 @@ impl LockGuard {
         self.held.clone()
     }
 
-    /// Releases the lock after the work is done. Unlike [`release`](LockGuard::release) it does not return an
-    /// error, so nobody can mistake a failed release for failed work and repeat the work.
+    /// Releases the lock after the work is done. Unlike [`release`](LockGuard::release) it does not
+    /// return an error, so nobody can mistake a failed release for failed work and repeat the work.
     ///
     /// Problems are logged instead. If the lock was already lost, the warning "lock was not held
     /// any more when it was released" gives the reason. If the nodes have not confirmed the release
@@ -424,19 +431,21 @@ impl LockGuard {
         }
     }
 
-    /// Releases the lock on every node, and returns once a majority has confirmed. The release continues in
-    /// the background until every node is certain to hold nothing.
+    /// Releases the lock on every node, and returns once a majority has confirmed. The release
+    /// continues in the background until every node is certain to hold nothing.
     ///
-    /// Use it if the caller acts on the result. If an error would make the caller repeat the work, use
-    /// [`finish`](LockGuard::finish) instead: a failed release does not undo what was done under the lock.
-    /// After [`ReleaseError::Unconfirmed`] the lock was most likely held to the end.
+    /// Use it if the caller acts on the result. If an error would make the caller repeat the work,
+    /// use [`finish`](LockGuard::finish) instead: a failed release does not undo what was done
+    /// under the lock. After [`ReleaseError::Unconfirmed`] the lock was most likely held to the
+    /// end.
     ///
     /// If the lock is handed to another waiter in this process, this returns `Ok` immediately, and
     /// the last of those holders releases it on the nodes. Likewise, if a
     /// [work token](crate::Working) exists, this returns immediately, and the last token releases
     /// the lock.
     ///
-    /// Takes one round trip, at most [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
+    /// Takes one round trip, at most
+    /// [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     ///
     /// Cancel safe: if the future is dropped, the release continues in the background.
     ///
@@ -456,15 +465,16 @@ impl LockGuard {
         self.try_release().await
     }
 
-    /// As [`release`](LockGuard::release), but keeps the guard, so that it can be called again after
-    /// [`ReleaseError::Unconfirmed`]. Each call retries the nodes that may still hold something. The lock
-    /// counts as released from the first poll of the first call.
+    /// As [`release`](LockGuard::release), but keeps the guard, so that it can be called again
+    /// after [`ReleaseError::Unconfirmed`]. Each call retries the nodes that may still hold
+    /// something. The lock counts as released from the first poll of the first call.
     ///
-    /// Cancel safe: if the future is dropped, the release continues in the background, and this can be called again.
+    /// Cancel safe: if the future is dropped, the release continues in the background, and this can
+    /// be called again.
     ///
     /// # Errors
-    /// As [`release`](LockGuard::release). Once it has returned `Ok` or [`ReleaseError::NotHeld`], further
-    /// calls return the same.
+    /// As [`release`](LockGuard::release). Once it has returned `Ok` or [`ReleaseError::NotHeld`],
+    /// further calls return the same.
     pub async fn try_release(&mut self) -> Result<(), ReleaseError> {
         self.release_leases().await
     }
@@ -485,8 +495,8 @@ impl LockGuard {
         })
     }
 
-    /// Stops renewing the lock without releasing it. Use it if the work may still take effect, for example
-    /// after a request has timed out. It does not block.
+    /// Stops renewing the lock without releasing it. Use it if the work may still take effect, for
+    /// example after a request has timed out. It does not block.
     ///
     /// Nobody gets the lock before the [remaining](Held::remaining) validity has passed, not even a
     /// task in this process. That is usually at least two thirds of the TTL. To get a full TTL,
@@ -494,16 +504,16 @@ impl LockGuard {
     /// added to this time. A reader keeps only writers out. [`shutdown`](crate::Locks::shutdown)
     /// neither releases the lock nor waits for it.
     ///
-    /// Views and metrics count the lock as released immediately. The call cannot undo a loss, or an earlier
-    /// [`try_release`](LockGuard::try_release).
+    /// Views and metrics count the lock as released immediately. The call cannot undo a loss, or an
+    /// earlier [`try_release`](LockGuard::try_release).
     ///
     /// On stores whose locks [end with their holder](crate::node::Abilities::outlives_holder), the
     /// connection stays open until the lock expires, even if the `Locks` is dropped. If the process
     /// exits before that, the outcome depends on the store. ZooKeeper keeps the lock until the
     /// session times out, which happens after the validity has ended.
     ///
-    /// memcached and etcd count whole seconds, so the lock stays up to 3 s longer there. That also applies to
-    /// [`hold_at_least`](crate::Lock::hold_at_least).
+    /// memcached and etcd count whole seconds, so the lock stays up to 3 s longer there. That also
+    /// applies to [`hold_at_least`](crate::Lock::hold_at_least).
     pub fn let_expire(mut self) {
         for (ownership, hold) in self.leases.drain(..).zip(&self.held.holds) {
             // A lease that was handed over belongs to its next holder.

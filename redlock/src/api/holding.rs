@@ -36,8 +36,8 @@ impl fmt::Display for Holder {
 }
 
 impl Holding {
-    /// A human-readable description of the holder, such as `web-3 pid 812 (nightly run)`. A leader is shown
-    /// with its epoch and value. `None` if the holder did not describe itself.
+    /// A human-readable description of the holder, such as `web-3 pid 812 (nightly run)`. A leader
+    /// is shown with its epoch and value. `None` if the holder did not describe itself.
     pub fn who(&self) -> Option<String> {
         self.holder.as_ref().map(Holder::to_string)
     }

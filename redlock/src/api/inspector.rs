@@ -2,11 +2,12 @@
 
 use crate::{InvalidName, Leader, LeaderError, ListError, LockView, Locks, Observer, Period, PeriodError};
 
-/// A client for dashboards and scripts, from [`LocksBuilder::inspector`](crate::LocksBuilder::inspector).
+/// A client for dashboards and scripts, from
+/// [`LocksBuilder::inspector`](crate::LocksBuilder::inspector).
 ///
-/// An inspector offers the same queries as [`Locks`], but does not take locks. Unlike `Locks` it never begins
-/// or ends the quarantine of a node, so wrong settings do no harm. Clones are cheap. All methods are cancel
-/// safe.
+/// An inspector offers the same queries as [`Locks`], but does not take locks. Unlike `Locks` it
+/// never begins or ends the quarantine of a node, so wrong settings do no harm. Clones are cheap.
+/// All methods are cancel safe.
 #[derive(Debug, Clone)]
 pub struct Inspector(pub(crate) Locks);
 

@@ -48,12 +48,12 @@ pub use several::Several;
 use several::acquire_in_order;
 pub(crate) use several::into_collection;
 
-/// A lock that has not been acquired yet: call [`acquire`](Lock::acquire), [`try_acquire`](Lock::try_acquire)
-/// or [`run`](Lock::run).
+/// A lock that has not been acquired yet: call [`acquire`](Lock::acquire),
+/// [`try_acquire`](Lock::try_acquire) or [`run`](Lock::run).
 ///
-/// Creating one is cheap and does not contact any node. Settings that are not overridden here come from its
-/// [`Locks`](crate::Locks). The futures own what they need, so `locks.lock("report").acquire()` can be
-/// spawned, joined and selected directly.
+/// Creating one is cheap and does not contact any node. Settings that are not overridden here come
+/// from its [`Locks`](crate::Locks). The futures own what they need, so
+/// `locks.lock("report").acquire()` can be spawned, joined and selected directly.
 ///
 /// ```no_run
 /// # async fn example(locks: redlock::Locks) -> Result<(), redlock::AcquireError> {
@@ -146,12 +146,13 @@ impl Lock {
     }
 
     /// How long the nodes keep the lock without renewal: 10 ms to
-    /// [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). Acquiring fails if the TTL is out of this
-    /// range. The guard renews the lock after about a third of it, so **the TTL need not cover the work.**
+    /// [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). Acquiring fails if the TTL is out
+    /// of this range. The guard renews the lock after about a third of it, so **the TTL need not
+    /// cover the work.**
     ///
-    /// If a holder dies, others wait this long. If a holder is cut off from the nodes, it must stop before
-    /// the TTL has passed. A short TTL gives faster failover, but costs more renewals and tolerates only
-    /// short outages of the nodes.
+    /// If a holder dies, others wait this long. If a holder is cut off from the nodes, it must stop
+    /// before the TTL has passed. A short TTL gives faster failover, but costs more renewals and
+    /// tolerates only short outages of the nodes.
     ///
     /// If the lock was [handed over](crate::LocksBuilder::handoff) by a holder in this process that
     /// had a longer TTL, the nodes may still keep it for that longer TTL.
@@ -165,26 +166,27 @@ impl Lock {
         self.with(|lock| lock.wait_limit = lock.wait_limit.map(|limit| remaining_wait(limit, waited)))
     }
 
-    /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
-    /// the time in the local queue. No limit by default.
+    /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock,
+    /// including the time in the local queue. No limit by default.
     ///
     /// A limit of zero makes one attempt, as [`try_acquire`](Lock::try_acquire) does. With any
     /// other limit that is shorter than a round trip to the nodes, the call cannot succeed, and
     /// reports even a free lock as [unavailable](AcquireError::is_unavailable).
     ///
-    /// After the limit the nodes are queried once more, so that the error can say who holds the lock, or that
-    /// the nodes are down. This takes one round trip, at most one
+    /// After the limit the nodes are queried once more, so that the error can say who holds the
+    /// lock, or that the nodes are down. This takes one round trip, at most one
     /// [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     pub fn wait_at_most(self, limit: Duration) -> Self {
         self.with(|lock| lock.wait_limit = Some(limit))
     }
 
-    /// How many times [`acquire`](Lock::acquire) and [`run`](Lock::run) retry a failed attempt: N retries
-    /// make N + 1 attempts. No limit by default. The pauses are short, so prefer
+    /// How many times [`acquire`](Lock::acquire) and [`run`](Lock::run) retry a failed attempt: N
+    /// retries make N + 1 attempts. No limit by default. The pauses are short, so prefer
     /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within half a second.
     ///
-    /// An acquisition with a retry limit does not wait in the FIFO queue of this process. It makes an attempt
-    /// about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval).
+    /// An acquisition with a retry limit does not wait in the FIFO queue of this process. It makes
+    /// an attempt about every
+    /// [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval).
     ///
     /// With at least one retry, the call joins the nodes'
     /// [wait queue](crate::LocksBuilder::wait_queue). Taking the lock when its turn comes in that
@@ -201,8 +203,8 @@ impl Lock {
         self.with(|lock| lock.max_retries = Some(retries))
     }
 
-    /// The longest time for which the guard renews the lock, counted from when the caller gets it. No limit by
-    /// default. Use it to bound work that may hang.
+    /// The longest time for which the guard renews the lock, counted from when the caller gets it.
+    /// No limit by default. Use it to bound work that may hang.
     ///
     /// After this time the validity runs out within a TTL, and the lock is lost with
     /// [`LostReason::RenewLimit`](crate::LostReason::RenewLimit).
@@ -211,23 +213,25 @@ impl Lock {
         self.with(|lock| lock.renew_limit = Some(limit))
     }
 
-    /// How many times the lock may be handed to the next waiter in this process before it is released on the
-    /// nodes: at most 256. Overrides [`LocksBuilder::handoff`](crate::LocksBuilder::handoff). With 0 the lock
-    /// is always acquired and released on the nodes.
+    /// How many times the lock may be handed to the next waiter in this process before it is
+    /// released on the nodes: at most 256. Overrides
+    /// [`LocksBuilder::handoff`](crate::LocksBuilder::handoff). With 0 the lock is always acquired
+    /// and released on the nodes.
     pub fn handoff(self, limit: u32) -> Self {
         self.with(|lock| lock.handoff = Some(limit.min(MAX_HANDOFFS)))
     }
 
-    /// How much longer others are kept out after this holder's validity has ended without a release, because
-    /// the holder died, hung or was cut off. The default is `takeoverDelay` of the configuration, or none.
+    /// How much longer others are kept out after this holder's validity has ended without a
+    /// release, because the holder died, hung or was cut off. The default is `takeoverDelay` of the
+    /// configuration, or none.
     ///
-    /// The delay gives the holder's in-flight work time to finish. If the protected resource can check
-    /// [fencing tokens](Held::fencing_token), use those instead: they are safer.
+    /// The delay gives the holder's in-flight work time to finish. If the protected resource can
+    /// check [fencing tokens](Held::fencing_token), use those instead: they are safer.
     ///
-    /// The nodes are asked to keep the lock for the TTL plus this delay. Together they must not exceed
-    /// [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). The validity still counts from the TTL alone.
-    /// A release lets others in immediately, even if it comes after the validity has ended: a holder that
-    /// drops its guard has stopped.
+    /// The nodes are asked to keep the lock for the TTL plus this delay. Together they must not
+    /// exceed [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). The validity still counts
+    /// from the TTL alone. A release lets others in immediately, even if it comes after the
+    /// validity has ended: a holder that drops its guard has stopped.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }
@@ -299,16 +303,18 @@ impl Lock {
     /// applies only to the wait for the lock. It does not interrupt the recording of the start,
     /// because that could use up the period without running the job.
     ///
-    /// The period is measured from the job's start, so make it shorter than the schedule: 20 hours for a
-    /// daily job. A job that fails or is killed still consumes its period, unless it [gives it
-    /// back](crate::Held::give_back_period) or somebody calls [`reset_period`](Lock::reset_period). An
-    /// acquisition that fails or is cancelled removes its record of the start, if it can still
-    /// reach the nodes.
+    /// The period is measured from the job's start, so make it shorter than the schedule: 20 hours
+    /// for a daily job. A job that fails or is killed still consumes its period, unless it
+    /// [gives it back](crate::Held::give_back_period) or somebody calls
+    /// [`reset_period`](Lock::reset_period). An acquisition that fails or is cancelled removes its
+    /// record of the start, if it can still reach the nodes.
     ///
-    /// This guarantee is weaker than the lock's: the job can start again if every node that replies has lost
-    /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
+    /// This guarantee is weaker than the lock's: the job can start again if every node that replies
+    /// has lost its data, or if most of their clocks are set forward. Two runs still do not
+    /// overlap.
     ///
-    /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
+    /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing
+    /// token.
     ///
     /// # Special cases
     /// | case | result |
@@ -331,8 +337,8 @@ impl Lock {
         self.with(|lock| lock.once_per = Some(period))
     }
 
-    /// Takes the lock as a reader: together with other readers, but never with a writer. A writer is any client
-    /// that takes the same name in the ordinary way.
+    /// Takes the lock as a reader: together with other readers, but never with a writer. A writer
+    /// is any client that takes the same name in the ordinary way.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -348,19 +354,21 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// * Each reader has its own lease, which is renewed and lost independently. It is never [handed
-    ///   over](Lock::handoff).
-    /// * Its [fencing token](crate::Held::fencing_token) is above those of all earlier writers, and below
-    ///   those of all later ones. Among readers, tokens are unordered.
-    /// * A new reader yields to a writer in the [wait queue](crate::LocksBuilder::wait_queue), even with
-    ///   [`try_acquire`](Lock::try_acquire). Readers can starve a writer that does not use that queue.
+    /// * Each reader has its own lease, which is renewed and lost independently. It is never
+    ///   [handed over](Lock::handoff).
+    /// * Its [fencing token](crate::Held::fencing_token) is above those of all earlier writers, and
+    ///   below those of all later ones. Among readers, tokens are unordered.
+    /// * A new reader yields to a writer in the [wait queue](crate::LocksBuilder::wait_queue), even
+    ///   with [`try_acquire`](Lock::try_acquire). Readers can starve a writer that does not use
+    ///   that queue.
     /// * There is no upgrade, downgrade or re-entry. A task that holds the lock as a reader and
     ///   acquires it again waits for itself. That always happens if the second request is
     ///   exclusive. If it is shared, it happens when a writer is waiting.
     /// * A node has room for [128](crate::node::ReaderEntry::MAX_PER_NAME) readers of a lock.
     ///   Further readers wait in their own process, in order. There is no ordering between
     ///   processes.
-    /// * [`hold_at_least`](Lock::hold_at_least) and [`takeover_delay`](Lock::takeover_delay) keep only writers out.
+    /// * [`hold_at_least`](Lock::hold_at_least) and [`takeover_delay`](Lock::takeover_delay) keep
+    ///   only writers out.
     ///
     /// All nodes must be Redis or memory nodes. Otherwise acquiring fails immediately with
     /// [`AcquireError::SharingUnsupported`](crate::AcquireError::SharingUnsupported).
@@ -393,22 +401,23 @@ impl Lock {
         Self { kind: LockKind::Semaphore { permits }, ..self }
     }
 
-    /// A human-readable description of what the holder does, or for whom. It is shown together with the
-    /// holder's machine and process for as long as the lock is held. [`Held::describe`] changes it.
+    /// A human-readable description of what the holder does, or for whom. It is shown together with
+    /// the holder's machine and process for as long as the lock is held. [`Held::describe`] changes
+    /// it.
     ///
-    /// The text is stored on the nodes unencrypted. About 1 KiB of it is kept, machine and process included
-    /// ([`Description::MAX_BYTES`](crate::node::Description::MAX_BYTES)). Redis and memcached store none if
-    /// [fencing](crate::LocksBuilder::fencing) is off.
+    /// The text is stored on the nodes unencrypted. About 1 KiB of it is kept, machine and process
+    /// included ([`Description::MAX_BYTES`](crate::node::Description::MAX_BYTES)). Redis and
+    /// memcached store none if [fencing](crate::LocksBuilder::fencing) is off.
     ///
-    /// If the lock was handed over by a holder in this process, the nodes show that holder's text until the
-    /// next renewal.
+    /// If the lock was handed over by a holder in this process, the nodes show that holder's text
+    /// until the next renewal.
     pub fn description(self, text: impl Into<Arc<str>>) -> Self {
         let text = text.into();
         self.with(|lock| lock.description = Some(Arc::clone(&text)))
     }
 
-    /// Waits until the lock is held. There is no time limit unless [`wait_at_most`](Lock::wait_at_most) or
-    /// [`retries`](Lock::retries) sets one.
+    /// Waits until the lock is held. There is no time limit unless
+    /// [`wait_at_most`](Lock::wait_at_most) or [`retries`](Lock::retries) sets one.
     ///
     /// Waiters of one `Locks` get the lock in FIFO order, except those with a retry limit. On
     /// Redis, processes are served in order too
@@ -423,13 +432,15 @@ impl Lock {
     /// that waiting cannot solve: a missing permission, a wrong password, a key that holds
     /// something else, or a TTL that the nodes cannot grant.
     ///
-    /// A future that is kept but no longer polled blocks the later waiters of its `Locks`, as with any fair mutex.
-    /// It can also [delay other processes](crate::manual::threads#a-call-that-is-not-polled) for up to two TTLs.
+    /// A future that is kept but no longer polled blocks the later waiters of its `Locks`, as with
+    /// any fair mutex. It can also
+    /// [delay other processes](crate::manual::threads#a-call-that-is-not-polled) for up to two
+    /// TTLs.
     ///
     /// Cancel safe: a dropped future holds nothing, and whatever it was granted is released in the
-    /// background. It also loses its place in the queue. For that reason, do not call `acquire()` in each
-    /// iteration of a `select!` loop: every call starts at the end of the queue, and may never get the lock.
-    /// Create the future once, outside the loop:
+    /// background. It also loses its place in the queue. For that reason, do not call `acquire()`
+    /// in each iteration of a `select!` loop: every call starts at the end of the queue, and may
+    /// never get the lock. Create the future once, outside the loop:
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -453,17 +464,18 @@ impl Lock {
     /// ```
     ///
     /// # Errors
-    /// With a limit: [`AcquireError::Busy`] or [`AcquireError::Unavailable`] when it is reached, with the
-    /// last reply of each node.
+    /// With a limit: [`AcquireError::Busy`] or [`AcquireError::Unavailable`] when it is reached,
+    /// with the last reply of each node.
     ///
     /// At once:
     /// * [`AcquireError::Unavailable`] if waiting does not help
     ///   ([`Readiness::needs_people`](crate::Readiness::needs_people))
-    /// * [`AcquireError::InvalidName`], [`AcquireError::InvalidTtl`] and [`AcquireError::TtlAboveMax`] for an
-    ///   invalid request
+    /// * [`AcquireError::InvalidName`], [`AcquireError::InvalidTtl`] and
+    ///   [`AcquireError::TtlAboveMax`] for an invalid request
     /// * [`AcquireError::NodeSetChanged`] if this client has the list of nodes from before a change
     /// * [`AcquireError::ShutDown`] after [`Locks::shutdown`](crate::Locks::shutdown)
-    /// * [`AcquireError::NoDefault`] for a lock from [`redlock::lock`](crate::lock) if no default was set
+    /// * [`AcquireError::NoDefault`] for a lock from [`redlock::lock`](crate::lock) if no default
+    ///   was set
     /// * [`AcquireError::Forked`] in a child process
     /// * [`AcquireError::Random`] if the system cannot provide random numbers
     #[inline(never)]
@@ -491,7 +503,8 @@ impl Lock {
         })
     }
 
-    /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else holds it.
+    /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else
+    /// holds it.
     ///
     /// It usually takes one round trip, but can take longer in these cases:
     ///
@@ -550,20 +563,22 @@ impl Lock {
         })
     }
 
-    /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, the future of the
-    /// work is dropped, which cancels it at its current await point.
+    /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, the future
+    /// of the work is dropped, which cancels it at its current await point.
     ///
-    /// `work` receives a view of the held lock, to pass on or to check before a side effect. If the work panics,
-    /// the lock is released.
+    /// `work` receives a view of the held lock, to pass on or to check before a side effect. If the
+    /// work panics, the lock is released.
     ///
     /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them.
     /// Give each a token from [`Held::working`], which keeps the lock until the token is dropped.
     /// Before each step, a loop must also check for a stop request and for enough
     /// [remaining](Held::remaining) time, as [`Working`](crate::Working) shows.
     ///
-    /// Returns once a majority of the nodes has confirmed the release. A failed release is not an error.
+    /// Returns once a majority of the nodes has confirmed the release. A failed release is not an
+    /// error.
     ///
-    /// Cancel safe: a dropped future drops the work first, and then releases the lock in the background.
+    /// Cancel safe: a dropped future drops the work first, and then releases the lock in the
+    /// background.
     ///
     /// # Errors
     /// * [`RunError::Acquire`] if the lock was not acquired.
@@ -648,7 +663,8 @@ pub(crate) async fn run_under<T>(guard: LockGuard, work: impl Future<Output = T>
             if let crate::LockState::Lost(reason) = guard.state() {
                 return Err(RunError::Lost(reason));
             }
-            // The lock was valid when the work ended, so the result counts even if the release is not confirmed.
+            // The lock was valid when the work ended, so the result counts even if the release is
+            // not confirmed.
             let _ = guard.release().await;
             Ok(value)
         }

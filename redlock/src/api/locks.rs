@@ -27,13 +27,13 @@ use crate::protections::Protections;
 use crate::protocol::Quorum;
 use crate::telemetry::events;
 
-/// A set of nodes, and the locks on them. Create one per program with [`Locks::builder`]. Clones are cheap,
-/// and share connections, renewal and queues.
+/// A set of nodes, and the locks on them. Create one per program with [`Locks::builder`]. Clones
+/// are cheap, and share connections, renewal and queues.
 ///
-/// Threads and connections end after the last clone and the last guard are dropped, once every pending
-/// release is done or its lock has expired. If the process exits first, pending releases are lost, and others
-/// wait until those locks expire. To avoid that, call [`Locks::shutdown`] at the end of a program, or let the
-/// last drop wait ([`LocksBuilder::linger`]).
+/// Threads and connections end after the last clone and the last guard are dropped, once every
+/// pending release is done or its lock has expired. If the process exits first, pending releases
+/// are lost, and others wait until those locks expire. To avoid that, call [`Locks::shutdown`] at
+/// the end of a program, or let the last drop wait ([`LocksBuilder::linger`]).
 ///
 /// Build it after a `fork()`, because threads and connections stay with the parent. In the child,
 /// acquiring fails with [`AcquireError::Forked`](crate::AcquireError::Forked), and guards inherited
@@ -52,8 +52,8 @@ impl Locks {
         LocksBuilder::new()
     }
 
-    /// Returns the lock with this name, which may be 1 to [`LockName::MAX_BYTES`] arbitrary bytes. This does
-    /// not contact any node. An invalid name is reported when the lock is acquired.
+    /// Returns the lock with this name, which may be 1 to [`LockName::MAX_BYTES`] arbitrary bytes.
+    /// This does not contact any node. An invalid name is reported when the lock is acquired.
     pub fn lock(&self, name: impl AsRef<[u8]>) -> Lock {
         Lock::new(Arc::clone(&self.client), LockName::new(name))
     }
@@ -65,11 +65,11 @@ impl Locks {
         Semaphore::new(self.lock(name), permits)
     }
 
-    /// An election with this name, with this process as a candidate. Of all candidates in all processes, one
-    /// leads at a time.
+    /// An election with this name, with this process as a candidate. Of all candidates in all
+    /// processes, one leads at a time.
     ///
-    /// The election uses the lock of the same name, so do not use that name for anything else. This does not
-    /// contact any node. An invalid name is reported by the campaign.
+    /// The election uses the lock of the same name, so do not use that name for anything else. This
+    /// does not contact any node. An invalid name is reported by the campaign.
     pub fn election(&self, name: impl AsRef<[u8]>) -> Election {
         Election::new(self, name.as_ref())
     }
@@ -122,7 +122,8 @@ impl Locks {
         valid.get()
     }
 
-    /// The longest TTL that a lock may have ([`LocksBuilder::max_ttl`]), as given or as read from the nodes.
+    /// The longest TTL that a lock may have ([`LocksBuilder::max_ttl`]), as given or as read from
+    /// the nodes.
     pub fn max_ttl(&self) -> Duration {
         self.client.settings.max_ttl.get()
     }
@@ -142,8 +143,8 @@ impl Locks {
         async move { client.queries.preflight(Criteria::new(client.driver.quorum, &client.settings)).await }
     }
 
-    /// Whether a quorum of nodes would grant a free lock now, and otherwise what prevents it. Intended for
-    /// health checks. It is derived from [`Locks::preflight`], and takes as long.
+    /// Whether a quorum of nodes would grant a free lock now, and otherwise what prevents it.
+    /// Intended for health checks. It is derived from [`Locks::preflight`], and takes as long.
     ///
     /// A client is never ready again after one of its background tasks has panicked.
     ///
@@ -210,23 +211,26 @@ impl Locks {
         self.client.queries.inspect(name).await
     }
 
-    /// Returns all currently held locks, sorted by name. This lists the names on every node and inspects each
-    /// of them, without modifying anything. Locks that are taken or released meanwhile may or may not appear.
+    /// Returns all currently held locks, sorted by name. This lists the names on every node and
+    /// inspects each of them, without modifying anything. Locks that are taken or released
+    /// meanwhile may or may not appear.
     ///
-    /// memcached cannot list its items. On Redis the user needs the `+scan` permission, which locking itself
-    /// does not require. With an empty prefix, Redis and etcd show only locks with fencing tokens.
+    /// memcached cannot list its items. On Redis the user needs the `+scan` permission, which
+    /// locking itself does not require. With an empty prefix, Redis and etcd show only locks with
+    /// fencing tokens.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
     /// # Errors
-    /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error contains what was found.
+    /// [`ListError`] if a lock could be missing, or if its holder is unknown. The error contains
+    /// what was found.
     pub fn list(&self) -> impl Future<Output = Result<Vec<LockView>, ListError>> + Send + use<> {
         let client = Arc::clone(&self.client);
         async move { client.queries.list().await }
     }
 
-    /// The running [period](Lock::once_per) of a name: who started the job, and when it is due. `None` if it
-    /// is due now. This is read-only, and does not take the lock.
+    /// The running [period](Lock::once_per) of a name: who started the job, and when it is due.
+    /// `None` if it is due now. This is read-only, and does not take the lock.
     ///
     /// # Errors
     /// [`PeriodError`] for an invalid name, or if no quorum replies.
@@ -239,8 +243,8 @@ impl Locks {
         async move { client.queries.period(name?).await }
     }
 
-    /// All running [periods](Lock::once_per), sorted by name. Needs the same stores and permissions as
-    /// [`list`](Locks::list).
+    /// All running [periods](Lock::once_per), sorted by name. Needs the same stores and permissions
+    /// as [`list`](Locks::list).
     ///
     /// # Errors
     /// [`PeriodError::Unavailable`] if too few nodes reply.
@@ -249,8 +253,9 @@ impl Locks {
         async move { client.queries.periods().await }
     }
 
-    /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended. Use it on a
-    /// hung holder whose machine you cannot log in to. Returns the holder, or `None` if nobody held the lock.
+    /// Tells the holder of a lock to stop, wherever it runs, and waits until the lock has ended.
+    /// Use it on a hung holder whose machine you cannot log in to. Returns the holder, or `None` if
+    /// nobody held the lock.
     ///
     /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its
     /// next renewal, about a third of its TTL later. Nobody else gets the lock before the holder's
@@ -283,14 +288,16 @@ impl Locks {
     /// reconnect, counted from its first failed request or probe. After that, the shutdown stops
     /// waiting for such nodes if they are a minority.
     ///
-    /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
-    /// That includes acquisitions in flight: their grants are released and their places in the wait
-    /// queue are given up, even if their futures are not polled.
+    /// From this call on, acquiring fails with
+    /// [`AcquireError::ShutDown`](crate::AcquireError::ShutDown). That includes acquisitions in
+    /// flight: their grants are released and their places in the wait queue are given up, even if
+    /// their futures are not polled.
     ///
-    /// Open guards are still renewed while this waits. Guards that are open when it returns are no longer
-    /// renewed. They stay valid until their `valid_until`, then report the loss, and their locks expire on
-    /// the nodes. A lock is never released while its guard is open, because the holder may still be acting.
-    /// A [work token](crate::Working) counts as an open guard, so choose a timeout that outlasts its work.
+    /// Open guards are still renewed while this waits. Guards that are open when it returns are no
+    /// longer renewed. They stay valid until their `valid_until`, then report the loss, and their
+    /// locks expire on the nodes. A lock is never released while its guard is open, because the
+    /// holder may still be acting. A [work token](crate::Working) counts as an open guard, so
+    /// choose a timeout that outlasts its work.
     ///
     /// Leaders are told to stop at once ([`Term::stop_requested`](crate::Term::stop_requested)).
     /// [`Election::run`](crate::Election::run) returns when their work has ended. The work's future
@@ -298,8 +305,8 @@ impl Locks {
     /// longer. Holders of ordinary locks are not told to stop, so cancel any endless work of theirs
     /// first.
     ///
-    /// This applies to all clones and cannot be undone. Cancel safe: if the future is dropped, acquiring
-    /// stays disabled, and open guards are still renewed.
+    /// This applies to all clones and cannot be undone. Cancel safe: if the future is dropped,
+    /// acquiring stays disabled, and open guards are still renewed.
     pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
         if self.client.driver.is_forked() {
             // Any open guards and pending releases belong to the parent process.
@@ -332,8 +339,8 @@ impl Locks {
         self.client.closed().await;
     }
 
-    /// Receives `true` once [`shutdown`](Locks::shutdown) was called. The receiver does not keep these locks
-    /// alive.
+    /// Receives `true` once [`shutdown`](Locks::shutdown) was called. The receiver does not keep
+    /// these locks alive.
     pub(crate) fn watch_shutdown(&self) -> watch::Receiver<bool> {
         self.client.shutdown.subscribe()
     }

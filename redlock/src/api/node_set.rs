@@ -1,4 +1,5 @@
-//! Changes the node set by one node while locks are held (docs/protocol.md, "Changing the node set").
+//! Changes the node set by one node while locks are held (docs/protocol.md,
+//! "Changing the node set").
 
 mod error;
 
@@ -15,8 +16,8 @@ use crate::protocol::safety::membership::change::Role;
 
 pub use error::NodeSetError;
 
-/// The node to add or remove, given by its address ([`Node::address`]) or by a URL. A node that is not in the
-/// list needs a URL. Missing credentials are taken from the first node.
+/// The node to add or remove, given by its address ([`Node::address`]) or by a URL. A node that is
+/// not in the list needs a URL. Missing credentials are taken from the first node.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum NodeChange {
@@ -32,30 +33,33 @@ pub enum NodeChange {
     Remove(String),
 }
 
-/// A change of the node set by one node while locks are held, created by [`LocksBuilder::change_nodes`].
+/// A change of the node set by one node while locks are held, created by
+/// [`LocksBuilder::change_nodes`].
 ///
-/// 1. [`open`](NodeSetChange::open): from now on the nodes serve clients of the new set **alongside** those
-///    of the old one. This is safe because majorities of two sets that differ by one node always intersect.
-/// 2. Restart the clients one by one, with the new list and number. A client keeps its locks until it is
-///    restarted.
+/// 1. [`open`](NodeSetChange::open): from now on the nodes serve clients of the new set
+///    **alongside** those of the old one. This is safe because majorities of two sets that differ
+///    by one node always intersect.
+/// 2. Restart the clients one by one, with the new list and number. A client keeps its locks until
+///    it is restarted.
 /// 3. [`finish`](NodeSetChange::finish): clients of the old set are refused permanently, and cannot
 ///    renew their locks either. Once all of their locks have ended, the new set is in force, and
 ///    may be changed again.
-/// 4. [`copy_periods`](NodeSetChange::copy_periods), if you use [`once_per`](crate::Lock::once_per).
+/// 4. [`copy_periods`](NodeSetChange::copy_periods), if you use
+///    [`once_per`](crate::Lock::once_per).
 ///
 /// All state is on the nodes, so after an interruption anybody can check the
-/// [`progress`](NodeSetChange::progress) and continue, from any machine. Every call can be repeated. The
-/// nodes store the new list, and refuse any other change until this one is finished or
-/// [abandoned](NodeSetChange::abandon).
+/// [`progress`](NodeSetChange::progress) and continue, from any machine. Every call can be
+/// repeated. The nodes store the new list, and refuse any other change until this one is finished
+/// or [abandoned](NodeSetChange::abandon).
 pub struct NodeSetChange {
     pub(crate) change: Change,
     pub(crate) after: LocksBuilder,
 }
 
 impl NodeSetChange {
-    /// Declares that a node, given by its [address](Node::address), is permanently gone and will never come
-    /// back with its data. Without this, [`finish`](NodeSetChange::finish) needs every node of the old set
-    /// except the one that is removed.
+    /// Declares that a node, given by its [address](Node::address), is permanently gone and will
+    /// never come back with its data. Without this, [`finish`](NodeSetChange::finish) needs every
+    /// node of the old set except the one that is removed.
     ///
     /// # Errors
     /// [`NodeSetError::NotIn`] if no node has this address.
@@ -94,7 +98,8 @@ impl NodeSetChange {
         self.after.clone()
     }
 
-    /// The minimum time that [`finish`](NodeSetChange::finish) waits: the longest TTL plus its allowance for drift.
+    /// The minimum time that [`finish`](NodeSetChange::finish) waits: the longest TTL plus its
+    /// allowance for drift.
     pub fn wait(&self) -> Duration {
         self.change.plan.new.quarantine
     }
@@ -119,16 +124,16 @@ impl NodeSetChange {
         call.time_to_open().await.map_err(|refusal| self.error(refusal, call.failed))
     }
 
-    /// Opens the nodes to clients of the new set, alongside those of the old one. A node that is added begins
-    /// its quarantine. Nodes that cannot be reached are skipped if the others are a quorum of the new set;
-    /// [`finish`](NodeSetChange::finish) handles them later.
+    /// Opens the nodes to clients of the new set, alongside those of the old one. A node that is
+    /// added begins its quarantine. Nodes that cannot be reached are skipped if the others are a
+    /// quorum of the new set; [`finish`](NodeSetChange::finish) handles them later.
     ///
     /// If the new set needs the added node for a quorum, that node is opened first. The others
     /// follow when its quarantine is over; [`time_to_open`](NodeSetChange::time_to_open) says how
     /// long this takes.
     ///
-    /// Idempotent. Not cancel safe: if the future is dropped, some nodes may be open and others not. Locks
-    /// stay safe in this state.
+    /// Idempotent. Not cancel safe: if the future is dropped, some nodes may be open and others
+    /// not. Locks stay safe in this state.
     ///
     /// # Errors
     /// [`NodeSetError`]. Nodes that were opened stay open.
@@ -148,7 +153,8 @@ impl NodeSetChange {
     /// Idempotent. Not cancel safe: if the future is dropped, some nodes may still have the plan.
     ///
     /// # Errors
-    /// [`NodeSetError::AlreadyOpen`], or [`NodeSetError::TooFew`] with the nodes that did not reply.
+    /// [`NodeSetError::AlreadyOpen`], or [`NodeSetError::TooFew`] with the nodes that did not
+    /// reply.
     pub async fn abandon(&self) -> Result<bool, NodeSetError> {
         let mut call = self.change.call();
         call.abandon().await.map_err(|refusal| self.error(refusal, call.failed))
@@ -158,14 +164,14 @@ impl NodeSetChange {
     /// the new set in force. This takes slightly longer than [`wait`](NodeSetChange::wait), and
     /// longer still if nodes lose their data meanwhile.
     ///
-    /// Clients that were not restarted can no longer acquire anything, and lose their locks at the end of
-    /// their validity.
+    /// Clients that were not restarted can no longer acquire anything, and lose their locks at the
+    /// end of their validity.
     ///
-    /// Every node of the old set must be reached once, so that it refuses those clients. Exceptions are the
-    /// node that is removed, and nodes that are [permanently gone](NodeSetChange::without).
+    /// Every node of the old set must be reached once, so that it refuses those clients. Exceptions
+    /// are the node that is removed, and nodes that are [permanently gone](NodeSetChange::without).
     ///
-    /// Idempotent. Not cancel safe: a dropped future may leave the change half-done. A repeated call waits
-    /// for the full time again.
+    /// Idempotent. Not cancel safe: a dropped future may leave the change half-done. A repeated
+    /// call waits for the full time again.
     ///
     /// # Errors
     /// [`NodeSetError`]. Completed steps stay completed.
@@ -174,9 +180,9 @@ impl NodeSetChange {
         call.finish().await.map_err(|refusal| self.error(refusal, call.failed))
     }
 
-    /// Copies the records of [`once_per`](crate::Lock::once_per) to every node that replies, and returns the
-    /// number of running periods. Without this, a series of changes can remove all nodes that have
-    /// a record, so that its job runs again too early. Call it after
+    /// Copies the records of [`once_per`](crate::Lock::once_per) to every node that replies, and
+    /// returns the number of running periods. Without this, a series of changes can remove all
+    /// nodes that have a record, so that its job runs again too early. Call it after
     /// [`finish`](NodeSetChange::finish), while a removed node is still up. It covers all prefixes
     /// that share the nodes.
     ///

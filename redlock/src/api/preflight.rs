@@ -1,9 +1,10 @@
-//! Checks the nodes before locks rely on them, and reports each finding with its severity and advice.
+//! Checks the nodes before locks rely on them, and reports each finding with its severity and
+//! advice.
 //!
-//! [`LocksBuilder::build`](crate::LocksBuilder::build) checks once, and rejects nodes on which locks could be
-//! lost. [`Locks::preflight`](crate::Locks::preflight) checks at any time. A setting that could not be read
-//! is reported as *unknown*, never as good. The checks are read-only, and take at most 3 s for a node that
-//! hangs.
+//! [`LocksBuilder::build`](crate::LocksBuilder::build) checks once, and rejects nodes on which
+//! locks could be lost. [`Locks::preflight`](crate::Locks::preflight) checks at any time. A setting
+//! that could not be read is reported as *unknown*, never as good. The checks are read-only, and
+//! take at most 3 s for a node that hangs.
 //!
 //! An error makes `build` fail with `BuildError::Preflight`, which names the node and the remedy. A
 //! warning is logged once, and makes `build` fail only with `strict(true)`. Notes have no effect,
@@ -16,12 +17,13 @@
 //! later only causes a warning.
 //!
 //! # Errors
-//! * Redis below 6.0 (`BuildError::Misconfigured`), Garnet, Kvrocks, an active replica of KeyDB, a sentinel, or a
-//!   server without scripts
+//! * Redis below 6.0 (`BuildError::Misconfigured`), Garnet, Kvrocks, an active replica of KeyDB, a
+//!   sentinel, or a server without scripts
 //! * a replica, or a member of a Cluster that is used as a single master
 //! * a policy that evicts keys (only a warning with `maxmemory 0` or `allowEviction`)
 //! * no `run_id` or `master_replid` (only a warning for a single node without the restart guard)
-//! * refused writes: full memory, a failing disk, or missing replicas (a warning on early releases of Redis 6)
+//! * refused writes: full memory, a failing disk, or missing replicas (a warning on early releases
+//!   of Redis 6)
 //! * a missing permission
 //! * two addresses of one server (`BuildError::SameServer`), or fewer usable nodes than a quorum
 //!

@@ -19,9 +19,9 @@ fn current() -> MutexGuard<'static, Option<Locks>> {
 /// library should take a [`Locks`] as an argument instead, because a process has only one default.
 ///
 /// An earlier default is closed and returned. From then on, acquiring a lock from it fails with
-/// [`AcquireError::ShutDown`](crate::AcquireError::ShutDown), even for clones and for callers that are
-/// already waiting. Its open guards stay valid and are renewed until they are dropped; to wait for them, call
-/// [`Locks::shutdown`] on it.
+/// [`AcquireError::ShutDown`](crate::AcquireError::ShutDown), even for clones and for callers that
+/// are already waiting. Its open guards stay valid and are renewed until they are dropped; to wait
+/// for them, call [`Locks::shutdown`] on it.
 ///
 /// Setting a clone of the current default changes nothing, and returns `None`.
 ///
@@ -68,8 +68,8 @@ pub fn default_locks() -> Option<Locks> {
 /// The lock with this name on the current [default](set_default); see [`Locks::lock`].
 ///
 /// This function never fails or panics. If no default is set, acquiring the lock fails with
-/// [`AcquireError::NoDefault`](crate::AcquireError::NoDefault). The lock keeps the default that was set when
-/// it was created.
+/// [`AcquireError::NoDefault`](crate::AcquireError::NoDefault). The lock keeps the default that was
+/// set when it was created.
 pub fn lock(name: impl AsRef<[u8]>) -> Lock {
     // `as_ref` runs the caller's code, so call it before locking the mutex.
     let name = name.as_ref();
@@ -80,10 +80,11 @@ pub fn lock(name: impl AsRef<[u8]>) -> Lock {
     }
 }
 
-/// Removes the [default](set_default) and shuts it down. [`Locks::shutdown`] describes what happens to open
-/// guards. Returns `None` if there was no default.
+/// Removes the [default](set_default) and shuts it down. [`Locks::shutdown`] describes what happens
+/// to open guards. Returns `None` if there was no default.
 ///
-/// Cancel safe: the default is removed with the first poll. If the future is dropped, open guards are still renewed.
+/// Cancel safe: the default is removed with the first poll. If the future is dropped, open guards
+/// are still renewed.
 pub async fn close_default(timeout: Duration) -> Option<ShutdownReport> {
     let locks = current().take()?;
     Some(locks.shutdown(timeout).await)

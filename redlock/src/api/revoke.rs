@@ -31,7 +31,8 @@ pub enum RevokeError {
         /// The lock.
         name: LockName,
     },
-    /// Too few nodes can tell who holds the lock, or can keep the holder from renewing it. Nothing was changed.
+    /// Too few nodes can tell who holds the lock, or can keep the holder from renewing it. Nothing
+    /// was changed.
     #[error("{name} was not revoked: {needed} of the nodes must take part, but too few can{}", causes(nodes))]
     TooFewNodes {
         /// The lock.

@@ -26,15 +26,15 @@ use crate::id::slot;
 /// # }
 /// ```
 ///
-/// Each permit is a full lock: it is renewed, can be lost, and has a fencing token. Everything that applies
-/// to a [`Lock`] applies to it too.
+/// Each permit is a full lock: it is renewed, can be lost, and has a fencing token. Everything that
+/// applies to a [`Lock`] applies to it too.
 ///
 /// * **The number of permits** belongs in the configuration, because all clients should use the
 ///   same number. If clients use different numbers, the largest one is the effective limit. A lower
 ///   number takes effect only when the last holder of a higher slot is gone.
 /// * `semaphore("a", 1)` and `lock("a")` do not exclude each other.
-/// * Waiters with the same number of permits are served in order, as those of a [`Lock`] are. While several permits
-///   are free, a later caller may take one of them first.
+/// * Waiters with the same number of permits are served in order, as those of a [`Lock`] are. While
+///   several permits are free, a later caller may take one of them first.
 #[derive(Debug, Clone)]
 #[must_use = "a semaphore does nothing until a permit is acquired"]
 pub struct Semaphore {
@@ -76,7 +76,8 @@ impl Semaphore {
         Self { lock: self.lock.takeover_delay(delay) }
     }
 
-    /// As [`Lock::hold_at_least`]: each permit stays taken for at least this long, however early it is released.
+    /// As [`Lock::hold_at_least`]: each permit stays taken for at least this long, however early it
+    /// is released.
     pub fn hold_at_least(self, time: Duration) -> Self {
         Self { lock: self.lock.hold_at_least(time) }
     }
@@ -106,8 +107,8 @@ impl Semaphore {
         async move { Ok(trying.await?.map(Permit::new)) }
     }
 
-    /// Runs `work` under a permit, as [`Lock::run`]. The work gets two arguments, as in `|held, slot|`: a view of the
-    /// permit, and its [slot](Permit::slot).
+    /// Runs `work` under a permit, as [`Lock::run`]. The work gets two arguments, as in
+    /// `|held, slot|`: a view of the permit, and its [slot](Permit::slot).
     ///
     /// # Errors
     /// As [`Lock::run`].
@@ -125,8 +126,8 @@ impl Semaphore {
     }
 }
 
-/// A permit of a [`Semaphore`]. It is renewed until it is dropped, which releases it in the background.
-/// Methods of [`LockGuard`] and [`Held`] can be called on it directly.
+/// A permit of a [`Semaphore`]. It is renewed until it is dropped, which releases it in the
+/// background. Methods of [`LockGuard`] and [`Held`] can be called on it directly.
 #[must_use = "the permit is given back as soon as this is dropped"]
 pub struct Permit {
     guard: LockGuard,

@@ -91,8 +91,9 @@ pub struct Working {
 }
 
 impl Held {
-    /// Returns a token that keeps the lock while work runs in another thread or task: see [`Working`].
-    /// Returns `None` once the lock is lost or released. The work must not start in that case.
+    /// Returns a token that keeps the lock while work runs in another thread or task: see
+    /// [`Working`]. Returns `None` once the lock is lost or released. The work must not start in
+    /// that case.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
     #[track_caller]
     pub fn working(&self) -> Option<Working> {
@@ -105,7 +106,8 @@ impl Held {
             return None;
         }
 
-        // Only the first hold records the origin, so a lock in two groups of nodes logs one warning.
+        // Only the first hold records the origin, so a lock in two groups of nodes logs one
+        // warning.
         let origin = Origin::record(&work[0], Location::caller());
         Some(Working { name: self.name().clone(), _origin: origin, _work: work })
     }
@@ -115,8 +117,8 @@ impl Held {
     /// [`Lock::run`](crate::Lock::run), the guard is gone once the work's future returns, panics or
     /// is cancelled.
     ///
-    /// Unlike [`lost`](Held::lost), this also completes while a [work token](Working) keeps the lock. The work can
-    /// then finish its current step under the lock, and drop its token.
+    /// Unlike [`lost`](Held::lost), this also completes while a [work token](Working) keeps the
+    /// lock. The work can then finish its current step under the lock, and drop its token.
     ///
     /// [`Locks::shutdown`](crate::Locks::shutdown) waits for the guard, and does not request a
     /// stop. To stop before the lock is lost when renewals are failing, also await

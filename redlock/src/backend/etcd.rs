@@ -103,12 +103,13 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 ///   it to one and a half election timeouts. Every extension moves the lock to a new lease.
 ///   Keep-alives are never used, because a deposed leader still confirms them until it learns that
 ///   it was replaced.
-/// * The remaining time of a lock includes 2 s for etcd's rounding and for its deletion of the key. It is an upper
-///   bound, except that an election restarts the whole TTL.
-/// * A granted lock survives what etcd survives: the loss of any minority of the members, and restarts of
-///   all.
-/// * Without a majority or a leader, nothing is granted, extended or released. A holder keeps its lock within
-///   the TTL. An election takes etcd 1 to 2 s by default, so a TTL below 5 s may not outlast one.
+/// * The remaining time of a lock includes 2 s for etcd's rounding and for its deletion of the key.
+///   It is an upper bound, except that an election restarts the whole TTL.
+/// * A granted lock survives what etcd survives: the loss of any minority of the members, and
+///   restarts of all.
+/// * Without a majority or a leader, nothing is granted, extended or released. A holder keeps its
+///   lock within the TTL. An election takes etcd 1 to 2 s by default, so a TTL below 5 s may not
+///   outlast one.
 /// * If the ensemble runs a request late, the resulting lock still expires with the lease that was
 ///   created for that request. When an acquisition fails or is abandoned, the node tries to revoke
 ///   its lease in the background for up to half a minute. A lease that cannot be revoked expires

@@ -1,30 +1,31 @@
 //! A backend that uses a directory as its node, for locks between the processes of one machine.
 //!
 //! Each lock is a small text file, which is read and changed under flock(2). Its times are those of
-//! `CLOCK_BOOTTIME`, which all users of the directory share, so TTLs and deadlines are exact. These rules
-//! hold:
+//! `CLOCK_BOOTTIME`, which all users of the directory share, so TTLs and deadlines are exact. These
+//! rules hold:
 //!
-//! * If a holder is killed (`kill -9`), its lock stays held until the TTL has passed. A kill during a write leaves either the
-//!   old or the new record, so any other content was not written by this library. Such a file is never mistaken for a free
-//!   lock, and causes an error that names it.
-//! * After a reboot all locks are free, since their holders are gone. Fencing tokens continue from where they
-//!   were, even after a power failure and with a wrong wall clock. To achieve that, one number is synced to
-//!   disk in advance, about once per minute of use. Locking never waits for the disk.
-//! * Files of unused locks are removed as new ones are created, each after its fencing retention. Files of
-//!   released locks are removed earlier if the file system is nearly full. Tokens keep increasing in both
-//!   cases.
-//! * All users of a directory must have the same clock. Known network file systems are rejected, as is a
-//!   process whose time namespace differs from that of the directory's current users. Containers of one
-//!   machine share its clock, whatever boot id they show.
-//! * Removing, replacing or moving the directory frees its locks. A holder notices at its next renewal.
-//!   Fencing tokens then restart from the clock, so they are higher than the earlier ones unless the clock was set back
-//!   in the meantime. With the restart guard, a client that had the old directory open stops acquiring locks for
-//!   `maxExpiration`.
+//! * If a holder is killed (`kill -9`), its lock stays held until the TTL has passed. A kill during
+//!   a write leaves either the old or the new record, so any other content was not written by this
+//!   library. Such a file is never mistaken for a free lock, and causes an error that names it.
+//! * After a reboot all locks are free, since their holders are gone. Fencing tokens continue from
+//!   where they were, even after a power failure and with a wrong wall clock. To achieve that, one
+//!   number is synced to disk in advance, about once per minute of use. Locking never waits for the
+//!   disk.
+//! * Files of unused locks are removed as new ones are created, each after its fencing retention.
+//!   Files of released locks are removed earlier if the file system is nearly full. Tokens keep
+//!   increasing in both cases.
+//! * All users of a directory must have the same clock. Known network file systems are rejected, as
+//!   is a process whose time namespace differs from that of the directory's current users.
+//!   Containers of one machine share its clock, whatever boot id they show.
+//! * Removing, replacing or moving the directory frees its locks. A holder notices at its next
+//!   renewal. Fencing tokens then restart from the clock, so they are higher than the earlier ones
+//!   unless the clock was set back in the meantime. With the restart guard, a client that had the
+//!   old directory open stops acquiring locks for `maxExpiration`.
 //!
-//! Choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when no holder
-//! is left. systemd removes a user's files in `/dev/shm` and `/run/user` when they log out;
-//! [preflight](crate::preflight) warns about this. systemd-tmpfiles does not remove old files while a process
-//! uses the directory.
+//! Choose a directory that nobody clears. `/run` and `/run/lock` are only emptied by a boot, when
+//! no holder is left. systemd removes a user's files in `/dev/shm` and `/run/user` when they log
+//! out; [preflight](crate::preflight) warns about this. systemd-tmpfiles does not remove old files
+//! while a process uses the directory.
 //!
 //! On Linux, waiters are woken through inotify(7). Where that is unavailable, they poll.
 //!
@@ -38,12 +39,14 @@
 //! days in `/var/tmp`. Distributions may change these defaults.
 //!
 //! # On macOS
-//! * **A reboot frees all locks.** The directory stores the id of the boot (`kern.bootsessionuuid`).
-//! * **Network file systems are refused:** every mount that is not local, FUSE, and shared folders of virtual
-//!   machines.
-//! * **Names must differ in more than case** on a case-insensitive volume, which is the default. Otherwise, using the second name
-//!   fails with an error.
-//! * **Removing unused files is slower,** because each pass has to list the directory from the start, up to the files that it checks.
+//! * **A reboot frees all locks.** The directory stores the id of the boot
+//!   (`kern.bootsessionuuid`).
+//! * **Network file systems are refused:** every mount that is not local, FUSE, and shared folders
+//!   of virtual machines.
+//! * **Names must differ in more than case** on a case-insensitive volume, which is the default.
+//!   Otherwise, using the second name fails with an error.
+//! * **Removing unused files is slower,** because each pass has to list the directory from the
+//!   start, up to the files that it checks.
 
 mod carry;
 mod clock_folder;

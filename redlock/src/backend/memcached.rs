@@ -63,9 +63,9 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// connections alternate between several servers, such as that of a load balancer, is refused with
 /// [`NodeErrorKind::Foreign`].
 ///
-/// The node connects in the background and stays connected. After a failure it retries with a randomised
-/// backoff of at most 2 s. Requests fail immediately while there is no connection. Dropping the last
-/// reference closes the connection.
+/// The node connects in the background and stays connected. After a failure it retries with a
+/// randomised backoff of at most 2 s. Requests fail immediately while there is no connection.
+/// Dropping the last reference closes the connection.
 ///
 /// # What is kept there
 /// A lock is the item `prefix:name`, which contains an owner token. The Go framework *due* stores
@@ -103,7 +103,8 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// that no clock was set back.
 ///
 /// # What memcached cannot do
-/// memcached is a cache, so it may lose data. This table shows the consequences and what to do about them:
+/// memcached is a cache, so it may lose data. This table shows the consequences and what to do
+/// about them:
 ///
 /// | event | what becomes of locks | what this node does |
 /// |---|---|---|
@@ -140,8 +141,8 @@ pub struct MemcachedNode {
 }
 
 impl MemcachedNode {
-    /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome. Blocks the thread
-    /// while it reads TLS files.
+    /// Starts connecting and returns immediately; [`Node::probe`] waits for the outcome. Blocks the
+    /// thread while it reads TLS files.
     ///
     /// # Errors
     /// [`MemcachedConfigError`] if the configuration is invalid.

@@ -63,7 +63,8 @@ struct Table {
 const MIN_SWEEP_RECORDS: usize = 1_024;
 
 impl MemoryNode {
-    /// Creates an empty table. `address` is its display name; nodes of one quorum need different ones.
+    /// Creates an empty table. `address` is its display name; nodes of one quorum need different
+    /// ones.
     pub fn new(address: impl Into<String>, env: Arc<dyn Env>) -> Arc<Self> {
         Self::start(address.into(), env, Default::default())
     }
@@ -272,7 +273,8 @@ impl MemoryNode {
 
                     let expires = self.env.sleep_until(self.env.now().saturating_add(left));
                     let notified = std::pin::pin!(watcher.changed());
-                    // The lock may have been extended or acquired again, so the loop checks it again.
+                    // The lock may have been extended or acquired again, so the loop checks it
+                    // again.
                     drop(select(notified, expires).await);
                 }
             });
@@ -457,7 +459,8 @@ impl Node for MemoryNode {
         };
 
         Box::pin(async move {
-            // The watch begins before the check, so that a waiter cannot leave unnoticed in between.
+            // The watch begins before the check, so that a waiter cannot leave unnoticed in
+            // between.
             let mut watcher = self.followers.watch(place.clone());
             let table = lock(&self.table);
             let has_left = table.queues.has_left(&place, self.node_time(&table));

@@ -166,9 +166,9 @@ use state::ZooKeeperState;
 /// remove only their own counters.
 ///
 /// # Drop
-/// Dropping the last handle closes the session, which frees its locks immediately. The process may exit
-/// before that happens, so [`Locks::shutdown`](crate::Locks::shutdown) closes a session without locks, and
-/// waits up to 250 ms for that.
+/// Dropping the last handle closes the session, which frees its locks immediately. The process may
+/// exit before that happens, so [`Locks::shutdown`](crate::Locks::shutdown) closes a session
+/// without locks, and waits up to 250 ms for that.
 pub struct ZooKeeperNode {
     shared: Arc<ZooKeeperState>,
     /// The background tasks that keep the session open, and remove expired locks and counters.

@@ -1,7 +1,7 @@
 //! Reads a configuration through serde.
 //!
-//! The visitor accepts every type and leaves validation to the code that also validates files. The type
-//! errors of serde would quote the value, which may be a password.
+//! The visitor accepts every type and leaves validation to the code that also validates files. The
+//! type errors of serde would quote the value, which may be a password.
 
 use std::collections::HashSet;
 use std::fmt;
@@ -12,8 +12,8 @@ use super::document::shown_key;
 use super::value::{Integer, Item, Value};
 use super::{Config, Reader};
 
-/// Reads the content of `[lock]` from any self-describing format, with the same keys and validation as in a
-/// file. Relative paths start in the working directory.
+/// Reads the content of `[lock]` from any self-describing format, with the same keys and validation
+/// as in a file. Relative paths start in the working directory.
 impl<'de> Deserialize<'de> for Config {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Reader::new().deserialize(deserializer)

@@ -1,7 +1,8 @@
-//! Tables and values of a configuration, with the details for error messages: file, line, table and key.
+//! Tables and values of a configuration, with the details for error messages: file, line, table and
+//! key.
 //!
-//! The messages of the `toml` crate are not used, because they quote whole lines, which may contain a
-//! password.
+//! The messages of the `toml` crate are not used, because they quote whole lines, which may contain
+//! a password.
 
 use std::time::Duration;
 
@@ -233,8 +234,8 @@ impl<'a> Entry<'a> {
         self.error(ConfigErrorKind::WrongType, format!("found {found}, expected {expected}"))
     }
 
-    /// An error that shows the value, so it must not be used for passwords. A string with `@` or `=` is
-    /// hidden, because it may be a URL or a connection string under the wrong key.
+    /// An error that shows the value, so it must not be used for passwords. A string with `@` or
+    /// `=` is hidden, because it may be a URL or a connection string under the wrong key.
     pub(super) fn invalid(&self, problem: impl Into<String>) -> ConfigError {
         let error = self.error(ConfigErrorKind::InvalidValue, problem);
         match self.value {

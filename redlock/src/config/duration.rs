@@ -22,8 +22,8 @@ const UNITS: [(&[&str], u128); 7] = [
 /// A month to systemd, and a minute to others. A wrong guess could run a monthly job every minute.
 const AMBIGUOUS_UNIT: &str = "M";
 
-/// A day has fewer nanoseconds than this many digits, so further decimals have no effect. They would only
-/// cause an overflow.
+/// A day has fewer nanoseconds than this many digits, so further decimals have no effect. They
+/// would only cause an overflow.
 const MAX_DECIMALS: usize = 14;
 
 /// The text is not a valid duration.
@@ -35,13 +35,14 @@ pub struct InvalidDuration {
 
 debug_as_message!(InvalidDuration);
 
-/// Parses a duration in the format of the configuration: one or more decimal numbers, each with a unit, such
-/// as `3s`, `1.5h` or `1m30s`. Fractions of a nanosecond are truncated, as in Go.
+/// Parses a duration in the format of the configuration: one or more decimal numbers, each with a
+/// unit, such as `3s`, `1.5h` or `1m30s`. Fractions of a nanosecond are truncated, as in Go.
 ///
 /// Spaces, capitals and long units are accepted too, as in `30S` or `1 hour 30 min`.
 ///
 /// # Errors
-/// [`InvalidDuration`] for any other text, including signs, numbers without a unit, and the ambiguous unit `M`.
+/// [`InvalidDuration`] for any other text, including signs, numbers without a unit, and the
+/// ambiguous unit `M`.
 pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
     parse(text).ok_or_else(|| InvalidDuration { cause: mistake(typos::trim(text)) })
 }
@@ -91,8 +92,8 @@ fn split_digits(text: &str) -> (&str, &str) {
     text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()))
 }
 
-/// Multiplies `whole.decimals` by `unit`. One of the two parts may be empty. The result is exact, unlike with
-/// floating point: 0.1s is 100000000 ns.
+/// Multiplies `whole.decimals` by `unit`. One of the two parts may be empty. The result is exact,
+/// unlike with floating point: 0.1s is 100000000 ns.
 fn to_nanos(whole: &str, decimals: &str, unit: u128) -> Option<u128> {
     let decimals = &decimals[..decimals.len().min(MAX_DECIMALS)];
     if whole.is_empty() && decimals.is_empty() {

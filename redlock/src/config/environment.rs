@@ -72,7 +72,8 @@ fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
     config.with_max_ttl(max).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
 }
 
-/// Warns of variables that spell a setting, but are not read. Reading them would move upgraded clients to other keys.
+/// Warns of variables that spell a setting, but are not read. Reading them would move upgraded
+/// clients to other keys.
 pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
     let keys = Backend::ALL.into_iter().flat_map(Backend::own_keys).chain(timing::KEYS);
     let names: BTreeSet<_> =
@@ -171,8 +172,8 @@ fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<No
     })
 }
 
-/// Splits a list of URLs at commas and spaces. Commas also separate the members of an ensemble, which have no
-/// scheme.
+/// Splits a list of URLs at commas and spaces. Commas also separate the members of an ensemble,
+/// which have no scheme.
 #[cfg(feature = "redis")]
 fn urls(text: &str) -> Result<Vec<String>, String> {
     let mut urls: Vec<String> = Vec::new();

@@ -6,8 +6,8 @@ use super::document::Table;
 use super::{ConfigError, ConfigErrorKind, DUE_PREFIX, servers, tls};
 use crate::backend::memcached::{MemcachedConfig, MemcachedConfigError};
 
-/// Reads one server, or several among which the keys are distributed as in due. Relative paths start in
-/// `folder`.
+/// Reads one server, or several among which the keys are distributed as in due. Relative paths
+/// start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<MemcachedConfig, ConfigError> {
     let mut config = servers::addresses(table, |texts| MemcachedConfig::sharded(texts), position)?;
     if config.is_sharded() {

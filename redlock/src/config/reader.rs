@@ -9,10 +9,11 @@ use super::{ConfigError, ConfigErrorKind};
 use crate::backend::common::login::{Password, PasswordFile};
 use crate::backend::common::small_file;
 
-/// Reads a [`Config`] whose password is stored elsewhere, for example in a file of its own or a secret store.
+/// Reads a [`Config`] whose password is stored elsewhere, for example in a file of its own or a
+/// secret store.
 ///
-/// The password applies to every Redis node that has none in its URL or table. For other stores it applies
-/// only if a user is given.
+/// The password applies to every Redis node that has none in its URL or table. For other stores it
+/// applies only if a user is given.
 ///
 /// ```
 /// # #[cfg(feature = "redis")]
@@ -41,8 +42,9 @@ impl Reader {
         Self { password: Some(Password::Text(password.into())) }
     }
 
-    /// Takes the password from a file, as [`LocksBuilder::password_file`](crate::LocksBuilder::password_file)
-    /// does. Blocks the thread while it validates the file.
+    /// Takes the password from a file, as
+    /// [`LocksBuilder::password_file`](crate::LocksBuilder::password_file) does. Blocks the thread
+    /// while it validates the file.
     ///
     /// # Errors
     /// [`ConfigError`] if the file cannot be read, or does not have exactly one line.
@@ -80,7 +82,8 @@ impl Reader {
     /// As `Config::deserialize`. Call it in a function for `#[serde(deserialize_with = "...")]`.
     ///
     /// # Errors
-    /// The deserializer's error, which contains the text of a [`ConfigError`] if a setting is invalid.
+    /// The deserializer's error, which contains the text of a [`ConfigError`] if a setting is
+    /// invalid.
     #[cfg(feature = "serde")]
     pub fn deserialize<'de, D: serde::Deserializer<'de>>(&self, deserializer: D) -> Result<Config, D::Error> {
         let lock = serde::Deserialize::deserialize(deserializer)?;

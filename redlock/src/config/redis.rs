@@ -19,11 +19,11 @@ pub(super) fn read_nodes(table: &Table<'_>, folder: &Path) -> Result<Vec<NodeCon
     nodes::read(table, &read_common(table, RedisConfig::DEFAULT_PREFIX, folder)?)
 }
 
-/// Reads `[lock.redis]`: one Redis, a master behind sentinels, or a Cluster. Relative paths start in
-/// `folder`.
+/// Reads `[lock.redis]`: one Redis, a master behind sentinels, or a Cluster. Relative paths start
+/// in `folder`.
 pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig, ConfigError> {
-    // The key is accepted for compatibility with due, but has no effect. Commands are never repeated, because
-    // a repeated acquire may find the lock taken by its own first copy.
+    // The key is accepted for compatibility with due, but has no effect. Commands are never
+    // repeated, because a repeated acquire may find the lock taken by its own first copy.
     table.get("maxRetries").map(|entry| entry.integer()).transpose()?;
 
     let common = read_common(table, DUE_PREFIX, folder)?;

@@ -7,8 +7,8 @@ use super::document::Table;
 use super::{ConfigError, ConfigErrorKind, access};
 use crate::backend::common::login::Login;
 
-/// Passes `addrs` to `parse`; the default is this machine. `position` says which address an error is about,
-/// counted from 1.
+/// Passes `addrs` to `parse`; the default is this machine. `position` says which address an error
+/// is about, counted from 1.
 pub(super) fn addresses<T, E: Display>(
     table: &Table<'_>,
     parse: impl FnOnce(Vec<&str>) -> Result<T, E>,
@@ -29,7 +29,8 @@ pub(super) fn addresses<T, E: Display>(
     })
 }
 
-/// Reads user and password. `incomplete` words the error from the key that is set and the one that is missing.
+/// Reads user and password. `incomplete` words the error from the key that is set and the one that
+/// is missing.
 pub(super) fn login(
     table: &Table<'_>,
     folder: &Path,

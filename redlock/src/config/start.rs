@@ -19,8 +19,8 @@ impl Config {
         Ok(self)
     }
 
-    /// Replaces `trustAof`, which has no effect on stores other than Redis. `origin` says where the value
-    /// comes from, for example the name of an option. It appears in error messages.
+    /// Replaces `trustAof`, which has no effect on stores other than Redis. `origin` says where the
+    /// value comes from, for example the name of an option. It appears in error messages.
     ///
     /// # Errors
     /// [`ConfigError`] if it is turned on for a Redis without the restart guard.
@@ -39,8 +39,8 @@ impl Config {
 
     /// A builder with the nodes and settings of this configuration. Nothing is connected yet.
     ///
-    /// If `REDLOCK_CA_FILE` is set, a node without TLS must reply in plain text before it gets its password.
-    /// That applies wherever the list of nodes comes from.
+    /// If `REDLOCK_CA_FILE` is set, a node without TLS must reply in plain text before it gets its
+    /// password. That applies wherever the list of nodes comes from.
     ///
     /// # Errors
     /// [`BuildError::NotBuilt`] if the program was built without the cargo feature of the backend.
@@ -61,7 +61,8 @@ impl Config {
 }
 
 impl Locks {
-    /// Reads a configuration file, and connects: [`Config::from_file`], then [`LocksBuilder::build`].
+    /// Reads a configuration file, and connects: [`Config::from_file`], then
+    /// [`LocksBuilder::build`].
     ///
     /// # Errors
     /// [`BuildError`] names the file and key, or the node, and what was expected.

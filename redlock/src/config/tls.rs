@@ -1,4 +1,5 @@
-//! Reads the names of TLS files, and checks that the files are readable. The backend checks their content.
+//! Reads the names of TLS files, and checks that the files are readable. The backend checks their
+//! content.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -14,7 +15,8 @@ const MAX_PATH_BYTES: usize = 1_024;
 /// The length of `cert`. The last part of a token with dots is longer.
 const MAX_EXTENSION_BYTES: usize = 4;
 
-/// `None` if no file is named. A named file must be readable, so that TLS is never silently omitted.
+/// `None` if no file is named. A named file must be readable, so that TLS is never silently
+/// omitted.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<Option<TlsFiles>, ConfigError> {
     let ca = table.non_empty("caFile")?;
     let cert = table.non_empty("certFile")?;
@@ -56,7 +58,8 @@ fn readable((entry, name): (Entry<'_>, &str), folder: &Path) -> Result<PathBuf, 
     Ok(path)
 }
 
-/// Names the file with its whole path, unless the setting may be a secret that was typed in its place.
+/// Names the file with its whole path, unless the setting may be a secret that was typed in its
+/// place.
 fn describe(name: &str, folder: &Path) -> String {
     if name.len() > MAX_PATH_BYTES || !is_evidently_a_path(name, folder) {
         return "the file that this key names (the name is not shown, because it may be a secret)".to_owned();
@@ -65,7 +68,8 @@ fn describe(name: &str, folder: &Path) -> String {
     format!("the file {:?}", folder.join(name).display().to_string())
 }
 
-/// Whether the name has a file extension, or begins with something that exists. Encoded keys do neither.
+/// Whether the name has a file extension, or begins with something that exists. Encoded keys do
+/// neither.
 fn is_evidently_a_path(name: &str, folder: &Path) -> bool {
     // A URL, or `FILE:PASSWORD`, looks like a path but can contain a secret.
     let without_drive = name.get(1..).and_then(|rest| rest.strip_prefix(':')).unwrap_or(name);

@@ -37,8 +37,8 @@ pub(super) fn tables() -> String {
     Backend::ALL.map(|backend| format!("[lock.{}]", backend.name())).join(", ")
 }
 
-/// The most similar known name, if the difference looks like a typing error: case, separators, or up to two
-/// letters.
+/// The most similar known name, if the difference looks like a typing error: case, separators, or
+/// up to two letters.
 fn closest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
     const MAX_EDIT_DISTANCE: usize = 2;
 

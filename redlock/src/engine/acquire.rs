@@ -4,24 +4,32 @@
 //! Each round has a new random owner token, from [`Acquisition::claim`].
 //!
 //! 1. Read the clock, before anything is sent: [`Lease::acquire`].
-//! 2. The lock will be valid until that time plus the TTL, minus an allowance for clock drift: [`DriftFactor::valid_until`].
-//! 3. Ask all nodes in parallel to store the owner token with the TTL, unless the name is taken: [`Lease::send_acquires`].
-//! 4. Validate each reply. A grant counts only from a checked member with a trusted clock, and each server counts
+//! 2. The lock will be valid until that time plus the TTL, minus an allowance for clock drift:
+//!    [`DriftFactor::valid_until`].
+//! 3. Ask all nodes in parallel to store the owner token with the TTL, unless the name is taken:
+//!    [`Lease::send_acquires`].
+//! 4. Validate each reply. A grant counts only from a checked member with a trusted clock, and each
+//!    server counts
 //!    once: [`Lease::on_vote`].
 //! 5. Count the votes, until a quorum has granted or no longer can: [`LockSession::on_reply`].
-//! 6. With fencing, raise the counters that are behind until a quorum stores the fencing token: [`Lease::send_raise`].
-//! 7. Read the clock again. The lock is held only if a quorum has granted and some validity is left: [`LockSession::conclude`].
-//! 8. Give the caller a guard: [`Acquisition::on_grant`]. Each renewal needs a quorum again: [`Lease::extend`].
-//! 9. Delete the key on every node that may have it, if it still has this owner token: [`Lease::release`]. That includes
-//!    nodes that never replied. A failed round is released in the same way.
+//! 6. With fencing, raise the counters that are behind until a quorum stores the fencing token:
+//!    [`Lease::send_raise`].
+//! 7. Read the clock again. The lock is held only if a quorum has granted and some validity is
+//!    left: [`LockSession::conclude`].
+//! 8. Give the caller a guard: [`Acquisition::on_grant`]. Each renewal needs a quorum again:
+//!    [`Lease::extend`].
+//! 9. Delete the key on every node that may have it, if it still has this owner token:
+//!    [`Lease::release`]. That includes nodes that never replied. A failed round is released in the
+//!    same way.
 //!
 //! # Waiting
-//! After a failed round, [`Waiter`] decides when to try again, and [`Acquisition::run`] carries out its steps. This
-//! module requests votes only through a `Lease`, so it never decides whether a lock is held. It runs in the caller's
-//! task, and may use `core` and all layers below it.
+//! After a failed round, [`Waiter`] decides when to try again, and [`Acquisition::run`] carries out
+//! its steps. This module requests votes only through a `Lease`, so it never decides whether a lock
+//! is held. It runs in the caller's task, and may use `core` and all layers below it.
 //!
-//! A round is one request to all nodes, and an attempt may need several. A slot is one of a semaphore's locks.
-//! A local queue orders the callers of this process. The wait queue on the nodes orders processes by their tickets.
+//! A round is one request to all nodes, and an attempt may need several. A slot is one of a
+//! semaphore's locks. A local queue orders the callers of this process. The wait queue on the nodes
+//! orders processes by their tickets.
 //!
 //! [`DriftFactor::valid_until`]: crate::protocol::DriftFactor::valid_until
 //! [`Lease::acquire`]: crate::engine::hold::lease::Lease::acquire
@@ -123,7 +131,8 @@ pub(crate) struct Acquisition<'a> {
     /// The latest failed round in which the nodes had time to reply. `None` if no round has failed.
     pub(crate) failure: Option<RoundError>,
     owners: Owners,
-    /// Whether the acquisition had to wait for a holder or another caller, in this process or on the nodes.
+    /// Whether the acquisition had to wait for a holder or another caller, in this process or on
+    /// the nodes.
     pub(crate) has_met_others: bool,
     waiter: Waiter<OwnerId>,
     place: LocalPlace<'a>,
@@ -132,7 +141,8 @@ pub(crate) struct Acquisition<'a> {
     enqueued: Option<Enqueued>,
     /// The watches on each slot, for a waiter that is not in the wait queue.
     watching: Vec<Watching>,
-    /// The watches that tell this caller when a full wait queue has room. They are kept across rounds.
+    /// The watches that tell this caller when a full wait queue has room. They are kept across
+    /// rounds.
     overflow_watches: Option<Box<Watching>>,
     search: PermitSearch,
     /// The inspection that made the caller give up. It is reused for the error.
@@ -190,8 +200,8 @@ impl<'a> Acquisition<'a> {
     ///
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
     ///
-    /// Raises `signal` before waiting for another caller or for a failed node, so that a call for several locks can
-    /// first give up its later ones.
+    /// Raises `signal` before waiting for another caller or for a failed node, so that a call for
+    /// several locks can first give up its later ones.
     #[inline(never)]
     pub(crate) fn run(
         &mut self,
@@ -211,21 +221,23 @@ impl<'a> Acquisition<'a> {
                 }
             };
 
-            // Leave the queues now, so that the next waiter is not delayed while we diagnose a failure.
+            // Leave the queues now, so that the next waiter is not delayed while we diagnose a
+            // failure.
             self.leave_queues();
             result
         })
     }
 
-    /// Carries out a step, and raises `signal` if it involves a wait that an uncontended lock would not have.
+    /// Carries out a step, and raises `signal` if it involves a wait that an uncontended lock would
+    /// not have.
     fn carry_out_signalling<'s>(
         &'s mut self,
         step: Step,
         signal: &'s WaitSignal,
     ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
-            // Signal immediately in two cases: a round has already failed, or the caller is about to be shed and will
-            // only sleep until its wait limit.
+            // Signal immediately in two cases: a round has already failed, or the caller is about
+            // to be shed and will only sleep until its wait limit.
             let has_failed = self.failure.is_some();
             if has_failed || (step == Step::Round && self.should_leave_queue()) {
                 signal.raise();
@@ -236,7 +248,8 @@ impl<'a> Acquisition<'a> {
                 return outcome;
             }
 
-            // Any other step that blocks is a sign of contention, because an uncontended lock only waits for its round.
+            // Any other step that blocks is a sign of contention, because an uncontended lock only
+            // waits for its round.
             if step != Step::Round {
                 signal.raise();
             }
@@ -283,8 +296,8 @@ impl<'a> Acquisition<'a> {
         interruptible(client, deadline, wait).await.map(StepResult::Next)
     }
 
-    /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a slot. A lease that
-    /// is handed off meanwhile ends the acquisition without a round.
+    /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a
+    /// slot. A lease that is handed off meanwhile ends the acquisition without a round.
     async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
         let client = self.client;
 
@@ -303,8 +316,8 @@ impl<'a> Acquisition<'a> {
             CallerKind::Prioritized | CallerKind::Try => {}
         }
 
-        // Pause first if other processes are due a turn. Without a wait queue, this is their only chance to get the
-        // lock.
+        // Pause first if other processes are due a turn. Without a wait queue, this is their only
+        // chance to get the lock.
         if let Some(gap) = self.join_streak()
             && let Some(acquired) = interruptible(client, self.request.deadline, self.leave_gap(gap)).await?
         {
@@ -346,13 +359,14 @@ impl<'a> Acquisition<'a> {
         if failure.cause == RoundFailure::Queued {
             self.begin_to_keep_slots();
         }
-        // The head of a semaphore's local queue guesses free slots for its followers only while there is no
-        // contention. Stop that guessing, because a round has failed.
+        // The head of a semaphore's local queue guesses free slots for its followers only while
+        // there is no contention. Stop that guessing, because a round has failed.
         if self.contention() == Contention::Absent {
             self.set_contention(Contention::Possible);
         }
 
-        // A round cut short by the wait limit says little about the nodes, so keep the previous failure.
+        // A round cut short by the wait limit says little about the nodes, so keep the previous
+        // failure.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {
             self.report_outage(&failure, round.ended);
@@ -361,10 +375,11 @@ impl<'a> Acquisition<'a> {
         step
     }
 
-    /// Lets the waiter decide the next step. A reader may have to return to its local queue instead.
+    /// Lets the waiter decide the next step. A reader may have to return to its local queue
+    /// instead.
     fn step_after(&mut self, round: &FailedRound<'_, OwnerId>, failure: &RoundError) -> Step {
-        // After the first failure, load what earlier callers learned about contention. This is only needed without a
-        // wait queue.
+        // After the first failure, load what earlier callers learned about contention. This is only
+        // needed without a wait queue.
         if self.failure.is_none() && !self.client.has_wait_queue {
             self.recall_rivals(round.ended);
         }
@@ -380,7 +395,8 @@ impl<'a> Acquisition<'a> {
         self.requeue_reader(failure).unwrap_or(step)
     }
 
-    /// Whether a vote shows another holder or waiter. A key left by an earlier round of this call does not count.
+    /// Whether a vote shows another holder or waiter. A key left by an earlier round of this call
+    /// does not count.
     fn shows_other_caller(&self, vote: &AcquireVote<OwnerId>) -> bool {
         match vote {
             AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
@@ -389,7 +405,8 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Logs the cause of an outage once, after too few nodes have been able to grant for a whole TTL.
+    /// Logs the cause of an outage once, after too few nodes have been able to grant for a whole
+    /// TTL.
     fn report_outage(&mut self, failure: &RoundError, now: Instant) {
         if failure.cause != RoundFailure::Unreachable {
             self.outage = Outage::None;
@@ -435,8 +452,9 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// The deadline for diagnosing a failure. It allows one node timeout for an inspection that is already running,
-    /// and another for our own. If the call has a wait limit, the diagnosis exceeds it by at most one node timeout.
+    /// The deadline for diagnosing a failure. It allows one node timeout for an inspection that is
+    /// already running, and another for our own. If the call has a wait limit, the diagnosis
+    /// exceeds it by at most one node timeout.
     pub(crate) fn diagnosis_deadline(&self) -> Instant {
         let now = self.env().now();
         let timeout = self.request.options.terms.node_timeout;
@@ -449,7 +467,8 @@ impl<'a> Acquisition<'a> {
         latest_start.saturating_add(timeout)
     }
 
-    /// The owner tokens of this call's recent rounds. Their leftover keys must not be mistaken for a holder.
+    /// The owner tokens of this call's recent rounds. Their leftover keys must not be mistaken for
+    /// a holder.
     pub(crate) fn own_owners(&self) -> impl Iterator<Item = OwnerId> {
         self.owners.iter().map(OwnerId::from)
     }

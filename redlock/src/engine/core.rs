@@ -28,8 +28,8 @@ pub(crate) struct ClientState {
     /// Host and process id, as every holder stores them on the nodes.
     pub(crate) host_and_pid: Option<Arc<str>>,
     pub(crate) renewal: Arc<Renewal>,
-    /// The queues of this client's waiters. They have their own `Arc`, so that background releases do not keep the
-    /// whole `ClientState` alive.
+    /// The queues of this client's waiters. They have their own `Arc`, so that background releases
+    /// do not keep the whole `ClientState` alive.
     pub(crate) local_queues: Arc<LocalQueues>,
     pub(super) recent_names: RecentNames,
     /// Whether waiters use the wait queue of the nodes.
@@ -42,8 +42,8 @@ pub(crate) struct ClientState {
     closed: AtomicBool,
     /// Wakes the waiting acquisitions when `closed` is set.
     closing: Notify,
-    /// Whether leaders must stop. This is separate from `closed`, because replacing the default `Locks` closes it but
-    /// lets its leaders continue.
+    /// Whether leaders must stop. This is separate from `closed`, because replacing the default
+    /// `Locks` closes it but lets its leaders continue.
     pub(crate) shutdown: watch::Sender<bool>,
     /// Counts the shutdowns in progress. Each holds a clone of this `Arc` while it waits.
     drains: Arc<()>,
@@ -84,20 +84,21 @@ impl ClientState {
         })
     }
 
-    /// The watchdog that runs the timers of overrun hooks. It starts on first use, so clients without such hooks do not
-    /// pay for its thread.
+    /// The watchdog that runs the timers of overrun hooks. It starts on first use, so clients
+    /// without such hooks do not pay for its thread.
     pub(crate) fn watchdog(&self) -> &Watchdog {
         self.watchdog.get_or_init(|| Watchdog::start(&self.driver.env))
     }
 
-    /// Stops acquisitions and leaders, withdraws all waiters, and releases every lease that has not been
-    /// delivered to a caller. Then waits until all guards are dropped and all releases are settled, for
-    /// `timeout` at most.
+    /// Stops acquisitions and leaders, withdraws all waiters, and releases every lease that has not
+    /// been delivered to a caller. Then waits until all guards are dropped and all releases are
+    /// settled, for `timeout` at most.
     pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let _draining = Arc::clone(&self.drains);
 
-            // Set the shutdown flag before closing, so that an election candidate can tell why the locks were closed.
+            // Set the shutdown flag before closing, so that an election candidate can tell why the
+            // locks were closed.
             self.shutdown.send_replace(true);
             self.close();
             self.announce_closing();
@@ -107,8 +108,8 @@ impl ClientState {
             self.open_tickets.shut_down();
             self.local_queues.shut_down();
 
-            // Wait for renewals to end first, and then for releases. This cannot miss a lease, because a guard begins
-            // its release before it leaves the renewal schedule.
+            // Wait for renewals to end first, and then for releases. This cannot miss a lease,
+            // because a guard begins its release before it leaves the renewal schedule.
             let env = &*self.driver.env;
             let drained = async {
                 self.renewal.emptied().await;
@@ -125,8 +126,8 @@ impl ClientState {
         Arc::strong_count(&self.drains) > 1
     }
 
-    /// Makes all acquisitions fail at their next step. This wakes nobody, so it may run under a mutex.
-    /// Call [`announce_closing`](Self::announce_closing) afterwards.
+    /// Makes all acquisitions fail at their next step. This wakes nobody, so it may run under a
+    /// mutex. Call [`announce_closing`](Self::announce_closing) afterwards.
     pub(crate) fn close(&self) {
         self.closed.store(true, Ordering::SeqCst);
     }
@@ -152,7 +153,8 @@ impl ClientState {
 
 impl Drop for ClientState {
     fn drop(&mut self) {
-        // There is nothing to stop in a forked child, because the background work runs only in the parent.
+        // There is nothing to stop in a forked child, because the background work runs only in the
+        // parent.
         if self.driver.is_forked() {
             return;
         }

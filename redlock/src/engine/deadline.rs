@@ -11,7 +11,8 @@ pub(crate) async fn reached(env: &dyn Env, at: Option<Instant>) {
     }
 }
 
-/// Returns the output of `future`, or `None` if the deadline comes first. If both are ready, returns the output.
+/// Returns the output of `future`, or `None` if the deadline comes first. If both are ready,
+/// returns the output.
 pub(crate) async fn before<T>(
     env: &dyn Env,
     deadline: Option<Instant>,

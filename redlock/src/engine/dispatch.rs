@@ -1,10 +1,11 @@
 //! Carries out the flow control of [`Flow`]. All stores use it.
 //!
-//! If the node has capacity, a request is sent from the caller's thread. Other requests are sent by one background
-//! task, which keeps their order. That task runs only while a request or a caller waits. Probes, markers, watches and
-//! lists of names bypass flow control.
+//! If the node has capacity, a request is sent from the caller's thread. Other requests are sent by
+//! one background task, which keeps their order. That task runs only while a request or a caller
+//! waits. Probes, markers, watches and lists of names bypass flow control.
 //!
-//! This layer does not use any other part of the engine. It can delay or skip a request, but never reads a vote.
+//! This layer does not use any other part of the engine. It can delay or skip a request, but never
+//! reads a vote.
 
 mod gate;
 mod outage;
@@ -26,15 +27,15 @@ use gate::Gate;
 pub(crate) use gate::{Rank, Reservation};
 pub(crate) use submit::{reply_within, submit};
 
-/// The longest time that the background task sleeps. It has to poll, because capacity can become free without anything
-/// waking the task, for example when a reservation expires.
+/// The longest time that the background task sleeps. It has to poll, because capacity can become
+/// free without anything waking the task, for example when a reservation expires.
 const TICK: Duration = Duration::from_millis(20);
 
 /// The detail of an error with [`Cause::Skipped`].
 const SKIPPED: &str = "not asked: it cannot keep up with the requests of this client";
 
-/// The callback of a queued request. Given `Ok`, it sends the request. Given `Err`, it reports that the request was
-/// dropped. It must be called without holding a mutex.
+/// The callback of a queued request. Given `Ok`, it sends the request. Given `Err`, it reports that
+/// the request was dropped. It must be called without holding a mutex.
 type Job = Box<dyn FnOnce(Result<Sent, NodeError>) + Send>;
 
 /// Limits the requests in flight on each node, and queues the others.
@@ -57,8 +58,8 @@ struct State {
     errors: Vec<Option<NodeError>>,
     /// Whether the background task runs.
     has_task: bool,
-    /// The nodes for which the background task has dequeued requests but not sent them yet. New requests must not
-    /// overtake those.
+    /// The nodes for which the background task has dequeued requests but not sent them yet. New
+    /// requests must not overtake those.
     sending: NodeMask,
 }
 
@@ -97,20 +98,21 @@ impl Dispatcher {
     }
 
     /// Claims capacity on `node` for a request that the caller is about to send. Pass the result to
-    /// [`finish`](Self::finish) when the request ends. If this returns `None`, [`enqueue`](Self::enqueue) the request
-    /// instead.
+    /// [`finish`](Self::finish) when the request ends. If this returns `None`,
+    /// [`enqueue`](Self::enqueue) the request instead.
     pub(crate) fn try_send(&self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         let mut state = self.state();
         if state.sending.contains(node) {
-            // Refuse, so that this request cannot overtake those that the background task is about to send.
+            // Refuse, so that this request cannot overtake those that the background task is about
+            // to send.
             return None;
         }
 
         state.flow.try_send(node, envelope, now)
     }
 
-    /// Queues `job`. It runs exactly once: when the node has capacity, or with an error if the request is dropped
-    /// unsent.
+    /// Queues `job`. It runs exactly once: when the node has capacity, or with an error if the
+    /// request is dropped unsent.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         node: usize,
@@ -120,7 +122,8 @@ impl Dispatcher {
         job: Job,
     ) {
         let mut state = self.state();
-        // If this is a release and the matching acquire is still queued, neither is sent. The jobs of both get errors.
+        // If this is a release and the matching acquire is still queued, neither is sent. The jobs
+        // of both get errors.
         let cancelled = state.flow.push(node, name, envelope, job);
         self.start_task(state);
         self.run_jobs(node, cancelled, now);
@@ -137,7 +140,8 @@ impl Dispatcher {
 
         let now = self.env.now();
         let mut state = self.state();
-        // Queued releases are dropped if the node has stopped replying. Their callers would otherwise wait for a TTL.
+        // Queued releases are dropped if the node has stopped replying. Their callers would
+        // otherwise wait for a TTL.
         let dropped = state.flow.on_end(node, sent, end, now);
         if error.is_some() && state.errors[node].as_ref() != error {
             state.errors[node] = error.cloned();
@@ -162,27 +166,27 @@ impl Dispatcher {
         self.state().flow.on_failed_probe(node, sent);
     }
 
-    /// Records that a reply from `node` did not count as a vote. For a short time, flow control then ignores that
-    /// node's capacity when it decides whether new calls may start.
+    /// Records that a reply from `node` did not count as a vote. For a short time, flow control
+    /// then ignores that node's capacity when it decides whether new calls may start.
     pub(crate) fn note_abstention(&self, node: usize) {
         self.state().flow.on_abstention(node, self.env.now());
     }
 
-    /// Whether to renew all locks now. That is needed when node `failed` is down, and another node may lack the locks'
-    /// keys because requests to it were skipped. The caller must act on `true`, because it is returned only once for
-    /// the same skipped requests.
+    /// Whether to renew all locks now. That is needed when node `failed` is down, and another node
+    /// may lack the locks' keys because requests to it were skipped. The caller must act on `true`,
+    /// because it is returned only once for the same skipped requests.
     pub(crate) fn must_restore(&self, failed: usize) -> bool {
         self.state().flow.must_restore(failed, self.env.now())
     }
 
-    /// The number of renewals that may start now. There is no limit during an outage, so that every holder tries to
-    /// renew and finds out about the outage.
+    /// The number of renewals that may start now. There is no limit during an outage, so that every
+    /// holder tries to renew and finds out about the outage.
     pub(crate) fn capacity_for_renewals(&self, now: Instant) -> usize {
         self.state().flow.capacity_for_renewals(now)
     }
 
-    /// Runs the jobs that were taken from a node's queue. Each one either sends its request, or gets an error if flow
-    /// control dropped the request.
+    /// Runs the jobs that were taken from a node's queue. Each one either sends its request, or
+    /// gets an error if flow control dropped the request.
     fn run_jobs(&self, node: usize, departures: Departures<Job>, now: Instant) {
         for (job, sent) in departures {
             job(sent.ok_or_else(|| self.skip(node, now)));
@@ -199,7 +203,8 @@ impl Dispatcher {
             return NodeError::not_applied(address, NodeErrorKind::Timeout, detail);
         }
 
-        // `on_skip` returns true only once for each period of lag, so that skipped requests do not flood the log.
+        // `on_skip` returns true only once for each period of lag, so that skipped requests do not
+        // flood the log.
         let is_lagging = state.flow.on_skip(node, now);
         drop(state);
 
@@ -235,7 +240,8 @@ impl Dispatcher {
     async fn run(self: Arc<Self>) {
         let mut timer = None;
         while let Some(due) = self.advance() {
-            // Most iterations are triggered by a reply, so reuse the timer unless it would fire too late.
+            // Most iterations are triggered by a reply, so reuse the timer unless it would fire too
+            // late.
             let kept = timer.take().filter(|&(at, _)| at <= due);
             let (at, sleep) = kept.unwrap_or_else(|| (due, self.env.sleep_until(due)));
 
@@ -248,8 +254,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends requests and wakes callers as far as capacity allows. Returns when to run again, or `None` if nothing is
-    /// waiting.
+    /// Sends requests and wakes callers as far as capacity allows. Returns when to run again, or
+    /// `None` if nothing is waiting.
     fn advance(&self) -> Option<Instant> {
         let now = self.env.now();
         for node in 0..self.addresses.len() {
@@ -276,7 +282,8 @@ impl Dispatcher {
             return;
         }
 
-        // Release the mutex while the jobs run. Setting `sending` keeps new requests from overtaking them.
+        // Release the mutex while the jobs run. Setting `sending` keeps new requests from
+        // overtaking them.
         state.sending.insert(node);
         drop(state);
         self.run_jobs(node, departures, now);

@@ -2,12 +2,13 @@
 //!
 //! - [`driver`] has the nodes, and all that is known about them.
 //! - [`voting`] decides whether a server may vote, and whether a reply counts.
-//! - [`monitor`] writes markers and [`roster`]s. It begins and ends quarantines, and watches the clocks.
+//! - [`monitor`] writes markers and [`roster`]s. It begins and ends quarantines, and watches the
+//!   clocks.
 //! - [`start`] and [`connecting`] wait for nodes. [`requests`] contacts them outside of rounds.
 //! - [`report`], [`readiness`], [`round_log`] and [`status_log`] explain why nodes do not grant.
 //!
-//! This layer may use `dispatch`. It does not know about individual leases or callers: it can only renew or end all
-//! leases.
+//! This layer may use `dispatch`. It does not know about individual leases or callers: it can only
+//! renew or end all leases.
 
 mod connecting;
 mod driver;

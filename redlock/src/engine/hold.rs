@@ -1,8 +1,8 @@
 //! Keeps leases on the nodes: their rounds, their renewal and their release.
 //!
-//! A lease also keeps its holder's place among the waiters: those of this process (the local queues), and those on the
-//! nodes ([`wait_queue`]). This layer may use `fleet` and `dispatch`, and a guard keeps the `ClientState` alive. Only [`lease`]
-//! sends acquires, extensions and releases.
+//! A lease also keeps its holder's place among the waiters: those of this process (the local
+//! queues), and those on the nodes ([`wait_queue`]). This layer may use `fleet` and `dispatch`, and
+//! a guard keeps the `ClientState` alive. Only [`lease`] sends acquires, extensions and releases.
 
 pub(crate) mod error;
 pub(crate) mod holder;

@@ -1,10 +1,13 @@
-//! Carries out a change of the node set, by the rules of `protocol::safety::membership::{change, plan}`.
+//! Carries out a change of the node set, by the rules of
+//! `protocol::safety::membership::{change, plan}`.
 //!
-//! An operator runs it with a `Driver` for the nodes of both sets, and without a `Locks`. It writes markers and rosters
-//! through `fleet`, and copies records through `period`. It does not touch any lease.
+//! An operator runs it with a `Driver` for the nodes of both sets, and without a `Locks`. It writes
+//! markers and rosters through `fleet`, and copies records through `period`. It does not touch any
+//! lease.
 //!
-//! Each node's marker goes through three stages. While it is *open*, the node serves clients of both sets. Once it is
-//! *closed*, the node refuses clients of the old set. It becomes *settled* after all locks of the old set have ended.
+//! Each node's marker goes through three stages. While it is *open*, the node serves clients of
+//! both sets. Once it is *closed*, the node refuses clients of the old set. It becomes *settled*
+//! after all locks of the old set have ended.
 
 mod admission;
 mod diagnosis;
@@ -44,10 +47,12 @@ impl Change {
         Call { change: self, failed: Vec::new() }
     }
 
-    /// Copies the period records to the nodes of the new set, and returns the number of running periods.
+    /// Copies the period records to the nodes of the new set, and returns the number of running
+    /// periods.
     pub(crate) async fn copy_periods(&self) -> Result<usize, PeriodError> {
         let Self { driver, plan, gone, .. } = self;
-        // The old set's nodes are read. Every node of the new set must store the records, unless it is gone for good.
+        // The old set's nodes are read. Every node of the new set must store the records, unless it
+        // is gone for good.
         let required: Vec<_> = (0..driver.nodes().len())
             .filter(|node| plan.role(*node) != Role::Leaves && !gone.contains(node))
             .collect();
@@ -67,17 +72,18 @@ impl Change {
             return copied;
         }
 
-        // The node being removed is unreachable, so try again without it. That is safe because a majority of the
-        // remaining nodes overlaps every quorum of the old set. For example, when going from 4 nodes to 3, each record
-        // was written to at least 2 of the remaining 3, so reading any 2 finds it.
+        // The node being removed is unreachable, so try again without it. That is safe because a
+        // majority of the remaining nodes overlaps every quorum of the old set. For example, when
+        // going from 4 nodes to 3, each record was written to at least 2 of the remaining 3, so
+        // reading any 2 finds it.
         let others = self.driver_without(node);
         let required: Vec<_> =
             required.iter().map(|&other| if other > node { other - 1 } else { other }).collect();
         period::copy_all(&others, |_| true, plan.before, &required, timeout).await
     }
 
-    /// A driver for all nodes except `removed`, with the new set's quorum. The nodes after `removed` move down by one
-    /// index.
+    /// A driver for all nodes except `removed`, with the new set's quorum. The nodes after
+    /// `removed` move down by one index.
     fn driver_without(&self, removed: usize) -> Arc<Driver> {
         let driver = &self.driver;
         let mut nodes = driver.nodes().to_vec();
@@ -112,7 +118,8 @@ impl<'a> Call<'a> {
             return Ok(());
         }
 
-        // If the new set needs the added node for a quorum, wait out that node's quarantine before opening the others.
+        // If the new set needs the added node for a quorum, wait out that node's quarantine before
+        // opening the others.
         view.validate_joining()?;
         if admission::needs_joining(&view) {
             self.open_joining(&view).await?;
@@ -122,12 +129,13 @@ impl<'a> Call<'a> {
             self.progress_of(&view)?;
         }
 
-        // Store the plan before writing the markers. It reserves the new set's number, so that a concurrent change
-        // cannot use that number for a different list of nodes.
+        // Store the plan before writing the markers. It reserves the new set's number, so that a
+        // concurrent change cannot use that number for a different list of nodes.
         self.store_plan(&view).await?;
         self.write_stage(&view, plan.open(), 0).await?;
 
-        // Read the markers back to see whether enough nodes are open, because some writes may have failed.
+        // Read the markers back to see whether enough nodes are open, because some writes may have
+        // failed.
         let view = self.inspect().await?;
         match self.progress_of(&view)? {
             Progress::NotBegun | Progress::Opening => {
@@ -140,30 +148,32 @@ impl<'a> Call<'a> {
     /// Shuts out the clients of the old set, waits for their locks, and settles the new set.
     pub(crate) async fn finish(&mut self) -> Result<(), Refusal> {
         let env = &*self.change.driver.env;
-        // We time each node's quarantine from when we first see it. Start tracking quarantines now, so that they run
-        // during the wait for the old set's locks rather than after it.
+        // We time each node's quarantine from when we first see it. Start tracking quarantines now,
+        // so that they run during the wait for the old set's locks rather than after it.
         let mut quarantines = Quarantines::default();
         loop {
             let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
             match self.progress_of(&view)? {
                 Progress::NotBegun | Progress::Opening => return Err(Refusal::NotOpen),
-                // The change is already done. Just update any nodes that were unreachable at the time.
+                // The change is already done. Just update any nodes that were unreachable at the
+                // time.
                 Progress::Done => return self.write_stage(&view, Stage::Settled, view.counter_bound()).await,
                 // Check that the required nodes are reachable now, before any client is shut out.
                 Progress::Open | Progress::Closing => view.validate_presence()?,
             }
 
-            // Close the nodes to clients of the old set, and then wait until those clients' locks have expired.
+            // Close the nodes to clients of the old set, and then wait until those clients' locks
+            // have expired.
             self.write_stage(&view, Stage::Closed, 0).await?;
             let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
 
-            // Settle the new set, with a floor that keeps its fencing tokens above those of the old set. There is no
-            // such floor if, during the wait, too many closed nodes lost their data or a node served the old set. The
-            // loop then closes the nodes and waits again.
+            // Settle the new set, with a floor that keeps its fencing tokens above those of the old
+            // set. There is no such floor if, during the wait, too many closed nodes lost their
+            // data or a node served the old set. The loop then closes the nodes and waits again.
             let view = self.inspect().await?;
             if let Some(floor) = view.floor_after(&closure)? {
                 self.write_stage(&view, Stage::Settled, floor).await?;
@@ -172,8 +182,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Inspects the nodes until two inspections agree, because the known marker of a node may be outdated. Nodes
-    /// that keep changing count as unknown.
+    /// Inspects the nodes until two inspections agree, because the known marker of a node may be
+    /// outdated. Nodes that keep changing count as unknown.
     async fn inspect(&mut self) -> Result<View<'a>, Refusal> {
         let Change { driver, plan, .. } = self.change;
         for _ in 0..MAX_REPEATS {
@@ -210,8 +220,9 @@ impl<'a> Call<'a> {
 
             match reply {
                 Ok(identity) => {
-                    // Use the status and the counter bound only if the marker did not change during the probe. If a
-                    // node has a marker but reports no bound, our cached copy of that marker is out of date.
+                    // Use the status and the counter bound only if the marker did not change during
+                    // the probe. If a node has a marker but reports no bound, our cached copy of
+                    // that marker is out of date.
                     let status = driver.nodes()[index].standing();
                     let is_confirmed = identity.ceiling.is_some() || status.marker().is_none();
                     if status == before[index] && is_confirmed {
@@ -233,11 +244,11 @@ impl<'a> Call<'a> {
         (nodes, is_stable)
     }
 
-    /// Writes the new list of nodes and `stage` to every reachable node. The nodes are updated one at a time, so that
-    /// clients can still reach a quorum on the others.
+    /// Writes the new list of nodes and `stage` to every reachable node. The nodes are updated one
+    /// at a time, so that clients can still reach a quorum on the others.
     ///
-    /// `floor` raises the nodes' fencing counters. Only the settled stage needs that, so the others pass 0.
-    /// A node's failure is only logged. So `Ok` does not show that any marker was written.
+    /// `floor` raises the nodes' fencing counters. Only the settled stage needs that, so the others
+    /// pass 0. A node's failure is only logged. So `Ok` does not show that any marker was written.
     async fn write_stage(&self, view: &View<'_>, stage: Stage, floor: u64) -> Result<(), Refusal> {
         let proposal = Proposal::new(view)?;
         for node in &view.nodes {
@@ -245,7 +256,8 @@ impl<'a> Call<'a> {
                 continue;
             }
 
-            // The list precedes the marker, so that clients of the new set can check their addresses against it.
+            // The list precedes the marker, so that clients of the new set can check their
+            // addresses against it.
             let has_list = self.store_list(node, |stored| proposal.opened(node.role, stored)).await?;
             if has_list {
                 self.write_marker(view, node, stage, floor).await;
@@ -261,7 +273,8 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Changes a marker. A failure is only logged: the next inspection shows which markers were written.
+    /// Changes a marker. A failure is only logged: the next inspection shows which markers were
+    /// written.
     async fn mark(&self, node: usize, request: MarkRequest) {
         let driver = &self.change.driver;
         for error in driver.mark([(node, request)], driver.admin_timeout()).await {

@@ -1,6 +1,7 @@
 //! Starts, gives back and resets periods, by the rules of `protocol::safety::period`.
 //!
-//! This layer may use `hold`, `fleet` and `dispatch`. It writes only period records. Its caller acquires their lock.
+//! This layer may use `hold`, `fleet` and `dispatch`. It writes only period records. Its caller
+//! acquires their lock.
 //!
 //! A period is the time after a job's start in which `once_per` refuses another start.
 
@@ -26,7 +27,8 @@ pub use query::{Period, PeriodError};
 pub(crate) use query::{inspect, inspect_each, list};
 pub(crate) use register::{NoQuorum, Register};
 
-/// A held lock in one group of nodes, together with the [`Register`] that reads and writes its period record.
+/// A held lock in one group of nodes, together with the [`Register`] that reads and writes its
+/// period record.
 #[derive(Debug, Clone)]
 pub(crate) struct LockedRegister {
     pub(crate) register: Register,
@@ -65,10 +67,11 @@ pub(crate) fn ensure_held(hold: &Hold, protections: &Protections) -> Result<(), 
 }
 
 /// Starts all of the periods, or none. `deliver` is called after the records are written, and must
-/// [ensure](ensure_held) that all locks are still held. Returns the guards, and a [`Start`] for each period.
+/// [ensure](ensure_held) that all locks are still held. Returns the guards, and a [`Start`] for
+/// each period.
 ///
-/// Cancel safe: if the future is dropped, the records written so far are cancelled in the background, and `guards` is
-/// dropped after that.
+/// Cancel safe: if the future is dropped, the records written so far are cancelled in the
+/// background, and `guards` is dropped after that.
 pub(crate) async fn start<G: Default + Send + 'static>(
     periods: Vec<(LockedRegister, Duration)>,
     guards: G,
@@ -90,34 +93,35 @@ pub(crate) async fn start<G: Default + Send + 'static>(
     Ok((guards, starts))
 }
 
-/// Writes a start record for each period, unless one of the previous periods is still running. Adds each record to
-/// `written` before sending it, so that the caller can roll it back.
+/// Writes a start record for each period, unless one of the previous periods is still running. Adds
+/// each record to `written` before sending it, so that the caller can roll it back.
 async fn write_starts(
     periods: &[(LockedRegister, Duration)],
     written: &mut Vec<PendingStart>,
 ) -> Result<(), PeriodFailure> {
     let mut starts = Vec::new();
     for (LockedRegister { register, hold, holder }, length) in periods {
-        // Check that we still hold the lock after reading the record. If we had lost the lock, another client could
-        // have changed the record in the meantime.
+        // Check that we still hold the lock after reading the record. If we had lost the lock,
+        // another client could have changed the record in the meantime.
         let reading = register.read().await?;
         ensure_held(hold, &register.driver.protections)?;
 
         if let Some(period) = Period::of(&register.name, &reading) {
-            // The running period is copied to the nodes that lack it. Failures are left to the next attempt.
+            // The running period is copied to the nodes that lack it. Failures are left to the next
+            // attempt.
             register.repair(&reading).await;
             return Err(PeriodFailure::NotDue(Box::new(period)));
         }
 
         let record = reading.start(hold.token, *length, holder.clone());
-        // Remember which nodes replied to the read. `lacking` returns exactly those, because no node has the new record
-        // yet.
+        // Remember which nodes replied to the read. `lacking` returns exactly those, because no
+        // node has the new record yet.
         starts.push((register, reading.lacking(&record), record));
     }
 
     for (register, responsive, record) in starts {
-        // Record the start before writing it, because even a failed or cancelled write may reach some nodes and need a
-        // rollback.
+        // Record the start before writing it, because even a failed or cancelled write may reach
+        // some nodes and need a rollback.
         let start =
             Start { register: register.clone(), record: record.clone(), responsive: responsive.clone() };
         written.push(PendingStart::new(start));
@@ -133,8 +137,8 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
         let reading = register.read().await?;
         ensure_held(&hold, &register.driver.protections)?;
 
-        // End the period by writing a newer record. Deleting the old one would need every node, and a late write could
-        // bring it back.
+        // End the period by writing a newer record. Deleting the old one would need every node, and
+        // a late write could bring it back.
         let record = reading.reset(hold.token, holder);
         register.write(&record, &reading.lacking(&record)).await?;
 
@@ -145,8 +149,9 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
     Ok(ended)
 }
 
-/// Cancels the periods that this holder started, one in each group. Tries all of them, and returns the first failure.
-/// This is safe even without the lock, because a cancellation cannot overwrite the record of a later holder.
+/// Cancels the periods that this holder started, one in each group. Tries all of them, and returns
+/// the first failure. This is safe even without the lock, because a cancellation cannot overwrite
+/// the record of a later holder.
 pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodError>> {
     Box::pin(async move {
         for result in join_all(starts.iter().map(Start::cancel)).await {
@@ -173,7 +178,8 @@ impl Start {
     }
 }
 
-/// A period start whose guard has not been delivered to the caller yet. A shutdown waits for it, as for a release.
+/// A period start whose guard has not been delivered to the caller yet. A shutdown waits for it, as
+/// for a release.
 struct PendingStart(Start);
 
 impl PendingStart {
@@ -189,15 +195,16 @@ impl Drop for PendingStart {
     }
 }
 
-/// A drop guard that cancels the period records if starting fails. It keeps the locks until that is done. Otherwise the
-/// next holder could see a record, and skip a job that never ran.
+/// A drop guard that cancels the period records if starting fails. It keeps the locks until that is
+/// done. Otherwise the next holder could see a record, and skip a job that never ran.
 struct Rollback<G: Default + Send + 'static> {
     guards: G,
     written: Vec<PendingStart>,
 }
 
 impl<G: Default + Send + 'static> Rollback<G> {
-    /// Cancels the written records in the background, and then drops the guards. The receiver completes after that.
+    /// Cancels the written records in the background, and then drops the guards. The receiver
+    /// completes after that.
     fn spawn(&mut self) -> oneshot::Receiver<()> {
         let (done, ended) = oneshot::channel();
         let written = std::mem::take(&mut self.written);
@@ -206,14 +213,15 @@ impl<G: Default + Send + 'static> Rollback<G> {
         // Dropping `done` completes the receiver, including on an early return.
         let Some(PendingStart(first)) = written.first() else { return ended };
         let driver = Arc::clone(&first.register.driver);
-        // Do not roll back in a forked child, because the records belong to the parent. `period_rollback` is false only
-        // in tests.
+        // Do not roll back in a forked child, because the records belong to the parent.
+        // `period_rollback` is false only in tests.
         if driver.is_forked() || !driver.protections.period_rollback() {
             return ended;
         }
 
         driver.env.spawn(Box::pin(async move {
-            // Ignore failures. At worst the record stays and the job is skipped for this period, as after a crash.
+            // Ignore failures. At worst the record stays and the job is skipped for this period, as
+            // after a crash.
             join_all(written.iter().map(|start| start.0.cancel())).await;
             drop(written);
             drop(guards);

@@ -22,8 +22,8 @@ use inspect::{ListError, LockView};
 use sharing::Shared;
 pub(crate) use slots::SlotView;
 
-/// How many callers may send their own requests for the same cheap query at a time. Further callers share one
-/// background query.
+/// How many callers may send their own requests for the same cheap query at a time. Further callers
+/// share one background query.
 const MAX_DIRECT_RUNS: usize = 16;
 
 /// Runs the queries of one client. Concurrent callers of an equal query can share its requests.
@@ -45,8 +45,8 @@ pub(crate) type SlotViews = Arc<[SlotView]>;
 impl Queries {
     /// Sets up request sharing for each kind of query.
     ///
-    /// The second argument of each `Shared` constructor is how many callers may send their own requests at a time. Any
-    /// further callers share one background query.
+    /// The second argument of each `Shared` constructor is how many callers may send their own
+    /// requests at a time. Any further callers share one background query.
     pub(crate) fn new(driver: &Arc<Driver>, timeout: Duration) -> Self {
         Self {
             driver: Arc::clone(driver),
@@ -55,14 +55,15 @@ impl Queries {
                 slots::pause_after(view, took, timeout)
             }),
             slot_inspections: Shared::with_pause(driver, 0, |&(_, timeout), views: &SlotViews, took| {
-                // Checking the first slot is enough: only shared locks need a pause, and they have a single slot.
+                // Checking the first slot is enough: only shared locks need a pause, and they have
+                // a single slot.
                 views.first().map_or(Duration::ZERO, |slot| slots::pause_after(&slot.view, took, timeout))
             }),
             lists: Shared::new(driver, 1),
             periods: Shared::new(driver, 1),
             markers: Shared::new(driver, MAX_DIRECT_RUNS),
-            // Always run in the background, because a caller that polled the replies late would make the nodes' clocks
-            // look wrong.
+            // Always run in the background, because a caller that polled the replies late would
+            // make the nodes' clocks look wrong.
             preflights: Shared::new(driver, 0),
         }
     }
@@ -82,10 +83,11 @@ impl Queries {
         })
     }
 
-    /// Inspects `names` for an acquisition. Many waiters may ask at once, so they always share a background query
-    /// instead of sending their own requests.
+    /// Inspects `names` for an acquisition. Many waiters may ask at once, so they always share a
+    /// background query instead of sending their own requests.
     ///
-    /// `names` must be the slots of `key`, because callers with the same key and timeout can get the same result.
+    /// `names` must be the slots of `key`, because callers with the same key and timeout can get
+    /// the same result.
     pub(crate) fn inspect_slots(
         &self,
         key: LockKey,
@@ -107,8 +109,8 @@ impl Queries {
         })
     }
 
-    /// Reads the running period of a name. The markers are confirmed first, because a record does not reveal that its
-    /// node lost data.
+    /// Reads the running period of a name. The markers are confirmed first, because a record does
+    /// not reveal that its node lost data.
     pub(crate) fn period(&self, name: LockName) -> BoxFuture<'_, Result<Option<Period>, PeriodError>> {
         Box::pin(async move {
             let timeout = self.timeout;
@@ -127,8 +129,8 @@ impl Queries {
         })
     }
 
-    /// Runs the preflight checks on all nodes.
-    /// All callers must pass the same `criteria`, because they can get the result of each other's run.
+    /// Runs the preflight checks on all nodes. All callers must pass the same `criteria`, because
+    /// they can get the result of each other's run.
     pub(crate) fn preflight(&self, criteria: Criteria) -> BoxFuture<'_, Report> {
         Box::pin(async move {
             self.preflights

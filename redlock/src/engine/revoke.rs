@@ -1,7 +1,7 @@
 //! Stops the holder of a lock, wherever it runs, by the rules of `protocol::safety::revoke`.
 //!
-//! A *tombstone* replaces the owner's key on the nodes. It fails that owner's renewals, and keeps others out until the
-//! key would have expired.
+//! A *tombstone* replaces the owner's key on the nodes. It fails that owner's renewals, and keeps
+//! others out until the key would have expired.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,8 +25,8 @@ const MAX_STALLS: usize = 8;
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 /// The longest pause between two inspections.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
-/// A revocation fails instead of waiting if its tombstones would block the lock for too long. The limit is this
-/// duration or three TTLs, whichever is longer.
+/// A revocation fails instead of waiting if its tombstones would block the lock for too long. The
+/// limit is this duration or three TTLs, whichever is longer.
 const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// The cause of a [`RevokeError`](crate::RevokeError).
@@ -43,8 +43,8 @@ pub(crate) enum Failure {
     TooLong(Duration),
 }
 
-/// Revokes the lock, waits until its validity has ended, and returns its former holder. Returns `None` without writing
-/// anything if nobody held it.
+/// Revokes the lock, waits until its validity has ended, and returns its former holder. Returns
+/// `None` without writing anything if nobody held it.
 pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
     let driver = &client.driver;
     let env = &*driver.env;
@@ -54,14 +54,14 @@ pub(crate) async fn revoke(client: &ClientState, name: LockName) -> Result<Optio
 
     let timeout = client.settings.node_timeout(client.settings.ttl);
     let mut view = inspect_with_retries(driver, name, timeout).await;
-    // If the first inspection returned early with too few replies, repeat it and wait for all nodes. Their replies may
-    // be needed to rule out further readers.
+    // If the first inspection returned early with too few replies, repeat it and wait for all
+    // nodes. Their replies may be needed to rule out further readers.
     if select_targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
         view = inspect_all_nodes(driver, view.name, timeout).await;
     }
 
-    // Describe the holder for the result. An owner is revoked even if it only might have a quorum. `view.holder()` can
-    // then be `None`, so fall back to the replies that name the owner.
+    // Describe the holder for the result. An owner is revoked even if it only might have a quorum.
+    // `view.holder()` can then be `None`, so fall back to the replies that name the owner.
     let (holding, mode, owners) = match select_targets(&view) {
         Targets::Nobody => return Ok(None),
         Targets::TooFewNodes => {
@@ -96,7 +96,8 @@ fn select_targets(view: &LockView) -> Targets {
     revoke::targets(&view.snapshot(), has_writer)
 }
 
-/// The parameters of one revocation. They apply to every owner being revoked, of which a shared lock can have several.
+/// The parameters of one revocation. They apply to every owner being revoked, of which a shared
+/// lock can have several.
 struct Revoker<'a> {
     client: &'a ClientState,
     mode: LockMode,
@@ -110,12 +111,14 @@ struct Target {
     revocation: Revocation,
     /// Whether a tombstone may have been written.
     effect: Effect,
-    /// The number of steps that made no progress, not counting those that just waited for tombstones to expire.
+    /// The number of steps that made no progress, not counting those that just waited for
+    /// tombstones to expire.
     stalls: usize,
 }
 
 impl Revoker<'_> {
-    /// Alternates between writing tombstones and inspecting the nodes, until every owner's lock has ended.
+    /// Alternates between writing tombstones and inspecting the nodes, until every owner's lock has
+    /// ended.
     async fn run(&self, mut open: Vec<Target>, mut view: LockView) -> Result<(), Failure> {
         let env = &self.client.driver.env;
         let mut has_written = false;
@@ -127,7 +130,8 @@ impl Revoker<'_> {
                 return Ok(());
             }
 
-            // Skip owners whose lock appears to have ended. They only need the next inspection to confirm that.
+            // Skip owners whose lock appears to have ended. They only need the next inspection to
+            // confirm that.
             let mut steps = Vec::new();
             for (target, state) in open.iter_mut().zip(states) {
                 if state == RevocationState::Open {
@@ -136,7 +140,8 @@ impl Revoker<'_> {
             }
             let result: Result<Vec<_>, _> = join_all(steps).await.into_iter().collect();
 
-            // Remember whether any tombstone may have been written, because finished targets are removed from `open`.
+            // Remember whether any tombstone may have been written, because finished targets are
+            // removed from `open`.
             if open.iter().any(|target| target.effect == Effect::Unknown) {
                 has_written = true;
             }
@@ -156,8 +161,8 @@ impl Revoker<'_> {
         }
     }
 
-    /// Updates each target with a new inspection, and removes those whose lock is now confirmed to have ended. Returns
-    /// the states of the remaining targets.
+    /// Updates each target with a new inspection, and removes those whose lock is now confirmed to
+    /// have ended. Returns the states of the remaining targets.
     fn remove_ended(&self, targets: &mut Vec<Target>, snapshot: &Snapshot) -> Vec<RevocationState> {
         let max_ttl = self.client.settings.max_ttl.get();
         let mut states = Vec::new();
@@ -183,11 +188,13 @@ impl Revoker<'_> {
             return Err(Failure::TooLong(remaining));
         }
 
-        // After the deadline, waiting also counts as a stall, which guarantees that the revocation terminates.
+        // After the deadline, waiting also counts as a stall, which guarantees that the revocation
+        // terminates.
         let deadline = self.started.saturating_add(max_wait.saturating_mul(2));
         let is_waiting = target.is_waiting(seen, env.now()) && env.now() < deadline;
 
-        // Write missing tombstones in every step, because a node loses its tombstone if it restarts.
+        // Write missing tombstones in every step, because a node loses its tombstone if it
+        // restarts.
         let failures = self.write_tombstones(target, &view.name, seen).await;
 
         if !is_waiting {
@@ -200,8 +207,8 @@ impl Revoker<'_> {
 
         let until_expiry = target.revocation.expires.saturating_since(env.now());
         let left = blocked_for.unwrap_or(until_expiry);
-        // Keep inspecting while waiting for the tombstones to expire, so that a node that loses its tombstone gets a
-        // new one.
+        // Keep inspecting while waiting for the tombstones to expire, so that a node that loses its
+        // tombstone gets a new one.
         let pause = if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE };
         Ok(pause)
     }
@@ -262,7 +269,8 @@ fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[Inde
 }
 
 impl Target {
-    /// Starts tracking an owner. Fails if it has no owner token, which is needed to derive its tombstone.
+    /// Starts tracking an owner. Fails if it has no owner token, which is needed to derive its
+    /// tombstone.
     fn new(driver: &Driver, owner: OwnerId) -> Result<Self, Failure> {
         let token = owner.token().ok_or(Failure::Foreign)?;
         let revocation = Revocation::new(token, driver.nodes().len(), driver.env.now());
@@ -270,8 +278,8 @@ impl Target {
         Ok(Self { revocation, effect: Effect::None, stalls: 0 })
     }
 
-    /// How much longer the tombstones will keep other clients from reaching a quorum. `None` if the replies show too
-    /// few tombstones to block one.
+    /// How much longer the tombstones will keep other clients from reaching a quorum. `None` if the
+    /// replies show too few tombstones to block one.
     fn blocked_for(&self, seen: &Snapshot) -> Option<Duration> {
         let mut left: Vec<_> =
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();
@@ -281,14 +289,16 @@ impl Target {
         left.into_iter().nth_back(seen.quorum.blocking() - 1)
     }
 
-    /// Whether all that is left is to wait: the owner has lost its quorum, but the tombstones have not expired yet.
+    /// Whether all that is left is to wait: the owner has lost its quorum, but the tombstones have
+    /// not expired yet.
     fn is_waiting(&self, seen: &Snapshot, now: Instant) -> bool {
         let keys = seen.count(|node| self.revocation.key(node).is_some());
         if keys >= seen.quorum.size() {
             return false;
         }
 
-        // Keep waiting even if no reply shows a tombstone, because one may be on a node that is silent now.
+        // Keep waiting even if no reply shows a tombstone, because one may be on a node that is
+        // silent now.
         let may_be_unseen = self.effect == Effect::Unknown && now < self.revocation.expires;
         may_be_unseen || seen.nodes.iter().any(|node| self.revocation.tombstone(node).is_some())
     }

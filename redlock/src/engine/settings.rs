@@ -6,7 +6,8 @@ use crate::id::Ttl;
 use crate::protocol::DriftFactor;
 use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, MaxTtlSource};
 
-/// The default TTL. A holder survives an outage of several seconds, and a dead one blocks others no longer than this.
+/// The default TTL. A holder survives an outage of several seconds, and a dead one blocks others no
+/// longer than this.
 pub(crate) const DEFAULT_TTL: Ttl = Ttl::from_const(Duration::from_secs(10));
 
 /// The lower bound of the default timeout for one step of a request.
@@ -31,14 +32,15 @@ pub(crate) struct Settings {
     pub(crate) drift_factor: DriftFactor,
     /// About how often a waiting client tries again.
     pub(crate) acquire_interval: Duration,
-    /// How many times a failed attempt is repeated (N retries are N + 1 attempts); `None` for no limit.
+    /// How many times a failed attempt is repeated (N retries are N + 1 attempts); `None` for no
+    /// limit.
     pub(crate) max_retries: Option<u32>,
     /// How long an acquisition waits; `None` for no limit.
     pub(crate) wait_limit: Option<Duration>,
     /// How long a guard is renewed after its acquisition; `None` for no limit.
     pub(crate) renew_limit: Option<Duration>,
-    /// How many times a lease is handed to the next waiter of this process before others may try; 0 for
-    /// never.
+    /// How many times a lease is handed to the next waiter of this process before others may try; 0
+    /// for never.
     pub(crate) handoff: u32,
     /// A limit on concurrent calls to the nodes, in addition to flow control.
     pub(crate) max_rounds: Option<usize>,
@@ -108,25 +110,27 @@ impl Settings {
         Self { ttl: self.ttl.min(max_ttl), max_ttl, ..self }
     }
 
-    /// Splits a TTL into two parts. The holder may rely on the lock during the first. During the second, the key only
-    /// stays on the nodes to keep other clients out.
+    /// Splits a TTL into two parts. The holder may rely on the lock during the first. During the
+    /// second, the key only stays on the nodes to keep other clients out.
     pub(crate) fn split_ttl(&self, ttl: Ttl) -> (Ttl, Duration) {
         let valid = self.max_ttl_source.reliable_part(ttl);
         (valid, ttl.get().saturating_sub(valid.get()))
     }
 
-    /// How long a node may take to reply to a request about a lock with this TTL. It never exceeds the TTL.
+    /// How long a node may take to reply to a request about a lock with this TTL. It never exceeds
+    /// the TTL.
     pub(crate) fn node_timeout(&self, ttl: Ttl) -> Duration {
         let timeout = self.node_timeout.unwrap_or_else(|| self.default_node_timeout(ttl));
         timeout.min(ttl.get())
     }
 
-    /// Allows a twentieth of the TTL for each step of a request, clamped between [`MIN_STEP_TIMEOUT`] and
-    /// [`MAX_STEP_TIMEOUT`].
+    /// Allows a twentieth of the TTL for each step of a request, clamped between
+    /// [`MIN_STEP_TIMEOUT`] and [`MAX_STEP_TIMEOUT`].
     fn default_node_timeout(&self, ttl: Ttl) -> Duration {
         let one_step = (ttl.get() / 20).clamp(MIN_STEP_TIMEOUT, MAX_STEP_TIMEOUT);
 
-        // Cap the total, so that there is time for a failed attempt and a successful one within one TTL.
+        // Cap the total, so that there is time for a failed attempt and a successful one within one
+        // TTL.
         let limit = (ttl.get() / 4).max(one_step);
         one_step.saturating_mul(self.steps).min(limit)
     }
@@ -137,13 +141,14 @@ impl Settings {
     }
 }
 
-/// How long the nodes keep an unused fencing counter. An expired counter restarts from the current time, so this must
-/// exceed the difference between clocks. A longer time costs memory for each name.
+/// How long the nodes keep an unused fencing counter. An expired counter restarts from the current
+/// time, so this must exceed the difference between clocks. A longer time costs memory for each
+/// name.
 pub(crate) const DEFAULT_FENCING_RETENTION: Duration = Duration::from_secs(600);
 
-/// The default limit on handoffs of one lease within a process. A higher limit is faster, but less fair to other
-/// processes. In the `one-key` benchmark, a hundred waiters take about 1.3 times as long with a limit of 64 as with
-/// 128.
+/// The default limit on handoffs of one lease within a process. A higher limit is faster, but less
+/// fair to other processes. In the `one-key` benchmark, a hundred waiters take about 1.3 times as
+/// long with a limit of 64 as with 128.
 pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Blocks a thread until a future of the library has completed.
 //!
-//! The caller may be inside any executor, in the destructor of a thread-local, or in an exit handler. The usual
-//! executors keep their state in thread-locals, and panic in those places.
+//! The caller may be inside any executor, in the destructor of a thread-local, or in an exit
+//! handler. The usual executors keep their state in thread-locals, and panic in those places.
 
 use std::cell::Cell;
 use std::pin::{Pin, pin};
@@ -18,14 +18,16 @@ thread_local! {
     static IS_STAND_IN: Cell<bool> = const { Cell::new(false) };
 }
 
-/// Whether this thread makes a call for one that is ending. It must not log, because that one may have locked stdout.
+/// Whether this thread makes a call for one that is ending. It must not log, because that one may
+/// have locked stdout.
 pub(crate) fn is_stand_in() -> bool {
     IS_STAND_IN.get()
 }
 
 /// Polls the future on this thread.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
-    // Tokio's channels stop after a number of steps until their task has yielded, which a blocked thread never does.
+    // Tokio's channels stop after a number of steps until their task has yielded, which a blocked
+    // thread never does.
     let mut future = pin!(tokio::task::unconstrained(future));
 
     let signal = Arc::new(Signal::default());

@@ -20,9 +20,9 @@ pub(super) fn now() -> Instant {
     Instant::from_nanos(seconds.saturating_mul(1_000_000_000).saturating_add(nanos))
 }
 
-/// Reads the performance counter. It is monotonic, independent of the wall clock, and counts standby, hibernation
-/// and connected standby (Microsoft, "Acquiring high-resolution time stamps"). `std::time::Instant` reads it too,
-/// but does not promise to count sleep.
+/// Reads the performance counter. It is monotonic, independent of the wall clock, and counts
+/// standby, hibernation and connected standby (Microsoft, "Acquiring high-resolution time stamps").
+/// `std::time::Instant` reads it too, but does not promise to count sleep.
 #[cfg(windows)]
 #[allow(unsafe_code, reason = "windows-sys has no safe functions")]
 pub(super) fn now() -> Instant {
@@ -31,7 +31,8 @@ pub(super) fn now() -> Instant {
     let mut ticks = 0;
     let mut per_second = 0;
 
-    // SAFETY: Each call writes one `i64` through a pointer to a local variable. Neither fails since Windows XP.
+    // SAFETY: Each call writes one `i64` through a pointer to a local variable. Neither fails since
+    // Windows XP.
     unsafe {
         QueryPerformanceFrequency(&raw mut per_second);
         QueryPerformanceCounter(&raw mut ticks);
@@ -39,7 +40,8 @@ pub(super) fn now() -> Instant {
     from_ticks(ticks, per_second)
 }
 
-/// Converts a counter's reading. An impossible reading is the end of time, at which no lock is valid.
+/// Converts a counter's reading. An impossible reading is the end of time, at which no lock is
+/// valid.
 #[cfg(any(windows, test))]
 fn from_ticks(ticks: i64, per_second: i64) -> Instant {
     let nanos = (i128::from(ticks) * 1_000_000_000).checked_div(per_second.into());

@@ -1,7 +1,7 @@
 //! Locks mutexes without poisoning.
 //!
-//! The user's code must never run under one of them, because it may wait for a lock of its own whose
-//! owner is calling the library. Test builds count each thread's guards to notice that.
+//! The user's code must never run under one of them, because it may wait for a lock of its own
+//! whose owner is calling the library. Test builds count each thread's guards to notice that.
 
 #[cfg(feature = "testing")]
 pub(crate) mod checks;

@@ -2,7 +2,8 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// Calls code of the user. Returns `None` after a panic, which the program's panic hook has reported.
+/// Calls code of the user. Returns `None` after a panic, which the program's panic hook has
+/// reported.
 #[inline]
 pub(crate) fn catch_panic<T>(call: impl FnOnce() -> T) -> Option<T> {
     #[cfg(feature = "testing")]

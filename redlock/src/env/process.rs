@@ -14,7 +14,8 @@ impl Process {
         Self(std::process::id())
     }
 
-    /// Runs the work as if this thread were a forked child. Unlike after a real fork, the test can see all its effects.
+    /// Runs the work as if this thread were a forked child. Unlike after a real fork, the test can
+    /// see all its effects.
     #[cfg(test)]
     pub(crate) fn as_child<T>(work: impl FnOnce() -> T) -> T {
         IS_CHILD.set(true);

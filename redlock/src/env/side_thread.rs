@@ -1,7 +1,8 @@
-//! Keeps code that logs by itself away from the I/O thread, where a stalled log would stop all renewals.
+//! Keeps code that logs by itself away from the I/O thread, where a stalled log would stop all
+//! renewals.
 //!
-//! Each I/O thread has a side thread with a runtime of its own. It runs fred, ZooKeeper's client, and the tasks that
-//! the program's layers spawn for our background lines.
+//! Each I/O thread has a side thread with a runtime of its own. It runs fred, ZooKeeper's client,
+//! and the tasks that the program's layers spawn for our background lines.
 
 use std::cell::RefCell;
 
@@ -20,8 +21,8 @@ pub(crate) fn side_runtime() -> Option<Handle> {
     SIDE_RUNTIME.try_with(|runtime| runtime.borrow().clone()).ok()?
 }
 
-/// Runs work on the side thread if the current thread has one, and in place otherwise. Returns `None` if the work
-/// panics. Dropping the future cancels the work.
+/// Runs work on the side thread if the current thread has one, and in place otherwise. Returns
+/// `None` if the work panics. Dropping the future cancels the work.
 #[cfg(any(feature = "redis", feature = "zookeeper"))]
 pub(crate) async fn off_io_thread<T: Send + 'static>(
     work: futures::future::BoxFuture<'static, T>,

@@ -10,7 +10,8 @@ use futures::future::BoxFuture;
 use super::{Env, RandomError};
 use crate::id::Instant;
 
-/// An environment that records whether one of its tasks has panicked, or was dropped by its executor.
+/// An environment that records whether one of its tasks has panicked, or was dropped by its
+/// executor.
 ///
 /// No task is restarted, because it may have left its state half changed.
 #[derive(Debug)]

@@ -1,8 +1,8 @@
 //! Timers that count suspend time, on a thread of their own.
 //!
-//! The timers of an async runtime stop while the machine is suspended, and need a free worker thread. These
-//! do not. On Linux the thread blocks on a `timerfd` with `CLOCK_BOOTTIME`. On other systems it checks the
-//! clock every 50 ms.
+//! The timers of an async runtime stop while the machine is suspended, and need a free worker
+//! thread. These do not. On Linux the thread blocks on a `timerfd` with `CLOCK_BOOTTIME`. On other
+//! systems it checks the clock every 50 ms.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,7 +39,8 @@ struct Queue {
     /// The pending sleeps by deadline. The number distinguishes sleeps with the same deadline.
     sleepers: BTreeMap<(Instant, u64), Waker>,
     next: u64,
-    /// When the alarm will ring. This may be too early, for a sleep that was dropped, but never too late.
+    /// When the alarm will ring. This may be too early, for a sleep that was dropped, but never too
+    /// late.
     armed: Option<Instant>,
     stopped: bool,
 }
@@ -167,8 +168,8 @@ impl Future for Sleep {
         }
 
         if this.state.process.is_forked() {
-            // A forked child has no timer thread. It also shares the alarm with its parent, so it must not
-            // change it.
+            // A forked child has no timer thread. It also shares the alarm with its parent, so it
+            // must not change it.
             std::thread::sleep(this.at.saturating_since(now));
             return Poll::Ready(());
         }
@@ -212,7 +213,8 @@ mod alarm {
         timer: OwnedFd,
     }
 
-    /// Names the call unless it failed for a shortage, which callers may detect by the error's code.
+    /// Names the call unless it failed for a shortage, which callers may detect by the error's
+    /// code.
     fn name_refused_call(error: Errno) -> io::Error {
         if matches!(error, Errno::MFILE | Errno::NFILE | Errno::NOMEM) {
             return error.into();

@@ -1,4 +1,5 @@
-//! Runs the tasks that must be on time even if the log has stalled the I/O thread, where h2 and rustls log at DEBUG.
+//! Runs the tasks that must be on time even if the log has stalled the I/O thread, where h2 and
+//! rustls log at DEBUG.
 
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
@@ -35,14 +36,16 @@ impl Watchdog {
     }
 }
 
-/// Keeps a task's panic from ending the other tasks. It resumes in a task of `env`, where the supervisor notices it.
+/// Keeps a task's panic from ending the other tasks. It resumes in a task of `env`, where the
+/// supervisor notices it.
 async fn isolate(task: Task, env: Arc<dyn Env>) {
     if let Err(panic) = AssertUnwindSafe(task).catch_unwind().await {
         env.spawn(Box::pin(async move { resume_unwind(panic) }));
     }
 }
 
-/// Moves a task from the I/O thread to a new one. It stays if no thread can start, and in other environments.
+/// Moves a task from the I/O thread to a new one. It stays if no thread can start, and in other
+/// environments.
 async fn on_own_thread(task: Task) {
     let side_runtime = side_runtime();
     let run = move |task: Task| {

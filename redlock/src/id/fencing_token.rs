@@ -5,13 +5,13 @@ use std::str::FromStr;
 
 use super::debug_as_message;
 
-/// A number that is strictly greater for every later holder of the same name. It protects data from holders
-/// that have lost the lock without noticing.
+/// A number that is strictly greater for every later holder of the same name. It protects data from
+/// holders that have lost the lock without noticing.
 ///
-/// Send it to the protected resource with **every read and every write**. The resource must reject the
-/// request if it has seen a greater token, and otherwise store the token, in one atomic step. If only writes
-/// do that, a late write can arrive between the next holder's read and write, and be lost. `docs/fencing.md`
-/// in the package has recipes for PostgreSQL and Redis.
+/// Send it to the protected resource with **every read and every write**. The resource must reject
+/// the request if it has seen a greater token, and otherwise store the token, in one atomic step.
+/// If only writes do that, a late write can arrive between the next holder's read and write, and be
+/// lost. `docs/fencing.md` in the package has recipes for PostgreSQL and Redis.
 ///
 /// Tokens are between 1 and [`FencingToken::MAX`], and not consecutive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]

@@ -1,4 +1,5 @@
-//! Requests to change the marker of a node. The client decides about them, and the node carries them out.
+//! Requests to change the marker of a node. The client decides about them, and the node carries
+//! them out.
 
 use std::time::Duration;
 
@@ -18,8 +19,8 @@ pub struct MarkRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mark {
-    /// The node's data is new or not trusted. It must not grant new locks for this time, measured by its own
-    /// clock from the creation of the marker.
+    /// The node's data is new or not trusted. It must not grant new locks for this time, measured
+    /// by its own clock from the creation of the marker.
     Quarantine {
         /// The new incarnation.
         incarnation: Incarnation,
@@ -28,24 +29,25 @@ pub enum Mark {
     },
     /// Changes only the configuration. Allowed only during a quarantine.
     Join,
-    /// Ends a quarantine with a final floor, because enough other nodes have reported how far their counters
-    /// have come. Also makes a [provisional](crate::node::Marker::provisional) floor final. Refused before
-    /// the quarantine is over.
+    /// Ends a quarantine with a final floor, because enough other nodes have reported how far their
+    /// counters have come. Also makes a [provisional](crate::node::Marker::provisional) floor
+    /// final. Refused before the quarantine is over.
     Admit {
         /// The minimum for the node's fencing counters.
         floor: u64,
     },
-    /// Ends a quarantine with a [provisional](crate::node::Marker::provisional) floor, because too few other
-    /// nodes reply.
+    /// Ends a quarantine with a [provisional](crate::node::Marker::provisional) floor, because too
+    /// few other nodes reply.
     AdmitProvisionally {
         /// The minimum for the node's fencing counters.
         floor: u64,
         /// How long after the end of the quarantine the node must refuse this, by its own clock.
         after: Duration,
     },
-    /// Admits the node immediately, whatever its marker says, because the operator confirms that nobody holds
-    /// a lock. There is one exception, so that clients which do this at the same time agree: a node that is
-    /// admitted with the same settings in another fleet only changes if `incarnation` is its own.
+    /// Admits the node immediately, whatever its marker says, because the operator confirms that
+    /// nobody holds a lock. There is one exception, so that clients which do this at the same time
+    /// agree: a node that is admitted with the same settings in another fleet only changes if
+    /// `incarnation` is its own.
     Init {
         /// The incarnation of the node's data, if it has none.
         incarnation: Incarnation,
@@ -65,7 +67,8 @@ impl MarkRequest {
         Self { charter, mark }
     }
 
-    /// Whether this is a [`Mark::Init`] that must change nothing, because that of another client came first.
+    /// Whether this is a [`Mark::Init`] that must change nothing, because that of another client
+    /// came first.
     #[allow(dead_code, reason = "a build may have no backend that keeps markers")]
     pub(crate) fn has_lost_to(&self, stored: &Marker) -> bool {
         let Mark::Init { incarnation, .. } = self.mark else { return false };

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::micros;
 
-/// Identifies a period in which a node has kept all of its data. It changes whenever the node loses its data.
+/// Identifies a period in which a node has kept all of its data. It changes whenever the node loses
+/// its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Incarnation(u64);
 
@@ -27,8 +28,8 @@ impl fmt::Display for Incarnation {
     }
 }
 
-/// The configuration that all clients of a node set must agree on. A node stores it in its marker, and
-/// refuses clients with a different one.
+/// The configuration that all clients of a node set must agree on. A node stores it in its marker,
+/// and refuses clients with a different one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeSetConfig {
@@ -40,8 +41,8 @@ pub struct NodeSetConfig {
     pub nodes: u32,
     /// How many nodes must grant.
     pub quorum: u32,
-    /// The longest TTL (`maxExpiration`), rounded up to whole milliseconds. A lock that a node has forgotten
-    /// may still be held for this long.
+    /// The longest TTL (`maxExpiration`), rounded up to whole milliseconds. A lock that a node has
+    /// forgotten may still be held for this long.
     pub max_ttl: Duration,
     /// The progress of the change to this node set.
     pub stage: Stage,
@@ -64,8 +65,8 @@ impl NodeSetConfig {
         *self == Self { fleet: self.fleet, ..*other }
     }
 
-    /// Whether a node with this configuration serves clients of this node set. It serves its own set, and the
-    /// previous one while it is open to that.
+    /// Whether a node with this configuration serves clients of this node set. It serves its own
+    /// set, and the previous one while it is open to that.
     pub fn serves(&self, node_set: u64) -> bool {
         let is_next = matches!(self.stage, Stage::Open { .. }) && node_set.checked_add(1) == Some(self.epoch);
         self.epoch == node_set || is_next
@@ -96,14 +97,15 @@ pub struct Marker {
     pub incarnation: Incarnation,
     /// The configuration that the clients of the node agree on.
     pub charter: NodeSetConfig,
-    /// The end of the quarantine, in the node's own time in microseconds. The node does not grant new locks
-    /// before then.
+    /// The end of the quarantine, in the node's own time in microseconds. The node does not grant
+    /// new locks before then.
     pub until: u64,
-    /// The minimum for all fencing counters on this node. `None` if the quarantine was not ended yet, so the
-    /// node does not grant new locks.
+    /// The minimum for all fencing counters on this node. `None` if the quarantine was not ended
+    /// yet, so the node does not grant new locks.
     pub floor: Option<u64>,
-    /// Whether the floor is provisional, because too few other nodes could report how far their counters had
-    /// come. It is raised when they can. Until then, other nodes cannot rely on this one for their floors.
+    /// Whether the floor is provisional, because too few other nodes could report how far their
+    /// counters had come. It is raised when they can. Until then, other nodes cannot rely on this
+    /// one for their floors.
     pub provisional: bool,
 }
 
@@ -113,17 +115,18 @@ impl Marker {
         Self { incarnation, charter, until, floor, provisional: false }
     }
 
-    /// The latest time at which the node is admitted even if too few other nodes reply: one longest TTL
-    /// after [`until`](Marker::until), in the node's own time. At least one admitted node must reply. The
-    /// result is never `None`.
+    /// The latest time at which the node is admitted even if too few other nodes reply: one longest
+    /// TTL after [`until`](Marker::until), in the node's own time. At least one admitted node must
+    /// reply. The result is never `None`.
     pub fn latest_admission(&self) -> Option<u64> {
         let max_ttl = micros(self.charter.max_ttl);
         Some(self.until.saturating_add(max_ttl))
     }
 
-    /// How much longer the node refuses new locks. `now` is its own time in microseconds. The time lasts
-    /// until the end of the quarantine, and after that until the [latest
-    /// admission](Marker::latest_admission). `None` if the node grants, or if the time is not known.
+    /// How much longer the node refuses new locks. `now` is its own time in microseconds. The time
+    /// lasts until the end of the quarantine, and after that until the
+    /// [latest admission](Marker::latest_admission). `None` if the node grants, or if the time is
+    /// not known.
     pub fn grants_nothing_for(&self, now: u64) -> Option<Duration> {
         let is_admitted = self.floor.is_some();
         if is_admitted {
@@ -146,8 +149,8 @@ pub enum MemoryStatus {
     Unguarded,
     /// Not known, because there is no connection.
     Unknown,
-    /// Its current incarnation has no marker, so the node does not grant locks. Contains the configuration of
-    /// an earlier incarnation, if one was found.
+    /// Its current incarnation has no marker, so the node does not grant locks. Contains the
+    /// configuration of an earlier incarnation, if one was found.
     Unmarked(Option<NodeSetConfig>),
     /// Its current incarnation has this marker.
     Marked(Marker),

@@ -8,8 +8,8 @@ use super::{Readable, debug_as_message, slot};
 
 /// The name of a lock: 1 to [`LockName::MAX_BYTES`] arbitrary bytes.
 ///
-/// Names are compared byte by byte, without Unicode normalisation. Backends escape bytes that their keys
-/// cannot contain. Cheap to clone.
+/// Names are compared byte by byte, without Unicode normalisation. Backends escape bytes that their
+/// keys cannot contain. Cheap to clone.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct LockName(Arc<[u8]>);
 
@@ -30,7 +30,8 @@ impl LockName {
         }
     }
 
-    /// Wraps `prefix:name`, which may exceed the limit of a name by `max_prefix` bytes and the colon.
+    /// Wraps `prefix:name`, which may exceed the limit of a name by `max_prefix` bytes and the
+    /// colon.
     #[cfg(feature = "redis")]
     pub(crate) fn with_prefix(key: &[u8], max_prefix: usize) -> Option<Self> {
         let max_bytes = max_prefix + 1 + Self::MAX_BYTES;
@@ -55,7 +56,8 @@ impl LockName {
         slot::name(self, slot)
     }
 
-    /// The semaphore and the slot, if this is the name of a permit. No other lock can have such a name.
+    /// The semaphore and the slot, if this is the name of a permit. No other lock can have such a
+    /// name.
     pub fn permit(&self) -> Option<(Self, u32)> {
         slot::parse(self)
     }
@@ -89,7 +91,8 @@ impl PartialEq<&str> for LockName {
 }
 
 impl fmt::Display for LockName {
-    /// Escapes control characters and invalid UTF-8, so that any name is safe to print in a terminal.
+    /// Escapes control characters and invalid UTF-8, so that any name is safe to print in a
+    /// terminal.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for chunk in self.0.utf8_chunks() {
             Readable(chunk.valid()).fmt(f)?;
@@ -123,7 +126,8 @@ pub enum InvalidName {
         /// Its length in bytes.
         len: usize,
     },
-    /// The name of a semaphore is longer than [`Semaphore::MAX_NAME_BYTES`](crate::Semaphore::MAX_NAME_BYTES).
+    /// The name of a semaphore is longer than
+    /// [`Semaphore::MAX_NAME_BYTES`](crate::Semaphore::MAX_NAME_BYTES).
     #[error(
         "the semaphore's name has {len} bytes; at most {} are allowed (shorten or hash it)",
         slot::MAX_NAME_BYTES

@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 
 use super::OwnerToken;
 
-/// Identifies the owner of a lock, only for comparison. The same owner has the same id on every kind of node.
-/// It is never printed.
+/// Identifies the owner of a lock, only for comparison. The same owner has the same id on every
+/// kind of node. It is never printed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OwnerId(Id);
 
@@ -61,7 +61,8 @@ impl OwnerId {
         let Some(ours) = self.token() else { return false };
         let Some(theirs) = other.token() else { return false };
 
-        // A tombstone keeps only the first bytes of its owner, so it cannot prove that two live tokens are equal.
+        // A tombstone keeps only the first bytes of its owner, so it cannot prove that two live
+        // tokens are equal.
         let is_one_revoked = ours.is_tombstone() != theirs.is_tombstone();
         is_one_revoked && ours.tombstone() == theirs.tombstone()
     }

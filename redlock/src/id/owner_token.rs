@@ -5,7 +5,8 @@ use std::fmt;
 /// The prefix of every tombstone. A random token begins so once in 2^48 times.
 const TOMBSTONE_PREFIX: &[u8] = b"revoke";
 
-/// 160 random bits that prove to a node who owns a lock. Every round uses a new token. It is never printed.
+/// 160 random bits that prove to a node who owns a lock. Every round uses a new token. It is never
+/// printed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct OwnerToken([u8; Self::BYTES]);
 
@@ -39,8 +40,8 @@ impl OwnerToken {
         Some(Self(bytes))
     }
 
-    /// The token that replaces this owner on a node when it is revoked. It names the owner by the owner's first
-    /// bytes. The tombstone of a tombstone is itself.
+    /// The token that replaces this owner on a node when it is revoked. It names the owner by the
+    /// owner's first bytes. The tombstone of a tombstone is itself.
     #[must_use]
     pub fn tombstone(&self) -> Self {
         if self.is_tombstone() {

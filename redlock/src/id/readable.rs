@@ -21,7 +21,8 @@ impl fmt::Display for Readable<'_> {
     }
 }
 
-/// Whether a character controls the terminal, is invisible, breaks the line or changes the direction of text.
+/// Whether a character controls the terminal, is invisible, breaks the line or changes the
+/// direction of text.
 fn needs_escape(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')

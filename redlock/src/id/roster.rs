@@ -107,7 +107,8 @@ impl Roster {
         merged
     }
 
-    /// The roster that a node must store in the place of `stored`. Its plan stays until that set is open.
+    /// The roster that a node must store in the place of `stored`. Its plan stays until that set is
+    /// open.
     pub(crate) fn added_to(&self, stored: Option<&Self>) -> Self {
         let mut merged = Self::merged(self.fleet, stored.into_iter().chain([self]));
 

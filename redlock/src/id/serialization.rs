@@ -20,7 +20,8 @@ impl<'de> Deserialize<'de> for FencingToken {
     }
 }
 
-/// In text formats a string, or an array of numbers if the name is not UTF-8. In binary formats always bytes.
+/// In text formats a string, or an array of numbers if the name is not UTF-8. In binary formats
+/// always bytes.
 impl Serialize for LockName {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if !serializer.is_human_readable() {

@@ -1,8 +1,10 @@
-//! The names of permits. A semaphore is one lock for each slot, and this layout is a format that all clients share.
+//! The names of permits. A semaphore is one lock for each slot, and this layout is a format that
+//! all clients share.
 
 use super::{InvalidName, LockName};
 
-/// The prefix of every permit's name. The slot in decimal digits follows, a colon, and the semaphore's name.
+/// The prefix of every permit's name. The slot in decimal digits follows, a colon, and the
+/// semaphore's name.
 pub(crate) const PREFIX: &str = "#redlock:slot:";
 /// The maximum number of permits. A waiter watches one name for each.
 pub(crate) const MAX_PERMITS: u32 = 64;

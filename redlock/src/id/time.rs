@@ -11,8 +11,8 @@ use super::debug_as_message;
 pub struct Ttl(Duration);
 
 impl Ttl {
-    /// The shortest TTL: 10 ms. With a shorter one, the drift allowance and a round trip would leave no
-    /// validity.
+    /// The shortest TTL: 10 ms. With a shorter one, the drift allowance and a round trip would
+    /// leave no validity.
     pub const MIN: Duration = Duration::from_millis(10);
     /// The longest TTL: 365 days.
     pub const MAX: Duration = Duration::from_secs(365 * 24 * 3600);
@@ -36,8 +36,8 @@ impl Ttl {
         self.0
     }
 
-    /// The TTL in whole milliseconds. It is rounded up, because a node must keep the lock *at least* this
-    /// long.
+    /// The TTL in whole milliseconds. It is rounded up, because a node must keep the lock *at
+    /// least* this long.
     pub fn as_millis_up(self) -> u64 {
         millis_up(self.0)
     }
@@ -55,9 +55,10 @@ debug_as_message!(InvalidTtl);
 
 /// A point in time on this machine's clock that includes suspend time, in nanoseconds since boot.
 ///
-/// The clock is `CLOCK_BOOTTIME` on Linux, the continuous clock on macOS, and the performance counter on
-/// Windows. All continue while the machine sleeps. Otherwise a laptop could believe after waking up that it
-/// still holds a lock. All arithmetic saturates, so no reply or setting can make a time wrap around.
+/// The clock is `CLOCK_BOOTTIME` on Linux, the continuous clock on macOS, and the performance
+/// counter on Windows. All continue while the machine sleeps. Otherwise a laptop could believe
+/// after waking up that it still holds a lock. All arithmetic saturates, so no reply or setting can
+/// make a time wrap around.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Default)]
 pub struct Instant(u64);
 

@@ -19,8 +19,8 @@
 //!
 //! A [work token](Working) defers each of these releases until its work has ended.
 //!
-//! When the process exits, its background work ends too. A lock that was not released by then expires with
-//! its TTL, or on ZooKeeper with its session. To wait for releases, call [`Locks::shutdown`], or let the last drop
-//! wait ([`LocksBuilder::linger`]).
+//! When the process exits, its background work ends too. A lock that was not released by then
+//! expires with its TTL, or on ZooKeeper with its session. To wait for releases, call
+//! [`Locks::shutdown`], or let the last drop wait ([`LocksBuilder::linger`]).
 
 use crate::{Election, Held, Lock, LockGuard, Locks, LocksBuilder, Working};

@@ -15,14 +15,16 @@
 //! | [`RunError`] | The lock was not acquired, or was lost before the work had ended. | nothing |
 //!
 //! Errors include each node's reply, and never contain a password or an owner token. [`RunError`],
-//! [`CampaignError`] and [`ProclaimError`] leave the details to their `source()`: print the whole chain, as
-//! `anyhow` does, or use `{error:#}`. [`LostReason`] says why a lock was lost.
+//! [`CampaignError`] and [`ProclaimError`] leave the details to their `source()`: print the whole
+//! chain, as `anyhow` does, or use `{error:#}`. [`LostReason`] says why a lock was lost.
 //!
-//! The `Debug` output of an error equals `{error:#}`, so `unwrap`, and a `main` that returns the error, print
-//! the message and its advice. [`LostReason`] and [`node::RefusalReason`] print the name of their variant.
+//! The `Debug` output of an error equals `{error:#}`, so `unwrap`, and a `main` that returns the
+//! error, print the message and its advice. [`LostReason`] and [`node::RefusalReason`] print the
+//! name of their variant.
 //!
-//! To tell a busy lock from an outage, [`AcquireError`], [`RunError`] and [`CampaignError`] have `is_busy()`,
-//! `is_unavailable()` and `retry_after()`. Their `public_text()` never contains addresses or names.
+//! To tell a busy lock from an outage, [`AcquireError`], [`RunError`] and [`CampaignError`] have
+//! `is_busy()`, `is_unavailable()` and `retry_after()`. Their `public_text()` never contains
+//! addresses or names.
 
 use crate::{
     AcquireError, BuildError, CampaignError, ExtendError, GroupsError, LeaderError, ListError, LostReason,

@@ -36,10 +36,10 @@
 //! A session lasts for `sessionTimeout` or the servers' `maxSessionTimeout`, whichever is shorter.
 //! The latter is 40 s by default, which allows a TTL of 22 s.
 //!
-//! If the servers' disks can take more than 0.4 s to flush, calls can exceed the default node timeout
-//! of at most 2 s. Set the node timeout to six times the slowest flush, and the TTL to four times the
-//! node timeout: 5 s and 20 s for flushes of 0.8 s. ZooKeeper's command `mntr` reports the slowest
-//! flush as `zk_max_fsynctime`, in milliseconds.
+//! If the servers' disks can take more than 0.4 s to flush, calls can exceed the default node
+//! timeout of at most 2 s. Set the node timeout to six times the slowest flush, and the TTL to four
+//! times the node timeout: 5 s and 20 s for flushes of 0.8 s. ZooKeeper's command `mntr` reports
+//! the slowest flush as `zk_max_fsynctime`, in milliseconds.
 //!
 //! # TLS providers
 //! "TLS providers" in `docs/configuration.md` explains how to choose a cargo feature. The stores'

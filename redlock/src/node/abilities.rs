@@ -6,13 +6,14 @@ use std::time::Duration;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Abilities {
-    /// Whether grants contain a fencing counter. Nodes without it can only be used if fencing is off.
+    /// Whether grants contain a fencing counter. Nodes without it can only be used if fencing is
+    /// off.
     pub fencing: bool,
     /// TTLs are rounded up to a multiple of this. Zero if they are exact.
     pub ttl_granularity: Duration,
     /// The longest supported TTL. A longer one is refused with
-    /// [`NodeErrorKind::Unsupported`](super::NodeErrorKind::Unsupported). `None` if every [`Ttl`](crate::Ttl)
-    /// is supported.
+    /// [`NodeErrorKind::Unsupported`](super::NodeErrorKind::Unsupported). `None` if every
+    /// [`Ttl`](crate::Ttl) is supported.
     pub longest_ttl: Option<Duration>,
     /// Whether [`Node::watch`](super::Node::watch) reports when a name becomes free.
     pub notification: bool,
@@ -20,23 +21,24 @@ pub struct Abilities {
     pub durability: Durability,
     /// The effect of a request that the store runs after its deadline.
     pub late_requests: LateRequests,
-    /// How many consecutive round trips or disk writes an acquisition usually takes, at least 1. The default
-    /// [node timeout](crate::LocksBuilder::node_timeout) is multiplied by this.
+    /// How many consecutive round trips or disk writes an acquisition usually takes, at least 1.
+    /// The default [node timeout](crate::LocksBuilder::node_timeout) is multiplied by this.
     pub steps: u32,
     /// Whether the clock that ends TTLs can be set while the store runs. Such clocks are watched
-    /// ([`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard)), so the node must report its time
-    /// ([`Node::clock`](super::Node::clock)).
+    /// ([`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard)), so the node must
+    /// report its time ([`Node::clock`](super::Node::clock)).
     pub settable_clock: bool,
     /// Whether inspections return the owner of a name and its
     /// [description](super::AcquireRequest::description), at least for requests with a fence.
     pub descriptions: bool,
-    /// Whether a lock stays for its TTL if its holder's process ends. [`Lock::hold_at_least`](crate::Lock::hold_at_least)
-    /// needs it.
+    /// Whether a lock stays for its TTL if its holder's process ends.
+    /// [`Lock::hold_at_least`](crate::Lock::hold_at_least) needs it.
     pub outlives_holder: bool,
     /// Has no effect.
     #[deprecated = "it has no effect"]
     pub wakes_when_answered: bool,
-    /// Whether an extension waits for replicas after the server's reply, and so uses its `ReplyNotice`.
+    /// Whether an extension waits for replicas after the server's reply, and so uses its
+    /// `ReplyNotice`.
     pub(crate) awaits_replicas: bool,
     /// Whether a lost fencing counter has no floor, and the store's clock shows only whole seconds.
     pub(crate) counts_from_coarse_clock: bool,
@@ -53,8 +55,8 @@ pub enum Durability {
     None,
     /// Depends on the configuration of the store.
     Configurable,
-    /// The locks are kept. A grant is on disk, or on a majority of the store's members, before it is
-    /// confirmed.
+    /// The locks are kept. A grant is on disk, or on a majority of the store's members, before it
+    /// is confirmed.
     Durable,
 }
 
@@ -65,14 +67,14 @@ pub enum LateRequests {
     /// The store refuses it with [`RefusalReason::Stale`](super::RefusalReason::Stale).
     Refused,
     /// The store may run it, but the grant ends no later than if it had run in time, plus or minus
-    /// `ttl_granularity`. Its end was fixed when the request was sent, or it belongs to a lease or session
-    /// that began before.
+    /// `ttl_granularity`. Its end was fixed when the request was sent, or it belongs to a lease or
+    /// session that began before.
     EndsInTime,
 }
 
 impl Default for Abilities {
-    /// The abilities of a node that declares none: fencing counters, exact TTLs of any length, a clock that
-    /// can be set, and neither notifications nor descriptions.
+    /// The abilities of a node that declares none: fencing counters, exact TTLs of any length, a
+    /// clock that can be set, and neither notifications nor descriptions.
     #[expect(deprecated, reason = "callers may still set it")]
     fn default() -> Self {
         Self {

@@ -1,6 +1,8 @@
-//! The causes of failures. Safety rules, retries and advice read these, and never the text of an error.
+//! The causes of failures. Safety rules, retries and advice read these, and never the text of an
+//! error.
 //!
-//! A backend sets the cause where it gets the error of the system or the server. Code that rewords an error keeps it.
+//! A backend sets the cause where it gets the error of the system or the server. Code that rewords
+//! an error keeps it.
 #![cfg_attr(
     not(all(feature = "redis", feature = "memcached", feature = "zookeeper")),
     allow(dead_code, reason = "no backend has all causes")
@@ -11,7 +13,8 @@ use super::NodeErrorKind;
 /// The cause of a failure, as far as a decision depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// Every address refuses connections. Only this cause suggests to a safety rule that a server has stopped.
+    /// Every address refuses connections. Only this cause suggests to a safety rule that a server
+    /// has stopped.
     Refused,
     /// At least one member or address refuses connections. Others may run.
     MemberRefused,
@@ -30,8 +33,8 @@ pub(crate) enum Cause {
     SchemeInDoubt,
     /// The server has replied to a TLS handshake in plain text.
     PlainText,
-    /// The server's first replies have no ids in the right places. One misplaced reply looks the same, so a second
-    /// connection must confirm it.
+    /// The server's first replies have no ids in the right places. One misplaced reply looks the
+    /// same, so a second connection must confirm it.
     Unmatched,
 
     /// The server runs, but cannot serve now.
@@ -50,7 +53,8 @@ pub(crate) enum Cause {
     NoScript,
     /// The server refuses writes until it has more replicas.
     NoReplicas,
-    /// A replica has left the server and does not reply, so its promotion is neither known nor excluded.
+    /// A replica has left the server and does not reply, so its promotion is neither known nor
+    /// excluded.
     SilentReplica,
     /// The server's Cluster serves no request.
     ClusterDown,
@@ -101,7 +105,8 @@ impl Cause {
         Self::of_members(causes.iter().copied())
     }
 
-    /// The cause for a group whose members have all failed. It is the one that an operator should remove first.
+    /// The cause for a group whose members have all failed. It is the one that an operator should
+    /// remove first.
     pub(crate) fn of_members(causes: impl IntoIterator<Item = Self>) -> Self {
         match causes.into_iter().max_by_key(|cause| cause.urgency()) {
             Some(Self::Refused) => Self::MemberRefused,

@@ -1,7 +1,8 @@
 //! Estimates a node's clock from its replies.
 //!
-//! The deadline of a request must be given in the node's time, because a paused server does not know ours.
-//! The sample with the smallest round trip gives the best bounds of the offset (Cristian's algorithm).
+//! The deadline of a request must be given in the node's time, because a paused server does not
+//! know ours. The sample with the smallest round trip gives the best bounds of the offset
+//! (Cristian's algorithm).
 
 use std::time::Duration;
 
@@ -12,8 +13,8 @@ const AGE_DIVISOR: u32 = 100;
 /// Two samples of one clock may differ by this much more than their round trips explain.
 const TOLERANCE_MICROS: u128 = 1_000;
 
-/// A reading of a node's clock from one reply. The node read its clock at some moment between the request
-/// and the reply.
+/// A reading of a node's clock from one reply. The node read its clock at some moment between the
+/// request and the reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ClockReading {
@@ -53,9 +54,9 @@ impl ClockReading {
 pub(crate) struct NodeClock {
     sample: Option<Sample>,
     latest: Option<ClockReading>,
-    /// The largest offset that was used for any deadline. A request without a reply is settled only when the
-    /// node's time has passed the deadline that the request carried. A later, smaller offset would give a
-    /// time that is too early.
+    /// The largest offset that was used for any deadline. A request without a reply is settled only
+    /// when the node's time has passed the deadline that the request carried. A later, smaller
+    /// offset would give a time that is too early.
     highest: Option<i64>,
 }
 
@@ -83,17 +84,17 @@ impl Sample {
 }
 
 impl NodeClock {
-    /// Takes a sample from a reply. `node_micros` is the node's time in microseconds since its epoch, and
-    /// `sent` is when the request was sent.
+    /// Takes a sample from a reply. `node_micros` is the node's time in microseconds since its
+    /// epoch, and `sent` is when the request was sent.
     pub(crate) fn sample(&mut self, node_micros: u64, sent: Instant, received: Instant) {
         if self.latest.is_none_or(|latest| latest.taken <= received) {
             self.latest = Some(ClockReading::new(node_micros, sent, received));
         }
 
         let new = Sample {
-            // The node read its clock before we received the reply, so deadlines may be early by up to the
-            // round trip. A request that is refused too early costs an attempt. One that runs too late could
-            // cost a lock.
+            // The node read its clock before we received the reply, so deadlines may be early by up
+            // to the round trip. A request that is refused too early costs an attempt. One that
+            // runs too late could cost a lock.
             offset: signed(node_micros).saturating_sub(signed(received.as_micros())),
             round_trip: received.saturating_since(sent),
             taken: received,
@@ -104,16 +105,16 @@ impl NodeClock {
         }
     }
 
-    /// Call this when another server with its own clock replies from now on. Deadlines in the time of the
-    /// previous server are kept.
+    /// Call this when another server with its own clock replies from now on. Deadlines in the time
+    /// of the previous server are kept.
     #[cfg_attr(not(any(test, feature = "redis")), expect(dead_code, reason = "nobody else changes servers"))]
     pub(crate) fn begin_anew(&mut self) {
         self.sample = None;
         self.latest = None;
     }
 
-    /// The node's time when ours is `now`, in microseconds. It may be slightly too early. `None` before the
-    /// first sample.
+    /// The node's time when ours is `now`, in microseconds. It may be slightly too early. `None`
+    /// before the first sample.
     #[cfg_attr(
         not(any(test, feature = "redis")),
         expect(dead_code, reason = "nobody else has nodes of nodes")
@@ -134,7 +135,8 @@ impl NodeClock {
         self.latest
     }
 
-    /// The node's time at which every deadline given for `at` has certainly passed. `None` if there was none.
+    /// The node's time at which every deadline given for `at` has certainly passed. `None` if there
+    /// was none.
     pub(crate) fn settled_after(&self, at: Instant) -> Option<u64> {
         self.highest.map(|offset| shift(at, offset))
     }

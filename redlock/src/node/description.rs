@@ -5,9 +5,11 @@ use std::sync::Arc;
 
 use crate::id::{Readable, shortened};
 
-/// A human-readable description of a lock's owner, which a node stores alongside the lock. Nodes never act on it.
+/// A human-readable description of a lock's owner, which a node stores alongside the lock. Nodes
+/// never act on it.
 ///
-/// It has up to [`Description::MAX_BYTES`] bytes. [`Holder`](crate::Holder) parses it. Cheap to clone.
+/// It has up to [`Description::MAX_BYTES`] bytes. [`Holder`](crate::Holder) parses it. Cheap to
+/// clone.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Description(Arc<str>);
 

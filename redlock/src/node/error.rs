@@ -18,7 +18,8 @@ pub struct NodeError {
     pub effect: Effect,
     /// The cause, the expectation and the advice. Never contains a secret.
     pub detail: String,
-    /// Whether only one member of the node has failed, such as a master of a Cluster. `detail` names it.
+    /// Whether only one member of the node has failed, such as a master of a Cluster. `detail`
+    /// names it.
     pub(crate) is_of_member: bool,
     pub(crate) cause: Cause,
 }
@@ -30,7 +31,8 @@ debug_as_message!(NodeError);
 pub enum Effect {
     /// The request has certainly not taken effect: it was never sent, or the node said so.
     None,
-    /// The effect is not known. Assume that the request has taken effect until a release got its reply.
+    /// The effect is not known. Assume that the request has taken effect until a release got its
+    /// reply.
     Unknown,
 }
 
@@ -38,7 +40,8 @@ pub enum Effect {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NodeErrorKind {
-    /// No connection: it was refused, the host is unreachable, or the name does not resolve. This may be transient.
+    /// No connection: it was refused, the host is unreachable, or the name does not resolve. This
+    /// may be transient.
     Unreachable,
     /// No reply in time.
     Timeout,
@@ -60,11 +63,11 @@ pub enum NodeErrorKind {
     WrongType,
     /// The server is a member of a Redis Cluster, and another member is responsible for this name.
     Moved,
-    /// The node is temporarily unable to reply: it is loading, busy or shutting down, or its marker must be
-    /// validated first.
+    /// The node is temporarily unable to reply: it is loading, busy or shutting down, or its marker
+    /// must be validated first.
     NotReady,
-    /// The node's clock was set, or differs from the others and was not watched for long enough. Its vote
-    /// does not count.
+    /// The node's clock was set, or differs from the others and was not watched for long enough.
+    /// Its vote does not count.
     Clock,
     /// The node belongs to another node set, or its clients have a different configuration.
     Foreign,
@@ -79,7 +82,8 @@ impl NodeErrorKind {
 }
 
 impl NodeError {
-    /// The detail, shortened and escaped, because messages of servers can be long and contain anything.
+    /// The detail, shortened and escaped, because messages of servers can be long and contain
+    /// anything.
     pub(crate) fn message(&self) -> String {
         const MAX_DETAIL_BYTES: usize = 1_000;
         let short = shortened(&self.detail, MAX_DETAIL_BYTES);
@@ -98,7 +102,8 @@ impl NodeError {
         }
     }
 
-    /// The library's own error for a request that has certainly not taken effect. The kind implies the cause.
+    /// The library's own error for a request that has certainly not taken effect. The kind implies
+    /// the cause.
     pub(crate) fn not_applied(node: &Arc<str>, kind: NodeErrorKind, detail: impl Into<String>) -> Self {
         Self::new(node, kind, Effect::None, detail.into())
     }
@@ -112,7 +117,8 @@ impl NodeError {
         Self { cause, ..self }
     }
 
-    /// Only for users' stores, which cannot name a cause. Clippy keeps the library from using their constructors.
+    /// Only for users' stores, which cannot name a cause. Clippy keeps the library from using their
+    /// constructors.
     fn with_guessed_cause(self) -> Self {
         Self { cause: Cause::of_text(self.kind, &self.detail), ..self }
     }

@@ -11,15 +11,15 @@ use futures::future::BoxFuture;
 use super::{ClockReading, Expiring, FindingKind, Forecast, NodeError};
 use crate::id::{Incarnation, Ttl};
 
-/// A node's report of its configuration. Contains findings about this node alone, and values that are
-/// compared with those of other nodes.
+/// A node's report of its configuration. Contains findings about this node alone, and values that
+/// are compared with those of other nodes.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct Examination {
     /// The findings. Empty if nothing is known.
     pub findings: Vec<FindingKind>,
-    /// The machine on which it runs, as named in the configuration. `None` for a node in this process or on
-    /// several machines.
+    /// The machine on which it runs, as named in the configuration. `None` for a node in this
+    /// process or on several machines.
     pub host: Option<String>,
     /// The node's own name for what it does when its memory is full.
     pub eviction_policy: Option<String>,
@@ -57,7 +57,8 @@ pub(crate) struct LockDurations {
     pub(crate) quarantine: Duration,
 }
 
-/// Further checks that wait for other servers. They run only on demand, so they delay no client's start.
+/// Further checks that wait for other servers. They run only on demand, so they delay no client's
+/// start.
 #[derive(Clone)]
 pub(crate) struct Diagnosis<T = FindingKind>(Arc<AssertUnwindSafe<Box<Diagnose<T>>>>);
 
@@ -123,7 +124,8 @@ impl Examination {
         Self { findings, ..Self::default() }
     }
 
-    /// Records the failed members of a node of several servers. Fails if none was examined, or if an error is lasting.
+    /// Records the failed members of a node of several servers. Fails if none was examined, or if
+    /// an error is lasting.
     #[cfg_attr(not(any(feature = "redis", feature = "memcached")), allow(dead_code))]
     pub(crate) fn with_failed_members(self, failed: Vec<NodeError>) -> Result<Self, NodeError> {
         let is_none_examined = self.processes.is_empty();

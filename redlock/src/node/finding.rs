@@ -86,7 +86,8 @@ impl fmt::Display for Finding {
     }
 }
 
-/// The kinds of findings. `Display` describes the finding in a phrase that follows the node's address.
+/// The kinds of findings. `Display` describes the finding in a phrase that follows the node's
+/// address.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum FindingKind {
@@ -154,7 +155,8 @@ pub enum FindingKind {
         /// The reason.
         error: NodeError,
     },
-    /// Error: the server cannot be a node until somebody changes a setting, in the client or on the server.
+    /// Error: the server cannot be a node until somebody changes a setting, in the client or on the
+    /// server.
     Unusable {
         /// The reason.
         error: NodeError,
@@ -166,7 +168,8 @@ pub enum FindingKind {
     },
     /// Error: the server is part of a Cluster, which fails over and moves keys.
     ClusterMember,
-    /// The node evicts keys when its memory is full. An error if it has a memory limit, otherwise a warning.
+    /// The node evicts keys when its memory is full. An error if it has a memory limit, otherwise a
+    /// warning.
     Evicts {
         /// Its `maxmemory-policy`.
         policy: String,
@@ -177,11 +180,12 @@ pub enum FindingKind {
     RefusesWrites {
         /// The node's own error message.
         reason: String,
-        /// The setting that causes it. `None` if it is caused by the node's state, which may change by
-        /// itself.
+        /// The setting that causes it. `None` if it is caused by the node's state, which may change
+        /// by itself.
         setting: Option<String>,
     },
-    /// Warning: the node lacks replicas. Later versions of Redis would therefore refuse every write.
+    /// Warning: the node lacks replicas. Later versions of Redis would therefore refuse every
+    /// write.
     LacksReplicas {
         /// The setting that requires them.
         setting: String,
@@ -232,8 +236,8 @@ pub enum FindingKind {
         off: Duration,
         /// Whether it is ahead. Otherwise it is behind.
         ahead: bool,
-        /// The permitted distance: the drift allowance for the default TTL, or half of it if the restart guard
-        /// watches this clock.
+        /// The permitted distance: the drift allowance for the default TTL, or half of it if the
+        /// restart guard watches this clock.
         allowance: Duration,
     },
     /// Warning: round trips take a large part of the node timeout.
@@ -260,7 +264,8 @@ pub enum FindingKind {
     },
     /// Warning: there is only one server.
     SingleNode,
-    /// Warning: an even number of nodes tolerates no more failures than the next smaller odd number.
+    /// Warning: an even number of nodes tolerates no more failures than the next smaller odd
+    /// number.
     EvenNodes {
         /// The number of nodes.
         nodes: usize,
@@ -286,12 +291,14 @@ pub enum FindingKind {
         /// Its `maxmemory-policy`.
         policy: String,
     },
-    /// Warning: the node evicts keys, and [`allow_eviction`](crate::LocksBuilder::allow_eviction) accepts that.
+    /// Warning: the node evicts keys, and [`allow_eviction`](crate::LocksBuilder::allow_eviction)
+    /// accepts that.
     EvictionAllowed {
         /// Its `maxmemory-policy`.
         policy: String,
     },
-    /// Warning: the server lacks an id that shows a restart or failover. It can only be the sole node.
+    /// Warning: the server lacks an id that shows a restart or failover. It can only be the sole
+    /// node.
     Unidentified {
         /// The missing field of its `INFO`.
         field: &'static str,
@@ -455,7 +462,8 @@ const SCHEME_ADVICE: &str = "the port is open, so check the server's log and the
     etcds:// and zookeepers:// use TLS, and the schemes without the last s do not. A TLS port also closes \
     new connections if the server has reached its connection limit (Redis: maxclients)";
 
-/// The advice for a server whose failure may pass. One that has replied, or has accepted a connection, runs already.
+/// The advice for a server whose failure may pass. One that has replied, or has accepted a
+/// connection, runs already.
 pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
     match cause {
         Cause::Refused | Cause::MemberRefused | Cause::NoContact | Cause::Other => {
@@ -472,7 +480,8 @@ pub(crate) fn unreachable_advice(cause: Cause) -> &'static str {
 /// Separates the command from the pattern of keys in an entry of [`FindingKind::NotPermitted`].
 pub(crate) const ON_KEYS: &str = " on keys ";
 
-/// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into `~redlock:*`.
+/// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into
+/// `~redlock:*`.
 fn acl_rules(missing: &[String]) -> String {
     let mut rules: Vec<String> = Vec::new();
     for permission in missing {

@@ -22,7 +22,8 @@ pub(crate) enum Hazard {
     Connections,
 }
 
-/// The position of a value relative to the threshold at which preflight warns. The worst is the greatest.
+/// The position of a value relative to the threshold at which preflight warns. The worst is the
+/// greatest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Level {
     WellBelow,
@@ -34,7 +35,8 @@ pub(crate) enum Level {
 }
 
 impl Level {
-    /// Rates the use of a resource. The threshold is 90 %, and a limit of 0 means that there is none.
+    /// Rates the use of a resource. The threshold is 90 %, and a limit of 0 means that there is
+    /// none.
     pub(crate) fn of_usage(used: u64, limit: u64) -> Self {
         match (u128::from(used) * 100).checked_div(u128::from(limit)) {
             None | Some(..85) => Self::WellBelow,
@@ -92,7 +94,8 @@ impl Forecast {
 /// The certificates of a node that expire soon.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Expiring {
-    /// The warnings from the latest handshakes. Only operators get them, so they stop no strict client.
+    /// The warnings from the latest handshakes. Only operators get them, so they stop no strict
+    /// client.
     pub(crate) findings: Vec<FindingKind>,
     /// The check for a running client, whose connections can be older than the certificates.
     pub(crate) recheck: Option<Diagnosis<Forecast>>,

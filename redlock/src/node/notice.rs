@@ -9,8 +9,9 @@ type Callback = Box<dyn FnOnce(Option<&NodeError>) + Send>;
 
 /// Notifies the flow control that a request no longer occupies its server.
 ///
-/// A node that holds a grant back for its replicas sends the notice first. Otherwise a distant replica would look like
-/// a busy server, and other requests would wait. Clones share one callback, which runs once.
+/// A node that holds a grant back for its replicas sends the notice first. Otherwise a distant
+/// replica would look like a busy server, and other requests would wait. Clones share one callback,
+/// which runs once.
 #[derive(Clone)]
 pub(crate) struct ReplyNotice(Arc<Mutex<Option<Callback>>>);
 

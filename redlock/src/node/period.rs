@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::ShutdownHold;
 use crate::id::{LockName, PeriodRecord, Ttl};
 
-/// A store keeps a record this much longer than needed, because its clock may differ from the median.
+/// A store keeps a record this much longer than needed, because its clock may differ from the
+/// median.
 const EXPIRY_MARGIN: Duration = Duration::from_secs(60);
 
 /// Reads or writes the record of a period: see [`Node::period`](super::Node::period).
@@ -26,7 +27,8 @@ pub struct PeriodWrite {
     pub record: PeriodRecord,
     /// The median time of the nodes, in microseconds.
     pub(crate) now: u64,
-    /// Asks a node behind sentinels to repeat the write after a failover. It is valid until the reply.
+    /// Asks a node behind sentinels to repeat the write after a failover. It is valid until the
+    /// reply.
     pub(crate) hold: Option<Weak<dyn ShutdownHold>>,
 }
 
@@ -52,8 +54,8 @@ impl PeriodWrite {
         Duration::from_micros(self.record.expires.saturating_sub(self.now)).min(Ttl::MAX) + EXPIRY_MARGIN
     }
 
-    /// Whether a record of any name was obsolete when this write was sent. A store without expiry may then
-    /// delete it.
+    /// Whether a record of any name was obsolete when this write was sent. A store without expiry
+    /// may then delete it.
     pub fn may_delete(&self, other: &PeriodRecord) -> bool {
         Duration::from_micros(self.now.saturating_sub(other.expires)) > EXPIRY_MARGIN
     }

@@ -15,8 +15,9 @@ use crate::id::{LockName, Ttl};
 pub struct Ticket([u8; Self::BYTES]);
 
 impl Ticket {
-    /// The length of its text: 16 digits of time, 7 random digits, and `w` (writer) or `r` (reader). A candidate
-    /// with a [priority](crate::Election::priority) has other characters in place of the digits.
+    /// The length of its text: 16 digits of time, 7 random digits, and `w` (writer) or `r`
+    /// (reader). A candidate with a [priority](crate::Election::priority) has other characters in
+    /// place of the digits.
     pub const BYTES: usize = 24;
 
     /// The ticket of a writer that arrives at `micros` on the nodes' clocks. `random` breaks ties.
@@ -29,9 +30,10 @@ impl Ticket {
 
     /// As [`new`](Self::new), but before every ticket of a lower priority. `new` has priority 0.
     ///
-    /// The text is `0` and 22 digits of base 64: the inverted priority (64 bits), the time (52 bits, enough until the
-    /// year 2112) and 12 random bits. The first of these digits has two bits, so it sorts before a decimal digit.
-    /// Released clients compare in the server's locale, where the leading `0` decides against their own tickets.
+    /// The text is `0` and 22 digits of base 64: the inverted priority (64 bits), the time (52
+    /// bits, enough until the year 2112) and 12 random bits. The first of these digits has two
+    /// bits, so it sorts before a decimal digit. Released clients compare in the server's locale,
+    /// where the leading `0` decides against their own tickets.
     pub(crate) fn with_priority(priority: u64, micros: u64, random: u64) -> Self {
         const DIGITS: &[u8; 64] = b"+,-.0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx";
         const RANDOM_BITS: u32 = 12;
@@ -103,12 +105,15 @@ pub struct QueuePlace {
 }
 
 impl QueuePlace {
-    /// The number of entries that a node stores for one queue. Later waiters move up as entries leave.
+    /// The number of entries that a node stores for one queue. Later waiters move up as entries
+    /// leave.
     pub const MAX_ENTRIES: usize = 64;
-    /// The longest time that an entry lasts without a refresh, and how long a node remembers that it has left.
+    /// The longest time that an entry lasts without a refresh, and how long a node remembers that
+    /// it has left.
     pub const MAX_LIFETIME: Duration = Duration::from_secs(2);
 
-    /// A waiter behind a full queue is notified when the ticket leaves that is this many places ahead of it.
+    /// A waiter behind a full queue is notified when the ticket leaves that is this many places
+    /// ahead of it.
     #[cfg(any(feature = "redis", feature = "memory"))]
     pub(crate) const LEAD: usize = Self::MAX_ENTRIES / 2;
     /// The most tickets that a node lists behind a full queue. Later waiters are notified together.
@@ -126,18 +131,22 @@ impl QueuePlace {
     }
 }
 
-/// The cause of a refusal, which a queued waiter watches: see [`Node::watch_blocker`](super::Node::watch_blocker).
+/// The cause of a refusal, which a queued waiter watches: see
+/// [`Node::watch_blocker`](super::Node::watch_blocker).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Blocker {
-    /// The holder of this name. Only the first waiter watches it, so a node may notify it of any change.
+    /// The holder of this name. Only the first waiter watches it, so a node may notify it of any
+    /// change.
     Holder(LockName),
-    /// The exclusive holder of this name, for a reader. The watch also completes if the name is shared.
+    /// The exclusive holder of this name, for a reader. The watch also completes if the name is
+    /// shared.
     Writer(LockName),
     /// An earlier waiter, until it leaves the queue. The caller handles the expiry of its entry.
     Waiter(QueuePlace),
-    /// The waiters that fill the queue ahead of this place, until it can get an entry. The node may note the
-    /// ticket until it leaves, to notify such waiters one by one. That note never causes a refusal.
+    /// The waiters that fill the queue ahead of this place, until it can get an entry. The node may
+    /// note the ticket until it leaves, to notify such waiters one by one. That note never causes a
+    /// refusal.
     FullQueue(QueuePlace),
 }
 

@@ -54,14 +54,14 @@ impl Grant {
 pub struct Refusal {
     /// The reason.
     pub reason: RefusalReason,
-    /// How long the current owner still holds the name without an extension, or how long the quarantine still
-    /// lasts. `None` if neither applies, or if no expiry is set.
+    /// How long the current owner still holds the name without an extension, or how long the
+    /// quarantine still lasts. `None` if neither applies, or if no expiry is set.
     pub remaining: Option<Duration>,
-    /// The current owner, if the node names it. Different owners on different nodes mean that several clients
-    /// have split the votes.
+    /// The current owner, if the node names it. Different owners on different nodes mean that
+    /// several clients have split the votes.
     pub owner: Option<OwnerId>,
-    /// For [`RefusalReason::Queued`]: the nearest earlier ticket. `remaining` is the time that its entry has left.
-    /// `None` if earlier entries fill the queue, so that the waiter has got none.
+    /// For [`RefusalReason::Queued`]: the nearest earlier ticket. `remaining` is the time that its
+    /// entry has left. `None` if earlier entries fill the queue, so that the waiter has got none.
     pub ahead: Option<Ticket>,
 }
 
@@ -71,7 +71,8 @@ impl Refusal {
         Self { reason, remaining, owner: None, ahead: None }
     }
 
-    /// A refusal because the ticket `ahead` has an entry in the wait queue, which lasts for `remaining`.
+    /// A refusal because the ticket `ahead` has an entry in the wait queue, which lasts for
+    /// `remaining`.
     pub fn behind(ahead: Ticket, remaining: Duration) -> Self {
         Self { ahead: Some(ahead), ..Self::new(RefusalReason::Queued, Some(remaining)) }
     }
@@ -102,7 +103,8 @@ pub enum RefusalReason {
     /// The node may have forgotten locks that are still held, so it refuses new ones for now.
     #[error("in quarantine because it is new, restarted or flushed")]
     Quarantined,
-    /// An earlier waiter is in the wait queue. The name may be held or free. A holder that has waited keeps its entry.
+    /// An earlier waiter is in the wait queue. The name may be held or free. A holder that has
+    /// waited keeps its entry.
     #[error("the holder or an earlier waiter is first in the queue")]
     Queued,
 }
@@ -113,8 +115,8 @@ pub enum RefusalReason {
 pub struct Released {
     /// Whether the owner held the name when the release ran.
     pub was_held: bool,
-    /// Whether the requests behind [`ReleaseRequest::unsettled`](super::ReleaseRequest::unsettled) can no longer take effect. True if there
-    /// were none.
+    /// Whether the requests behind [`ReleaseRequest::unsettled`](super::ReleaseRequest::unsettled)
+    /// can no longer take effect. True if there were none.
     pub settled: bool,
     /// Whether the ticket in the request has left the wait queue.
     pub(crate) has_left: bool,
@@ -133,11 +135,13 @@ impl Released {
 pub struct Inspection {
     /// Whether anybody holds the name.
     pub held: bool,
-    /// How long the owner still holds it without an extension. `None` if the name is free, or held without an expiry.
+    /// How long the owner still holds it without an extension. `None` if the name is free, or held
+    /// without an expiry.
     pub remaining: Option<Duration>,
     /// The fencing counter of the name; `None` if there is none.
     pub counter: Option<u64>,
-    /// The current owner, for comparison only. `None` if the name is free, or if the store does not say.
+    /// The current owner, for comparison only. `None` if the name is free, or if the store does not
+    /// say.
     pub owner: Option<OwnerId>,
     /// The current owner's description of itself. Never that of an earlier owner.
     pub description: Option<Description>,
@@ -178,16 +182,17 @@ impl Inspection {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Identity {
-    /// Identifies the server process behind the address, for example by the `run_id` of a Redis. Two nodes
-    /// with the same value are the same server. A node of several processes, such as a Cluster, joins their
-    /// values with `+`.
+    /// Identifies the server process behind the address, for example by the `run_id` of a Redis.
+    /// Two nodes with the same value are the same server. A node of several processes, such as a
+    /// Cluster, joins their values with `+`.
     pub instance: Option<String>,
     /// The version that the store reports.
     pub version: Option<String>,
     /// The counter bound: no fencing counter on the node exceeds this value.
     pub ceiling: Option<u64>,
-    /// The stored roster, in which clients record the addresses of the members. The node does not interpret it.
-    /// Empty if none is stored, and `None` if the node [keeps none](super::Node::swap_roster).
+    /// The stored roster, in which clients record the addresses of the members. The node does not
+    /// interpret it. Empty if none is stored, and `None` if the node
+    /// [keeps none](super::Node::swap_roster).
     pub roster: Option<Vec<u8>>,
     /// The server processes, as their grants name them. Empty if the store names none.
     pub(crate) processes: Vec<Incarnation>,

@@ -23,8 +23,8 @@ pub struct AcquireRequest {
     pub deadline: Instant,
     /// Advances the fencing counter of the name, and asks for its value. `None` to leave it alone.
     pub fence: Option<Fence>,
-    /// A text that [`inspect`](super::Node::inspect) returns for as long as the owner has the name. `None` for no
-    /// text. A store may ignore it if there is no fence.
+    /// A text that [`inspect`](super::Node::inspect) returns for as long as the owner has the name.
+    /// `None` for no text. A store may ignore it if there is no fence.
     pub description: Option<Description>,
     /// The caller's place in the [wait queue](super::Node::has_queue). `None` to ignore the queue.
     pub place: Option<QueuePlace>,
@@ -42,15 +42,16 @@ pub struct ExtendRequest {
     pub mode: LockMode,
     /// The minimum time for which the owner must hold the name, counted from now.
     pub ttl: Ttl,
-    /// The node must not run the request after this time, which is the end of the owner's current validity.
+    /// The node must not run the request after this time, which is the end of the owner's current
+    /// validity.
     pub deadline: Instant,
     /// Raises the fencing counter of the name. `None` to leave it alone.
     pub fence: Option<Raise>,
-    /// Whether to give the name to the owner if nobody holds it. Set if the node has lost its data since it
-    /// granted, or has never voted.
+    /// Whether to give the name to the owner if nobody holds it. Set if the node has lost its data
+    /// since it granted, or has never voted.
     pub restore: bool,
-    /// Replaces the description from the acquisition. `None` to keep that one. If the name is restored, this
-    /// description is stored with it. See [`AcquireRequest::description`].
+    /// Replaces the description from the acquisition. `None` to keep that one. If the name is
+    /// restored, this description is stored with it. See [`AcquireRequest::description`].
     pub description: Option<Description>,
     #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis waits for replicas"))]
     pub(crate) notice: Option<ReplyNotice>,
@@ -89,7 +90,8 @@ pub struct ReleaseRequest {
     pub unsettled: Option<Instant>,
     /// A ticket that leaves the wait queue of the name in the same request. A node may ignore it.
     pub(crate) leaving: Option<Ticket>,
-    /// Asks a node behind sentinels to repeat the release after a failover. It is valid until the reply.
+    /// Asks a node behind sentinels to repeat the release after a failover. It is valid until the
+    /// reply.
     pub(crate) hold: Option<Weak<dyn ShutdownHold>>,
 }
 

@@ -1,8 +1,8 @@
 //! Wraps a node, for example to log or count its requests.
 //!
-//! Most methods of [`Node`] are optional. A wrapper that implements `Node` itself and omits one silently loses
-//! that feature, which can be the restart guard. A [`NodeWrapper`] forwards every method that it does not
-//! override, including those of later versions.
+//! Most methods of [`Node`] are optional. A wrapper that implements `Node` itself and omits one
+//! silently loses that feature, which can be the restart guard. A [`NodeWrapper`] forwards every
+//! method that it does not override, including those of later versions.
 //!
 //! ```
 //! use std::sync::Arc;
@@ -56,18 +56,19 @@ macro_rules! define_wrapper {
         getters { $(fn $getter:ident() -> $value:ty;)+ }
         requests { $(fn $request:ident($($argument:ident: $type:ty),*) -> $reply:ty;)+ }
     ) => {
-        /// A [`Node`] that forwards to another one. Override only the methods that you need; the contract of
-        /// `Node` applies to them.
+        /// A [`Node`] that forwards to another one. Override only the methods that you need; the
+        /// contract of `Node` applies to them.
         ///
-        /// Each method is forwarded separately, so a wrapper that changes [`list`](Self::list) must also
-        /// override [`list_pages`](Self::list_pages). Where both traits are imported, call a wrapper's own
-        /// method as `Node::address(self)`.
+        /// Each method is forwarded separately, so a wrapper that changes [`list`](Self::list) must
+        /// also override [`list_pages`](Self::list_pages). Where both traits are imported, call a
+        /// wrapper's own method as `Node::address(self)`.
         pub trait NodeWrapper: Send + Sync + fmt::Debug + 'static {
             /// The wrapped node.
             fn inner(&self) -> &Arc<dyn Node>;
 
-            /// Sends each request whose method is not overridden. Override this to intercept all of them, for
-            /// example to time them. Notifications and the later pages of a list do not pass through here.
+            /// Sends each request whose method is not overridden. Override this to intercept all of
+            /// them, for example to time them. Notifications and the later pages of a list do not
+            /// pass through here.
             fn forward<T: Send + 'static>(
                 self: Arc<Self>,
                 request: impl FnOnce(Arc<dyn Node>) -> NodeFuture<T> + Clone + Send + 'static,
@@ -75,8 +76,9 @@ macro_rules! define_wrapper {
                 request(Arc::clone(self.inner()))
             }
 
-            /// Hands the request back, because [`Node::submit`] of the wrapped node would bypass this wrapper's
-            /// `acquire`, `extend`, `raise` and `release`. That costs one task for each request.
+            /// Hands the request back, because [`Node::submit`] of the wrapped node would bypass
+            /// this wrapper's `acquire`, `extend`, `raise` and `release`. That costs one task for
+            /// each request.
             fn submit(self: Arc<Self>, request: NodeRequest, _give_up_at: Instant) -> Option<NodeRequest> {
                 Some(request)
             }

@@ -20,8 +20,8 @@ pub enum InvalidQuorum {
         /// The number of nodes.
         nodes: usize,
     },
-    /// The quorum is less than a majority. Two clients could then reach a quorum on separate nodes, and both hold the
-    /// lock.
+    /// The quorum is less than a majority. Two clients could then reach a quorum on separate nodes,
+    /// and both hold the lock.
     #[error("a quorum of {size} of {nodes} nodes is below a majority; at least {} must grant", nodes / 2 + 1)]
     BelowMajority {
         /// How many nodes there are.

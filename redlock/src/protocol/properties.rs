@@ -19,7 +19,8 @@ fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
 }
 
-/// Runs `cases` cases, or `PROPTEST_CASES`. Unoptimised, the default generator takes most of a test's time.
+/// Runs `cases` cases, or `PROPTEST_CASES`. Unoptimised, the default generator takes most of a
+/// test's time.
 fn cases(cases: u32) -> ProptestConfig {
     ProptestConfig { cases, rng_algorithm: RngAlgorithm::XorShift, ..ProptestConfig::default() }
 }
@@ -31,7 +32,8 @@ fn quorum() -> impl Strategy<Value = Quorum> {
         .prop_map(|(nodes, size)| Quorum::new(nodes, size).unwrap())
 }
 
-/// A quorum, with replies in any order. Some are repeated or missing, or come from nodes that do not exist.
+/// A quorum, with replies in any order. Some are repeated or missing, or come from nodes that do
+/// not exist.
 fn quorum_and_replies<T: std::fmt::Debug + Clone + 'static>(
     reply: impl Strategy<Value = T> + Clone + 'static,
 ) -> impl Strategy<Value = (Quorum, Vec<(usize, T)>)> {

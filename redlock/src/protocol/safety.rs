@@ -1,12 +1,14 @@
 //! The audit guide, and the pure rules that prevent two holders.
 //!
-//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and `docs/guarantees.md` lists their
-//! assumptions. Read the modules in the order of this table. The [parent module](super) defines the terms.
+//! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and
+//! `docs/guarantees.md` lists their assumptions. Read the modules in the order of this table. The
+//! [parent module](super) defines the terms.
 //!
-//! A *switch* turns one rule off in builds with the feature `testing`. Doing so makes one of the scenarios in the same
-//! table row fail on real servers. `cargo chaos mutants` shows which one. The simulation fails too, except for these
-//! switches, whose faults it cannot cause: `fence_coarse_clock`, `settle_everywhere`, `sentinel_majority`, `preflight`,
-//! `moved_name`, `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and
+//! A *switch* turns one rule off in builds with the feature `testing`. Doing so makes one of the
+//! scenarios in the same table row fail on real servers. `cargo chaos mutants` shows which one. The
+//! simulation fails too, except for these switches, whose faults it cannot cause:
+//! `fence_coarse_clock`, `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`,
+//! `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and
 //! `one_store`.
 //!
 //! `./run-tests --all TEST` runs a test. Debug builds also assert the
@@ -95,9 +97,9 @@
 //! | A tombstone outlasts the key | `Revocation::missing_tombstones` | | `tombstone_outlasts_the_key_and_spares_others` |
 //!
 //! # Files outside
-//! The engine collects the evidence for these rules, and keeps the order of their steps. A fault in these files can
-//! cause two holders too. The tables cover the library on Redis. They leave out the reading of the
-//! configuration, and the dependencies.
+//! The engine collects the evidence for these rules, and keeps the order of their steps. A fault in
+//! these files can cause two holders too. The tables cover the library on Redis. They leave out the
+//! reading of the configuration, and the dependencies.
 //!
 //! | file | check | switch | test |
 //! |---|---|---|---|
@@ -121,8 +123,9 @@
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | | |
 //!
-//! Every store must fulfil the contract in `node.rs`, which `testing::conformance` checks. The files below implement
-//! it for Redis. The other stores describe their contracts and limits on their own pages in `backend`.
+//! Every store must fulfil the contract in `node.rs`, which `testing::conformance` checks. The
+//! files below implement it for Redis. The other stores describe their contracts and limits on
+//! their own pages in `backend`.
 //!
 //! | file | check | switch | test |
 //! |---|---|---|---|
@@ -149,9 +152,9 @@
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
 //!
 //! # The command
-//! `redlock run` and `elect` must stop their child command before its lock ends. The *front* is the process that the
-//! user starts, and the *keeper* is a second process that holds the lock. Read these files of
-//! `redlock-cli/src/supervise` in order.
+//! `redlock run` and `elect` must stop their child command before its lock ends. The *front* is the
+//! process that the user starts, and the *keeper* is a second process that holds the lock. Read
+//! these files of `redlock-cli/src/supervise` in order.
 //!
 //! | source | check | tests |
 //! |---|---|---|

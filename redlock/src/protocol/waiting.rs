@@ -1,4 +1,5 @@
-//! Decides when to send requests. These rules can refuse or delay a request, and never grant a lock.
+//! Decides when to send requests. These rules can refuse or delay a request, and never grant a
+//! lock.
 //!
 //! The options of a call decide its [kind](caller::CallerKind), and the kind decides how it waits:
 //!
@@ -10,60 +11,65 @@
 //! | `Retrier` | `retries(n)` | Concurrent rounds share a refusal | One for all retriers of the client | Up to the poll interval, or until its turn |
 //! | `Try` | `try_acquire`, or a limit of zero | Concurrent rounds share a refusal | None | Only after a split vote |
 //!
-//! Without a wait queue there are no tickets or turns. The first three kinds then watch the lock, or poll.
+//! Without a wait queue there are no tickets or turns. The first three kinds then watch the lock,
+//! or poll.
 //!
-//! Once a lease can no longer be handed off, the next waiter in that process joins the back of the wait queue.
+//! Once a lease can no longer be handed off, the next waiter in that process joins the back of the
+//! wait queue.
 //!
 //! # The wait queue
 //! Waiters queue if all nodes are Redis or memory nodes, unless `waitQueue = false`.
 //!
-//! 1. A waiter draws one *ticket*: its arrival by the median clock of the nodes, and a random number. So all nodes
-//!    agree on the order, even after a restart. A candidate's priority ranks before its arrival.
-//! 2. A node refuses a ticket while an earlier one has a live entry. The refusal stores an entry for 2 s, or for the
-//!    TTL if that is shorter. The waiter refreshes it with an ordinary round, so only the entries of dead waiters
-//!    expire.
-//! 3. On each node the waiter watches the ticket ahead of it, or the lock. It asks again when a quorum is clear. So a
-//!    release wakes one waiter.
-//! 4. A waiter leaves when it gives up, or in the request that releases the lock. Readers and waiters for a permit
-//!    leave at the grant.
-//! 5. A node stores 64 entries, because each write copies the queue. Further tickets wait in an *overflow list*, and
-//!    move up in order.
-//! 6. A waiter leaves the queue if it cannot get notifications from a quorum, because it would be late for its turn. It
-//!    rejoins with its original arrival and priority once a quorum accepts both its rounds and its watches.
+//! 1. A waiter draws one *ticket*: its arrival by the median clock of the nodes, and a random
+//!    number. So all nodes agree on the order, even after a restart. A candidate's priority ranks
+//!    before its arrival.
+//! 2. A node refuses a ticket while an earlier one has a live entry. The refusal stores an entry
+//!    for 2 s, or for the TTL if that is shorter. The waiter refreshes it with an ordinary round,
+//!    so only the entries of dead waiters expire.
+//! 3. On each node the waiter watches the ticket ahead of it, or the lock. It asks again when a
+//!    quorum is clear. So a release wakes one waiter.
+//! 4. A waiter leaves when it gives up, or in the request that releases the lock. Readers and
+//!    waiters for a permit leave at the grant.
+//! 5. A node stores 64 entries, because each write copies the queue. Further tickets wait in an
+//!    *overflow list*, and move up in order.
+//! 6. A waiter leaves the queue if it cannot get notifications from a quorum, because it would be
+//!    late for its turn. It rejoins with its original arrival and priority once a quorum accepts
+//!    both its rounds and its watches.
 //!
-//! On Redis, these writes skip the AOF and the replicas, if the server has `redis.set_repl`. An idle waiter therefore
-//! appends only the AOF signature, about 220 bytes. Redis 6 can add an empty transaction. A waiter that leaves also
-//! costs one `DEL`, when its `left:` key expires.
+//! On Redis, these writes skip the AOF and the replicas, if the server has `redis.set_repl`. An
+//! idle waiter therefore appends only the AOF signature, about 220 bytes. Redis 6 can add an empty
+//! transaction. A waiter that leaves also costs one `DEL`, when its `left:` key expires.
 //!
 //! # Limits of the order
 //! * Arrivals within about a round trip count as simultaneous.
-//! * A candidate with a higher priority goes first, even if the queue is full. A caller that does not queue, or has a
-//!   retry limit, has no priority.
-//! * **Beyond the first 64 waiters the order is less strict.** A waiter there can be passed for up to 4 s if an
-//!   earlier one has died. If all 64 die, the lock can be idle for 4 s more.
-//! * **After an outage of the majority,** the first waiter that reaches the nodes again can pass the others. The
-//!   nodes forget a waiter after at most 2 s without a request. So if all nodes stall for longer than the TTL, the
-//!   whole order can be lost.
-//! * **A restart or failover loses that node's queues.** Waiters return to their places with their next request.
-//!   Until then, a later one can pass them on that node.
+//! * A candidate with a higher priority goes first, even if the queue is full. A caller that does
+//!   not queue, or has a retry limit, has no priority.
+//! * **Beyond the first 64 waiters the order is less strict.** A waiter there can be passed for up
+//!   to 4 s if an earlier one has died. If all 64 die, the lock can be idle for 4 s more.
+//! * **After an outage of the majority,** the first waiter that reaches the nodes again can pass
+//!   the others. The nodes forget a waiter after at most 2 s without a request. So if all nodes
+//!   stall for longer than the TTL, the whole order can be lost.
+//! * **A restart or failover loses that node's queues.** Waiters return to their places with their
+//!   next request. Until then, a later one can pass them on that node.
 //!
 //! # Without the queue
-//! After a refusal, the waiter watches the lock on every node. It asks again when a *quorum* may be free, because a
-//! request at the first free node would split the votes. It polls instead, about every `acquireInterval`, in these
-//! cases:
+//! After a refusal, the waiter watches the lock on every node. It asks again when a *quorum* may be
+//! free, because a request at the first free node would split the votes. It polls instead, about
+//! every `acquireInterval`, in these cases:
 //!
 //! * The lock changes hands quickly.
 //! * It cannot get notifications from a quorum.
 //! * Its attempts are limited.
 //!
-//! A caller that reacquires a lock in a loop cannot see whether others are waiting, so it briefly leaves the lock free
-//! every 1 to 6 s. This pause is called a *gap*. It is skipped for single attempts, for calls whose wait limit is only
-//! a few round trips, and while the process holds other permits of the semaphore. It may also be skipped in a loop that
-//! holds more than 5,000 names at once.
+//! A caller that reacquires a lock in a loop cannot see whether others are waiting, so it briefly
+//! leaves the lock free every 1 to 6 s. This pause is called a *gap*. It is skipped for single
+//! attempts, for calls whose wait limit is only a few round trips, and while the process holds
+//! other permits of the semaphore. It may also be skipped in a loop that holds more than 5,000
+//! names at once.
 //!
 //! # Map
-//! Each row is one mechanism: the problem that it solves, its code here or in `engine/`, and a test that fails without
-//! it. `./run-tests --all TEST` runs a test.
+//! Each row is one mechanism: the problem that it solves, its code here or in `engine/`, and a test
+//! that fails without it. `./run-tests --all TEST` runs a test.
 //!
 //! | problem | function | test |
 //! |---|---|---|

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Keeps three significant digits, and all whole seconds. It rounds down, so no validity is overstated.
+/// Keeps three significant digits, and all whole seconds. It rounds down, so no validity is
+/// overstated.
 pub(crate) fn rounded(duration: Duration) -> Duration {
     let magnitude = duration.as_nanos().checked_ilog10().unwrap_or(0);
     let step = 10_u32.pow(magnitude.saturating_sub(2).min(9));

@@ -1,5 +1,5 @@
-//! The metrics of one election. The name of the election is a label, because a program has only a few of
-//! them.
+//! The metrics of one election. The name of the election is a label, because a program has only a
+//! few of them.
 
 use super::facade::{Counter, Gauge};
 use super::names;

@@ -1,11 +1,12 @@
-//! Registers metrics with the recorder of the `metrics` crate. A panic of the recorder loses only its value or metric.
+//! Registers metrics with the recorder of the `metrics` crate. A panic of the recorder loses only
+//! its value or metric.
 
 use metrics::{IntoF64, Key, Label, Level, Metadata, Recorder, Unit};
 
 use crate::env::catch_panic;
 
-/// One metric. The number of its label values is limited: they are fixed words, addresses of nodes, or names
-/// of elections.
+/// One metric. The number of its label values is limited: they are fixed words, addresses of nodes,
+/// or names of elections.
 pub(super) struct Metric {
     pub(super) name: &'static str,
     pub(super) kind: Kind,

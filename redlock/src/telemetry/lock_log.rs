@@ -54,7 +54,8 @@ impl LockLog {
         false
     }
 
-    /// Counts an event, and returns its number within the current window. An expired window begins again.
+    /// Counts an event, and returns its number within the current window. An expired window begins
+    /// again.
     fn count(&self, event: LockEvent, now: Instant) -> u32 {
         let mut windows = lock(&self.0);
         let window = &mut windows[event as usize];

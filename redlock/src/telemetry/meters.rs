@@ -1,5 +1,5 @@
-//! The metrics of one `Locks`. All handles are created when it is built, so recording a value needs no
-//! formatting or lookup.
+//! The metrics of one `Locks`. All handles are created when it is built, so recording a value needs
+//! no formatting or lookup.
 
 use std::sync::Arc;
 use std::time::Duration;

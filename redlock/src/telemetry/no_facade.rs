@@ -1,4 +1,5 @@
-//! Replaces `facade` if feature `metrics` is off. Nothing is recorded, and the compiler removes the calls.
+//! Replaces `facade` if feature `metrics` is off. Nothing is recorded, and the compiler removes the
+//! calls.
 #![allow(clippy::unused_self, reason = "as with the feature")]
 
 pub(super) use {Metric as Counter, Metric as Gauge, Metric as Histogram};

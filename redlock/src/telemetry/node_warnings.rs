@@ -1,7 +1,8 @@
-//! Reports the outages that a client can foresee, once when each warning begins and once when it ends.
+//! Reports the outages that a client can foresee, once when each warning begins and once when it
+//! ends.
 //!
-//! A false alert is worse than a late one. So consecutive checks must agree before a warning begins or ends, and they
-//! must agree for much longer if the value is close to its threshold.
+//! A false alert is worse than a late one. So consecutive checks must agree before a warning begins
+//! or ends, and they must agree for much longer if the value is close to its threshold.
 
 #[cfg(test)]
 mod tests;
@@ -34,7 +35,8 @@ fn delay(hazard: Hazard) -> Duration {
     match hazard {
         // The check has already confirmed the date.
         Hazard::Certificate | Hazard::ClientCertificate => Duration::ZERO,
-        // If all clocks step together, one check can read some of them before the step and some after it.
+        // If all clocks step together, one check can read some of them before the step and some
+        // after it.
         Hazard::Clock => Duration::from_secs(15),
         // Short peaks are normal, for example during a deployment.
         Hazard::Memory | Hazard::Connections => Duration::from_secs(30),
@@ -53,7 +55,8 @@ impl NodeWarnings {
         Self { node: node.to_owned(), warnings: HAZARDS.map(|hazard| Warning::new(node, hazard)) }
     }
 
-    /// Records one check. The worst forecast for each hazard counts. Without any, its warning stays as it is.
+    /// Records one check. The worst forecast for each hazard counts. Without any, its warning stays
+    /// as it is.
     pub(crate) fn update(&mut self, forecasts: &[Forecast], now: Instant) {
         for warning in &mut self.warnings {
             let relevant = forecasts.iter().filter(|forecast| forecast.hazard == warning.hazard);
@@ -78,7 +81,8 @@ impl Warning {
     }
 
     fn update(&mut self, node: &str, forecast: Option<&Forecast>, now: Instant) {
-        // Slow links blur many readings of a clock. Starting over after each one would hide a real offset.
+        // Slow links blur many readings of a clock. Starting over after each one would hide a real
+        // offset.
         if forecast.is_some_and(|forecast| forecast.level == Level::Uncertain) {
             return;
         }

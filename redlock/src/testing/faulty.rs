@@ -21,10 +21,10 @@ pub use fault::{Delay, Fault};
 
 /// One client's connection to a node, with injected faults.
 ///
-/// A request is in flight from the first poll of its future, and takes effect even if that future is dropped.
-/// Requests of one connection arrive in the order in which they were sent, whatever their delays. Give each
-/// client a `FaultyNode` of its own, and the world's environment to all of them: a network does not stop when
-/// a client does.
+/// A request is in flight from the first poll of its future, and takes effect even if that future
+/// is dropped. Requests of one connection arrive in the order in which they were sent, whatever
+/// their delays. Give each client a `FaultyNode` of its own, and the world's environment to all of
+/// them: a network does not stop when a client does.
 pub struct FaultyNode {
     node: Arc<dyn Node>,
     env: Arc<dyn Env>,
@@ -85,8 +85,8 @@ struct Script {
 type Weighted = Vec<(u32, Fault)>;
 
 impl FaultyNode {
-    /// Wraps `node`, initially without faults. `env` delays the requests and keeps them running when nobody
-    /// waits for them.
+    /// Wraps `node`, initially without faults. `env` delays the requests and keeps them running
+    /// when nobody waits for them.
     pub fn new(node: Arc<dyn Node>, env: Arc<dyn Env>) -> Arc<Self> {
         Arc::new(Self {
             address: node.address().into(),
@@ -99,7 +99,8 @@ impl FaultyNode {
         })
     }
 
-    /// Applies this fault to every request from now on, replacing any faults set for all or for individual operations.
+    /// Applies this fault to every request from now on, replacing any faults set for all or for
+    /// individual operations.
     pub fn set(&self, fault: Fault) {
         self.set_random([(1, fault)]);
     }
@@ -109,21 +110,22 @@ impl FaultyNode {
         self.script().per_op.insert(op, vec![(1, fault)]);
     }
 
-    /// From now on, every request gets one of these faults, drawn by weight from the environment's random
-    /// source. Replaces any faults set for all or for individual operations.
+    /// From now on, every request gets one of these faults, drawn by weight from the environment's
+    /// random source. Replaces any faults set for all or for individual operations.
     pub fn set_random(&self, faults: impl IntoIterator<Item = (u32, Fault)>) {
         let mut script = self.script();
         script.per_op.clear();
         script.all = faults.into_iter().collect();
     }
 
-    /// Applies this fault to the next request of this operation that does not have a scripted fault yet. It
-    /// takes precedence over any fault that was set.
+    /// Applies this fault to the next request of this operation that does not have a scripted fault
+    /// yet. It takes precedence over any fault that was set.
     pub fn next(&self, op: Op, fault: Fault) {
         self.script().next.entry(op).or_default().push_back(fault);
     }
 
-    /// Pauses the server, as SIGSTOP does. Connections are accepted and requests queue up, but none gets a reply.
+    /// Pauses the server, as SIGSTOP does. Connections are accepted and requests queue up, but none
+    /// gets a reply.
     pub fn hang(&self) {
         self.links().hang();
     }
@@ -137,8 +139,8 @@ impl FaultyNode {
     }
 
     /// Breaks the connection, so that waiting callers get
-    /// [`Disconnected`](crate::node::NodeErrorKind::Disconnected). Requests in flight still arrive, and later
-    /// ones, which use a new connection, may overtake them.
+    /// [`Disconnected`](crate::node::NodeErrorKind::Disconnected). Requests in flight still arrive,
+    /// and later ones, which use a new connection, may overtake them.
     pub fn break_connection(&self) {
         let broken = self.links().break_current();
         drop(broken);

@@ -53,8 +53,8 @@ pub enum Event {
 }
 
 impl Lease {
-    /// Begins to acquire with `span` fencing tokens; 0 means no fencing. Returns the span to ask every node
-    /// for.
+    /// Begins to acquire with `span` fencing tokens; 0 means no fencing. Returns the span to ask
+    /// every node for.
     pub fn acquire(
         quorum: Quorum,
         protections: Protections,
@@ -83,8 +83,8 @@ impl Lease {
         (lease, requested_span)
     }
 
-    /// Begins to extend by the TTL or by half of it. `incarnations` has one entry for each node. Returns the
-    /// token that the requests carry, and for each node whether it may create the key.
+    /// Begins to extend by the TTL or by half of it. `incarnations` has one entry for each node.
+    /// Returns the token that the requests carry, and for each node whether it may create the key.
     pub fn extend(
         &mut self,
         is_half: bool,

@@ -1,15 +1,17 @@
 //! Starts real servers on free ports of this machine, for demos, tests and benchmarks.
 //!
-//! A server lives as long as its value. Dropping the value kills the process, even a paused one, and removes
-//! its directory. A server also ends with the program that started it, however that program ends. All calls
-//! block for a moment, and none of them needs an async runtime. Servers listen on loopback only.
+//! A server lives as long as its value. Dropping the value kills the process, even a paused one,
+//! and removes its directory. A server also ends with the program that started it, however that
+//! program ends. All calls block for a moment, and none of them needs an async runtime. Servers
+//! listen on loopback only.
 //!
 //! A server inherits this program's environment, except for the locale and for variables that
-//! configure your own servers: `ETCD_NAME`, `PGPORT`, or Java options that choose a collector or a heap size.
+//! configure your own servers: `ETCD_NAME`, `PGPORT`, or Java options that choose a collector or a
+//! heap size.
 //!
-//! [`RedisServer::url`] logs in as an ACL user with exactly the permissions that the library documents. So
-//! anything that works with this URL also works with the documented rule. [`RedisServer::admin_url`] is the
-//! default user, who may do everything.
+//! [`RedisServer::url`] logs in as an ACL user with exactly the permissions that the library
+//! documents. So anything that works with this URL also works with the documented rule.
+//! [`RedisServer::admin_url`] is the default user, who may do everything.
 //!
 //! ```no_run
 //! use redlock::testing::servers::{RedisFleet, ServerError};

@@ -1,4 +1,5 @@
-//! Exposes the rounds of one owner token to a model checker. See [`lease`](super::lease) for the full lifecycle.
+//! Exposes the rounds of one owner token to a model checker. See [`lease`](super::lease) for the
+//! full lifecycle.
 
 use std::hash::Hasher;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use crate::protocol::safety::session::{
 };
 use crate::protocol::{Quorum, Vote};
 
-/// The session of one owner token, as in the library. Time starts at 0 and advances in steps of any length.
+/// The session of one owner token, as in the library. Time starts at 0 and advances in steps of any
+/// length.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Session {
     session: LockSession,
@@ -67,9 +69,9 @@ impl Session {
         Self { session, rounds: vec![round] }
     }
 
-    /// Starts to extend. The caller must ask every node. `incarnations` contains the current incarnation of
-    /// each node, as far as the client knows. Returns for each node whether the request may restore a missing
-    /// key.
+    /// Starts to extend. The caller must ask every node. `incarnations` contains the current
+    /// incarnation of each node, as far as the client knows. Returns for each node whether the
+    /// request may restore a missing key.
     pub fn extend(&mut self, request: Asked, incarnations: &[u64]) -> Vec<bool> {
         let known: Vec<_> =
             incarnations.iter().map(|&incarnation| Some(Incarnation::new(incarnation))).collect();
@@ -78,8 +80,8 @@ impl Session {
         (0..incarnations.len()).map(|node| restored.contains(node)).collect()
     }
 
-    /// A request that may create a key has ended on this node. It was granted in this incarnation, or its
-    /// reply was lost (`None`).
+    /// A request that may create a key has ended on this node. It was granted in this incarnation,
+    /// or its reply was lost (`None`).
     pub fn left(&mut self, node: usize, granted_in: Option<u64>, deadline: u64) {
         let left = match granted_in {
             Some(incarnation) => KeyEffect::Key(Some(Incarnation::new(incarnation))),
@@ -88,7 +90,8 @@ impl Session {
         self.session.record_key_effect(node, left);
     }
 
-    /// A node has granted in the round with this number, counted from 0. Its fencing counter has this value.
+    /// A node has granted in the round with this number, counted from 0. Its fencing counter has
+    /// this value.
     pub fn granted(&mut self, round: usize, node: usize, counter: u64) {
         self.session.on_vote(self.rounds[round], node, Vote::Granted, Some(counter));
     }
@@ -103,8 +106,8 @@ impl Session {
         self.session.next_requests(at(now)).into_iter().map(Request::of).collect()
     }
 
-    /// Takes the result of the last round. If the lock is held, returns its fencing token, or 0 if it has
-    /// none.
+    /// Takes the result of the last round. If the lock is held, returns its fencing token, or 0 if
+    /// it has none.
     pub fn conclude(&mut self, now: u64) -> Option<u64> {
         match self.session.conclude(self.last(), true, at(now))? {
             Conclusion::Held { token, .. } => Some(token.unwrap_or(0)),
@@ -136,8 +139,8 @@ impl Session {
         self.session.grants(self.last())
     }
 
-    /// Hashes everything that matters about one node until the session is closed. `incarnation` is the node's
-    /// current incarnation.
+    /// Hashes everything that matters about one node until the session is closed. `incarnation` is
+    /// the node's current incarnation.
     pub fn hash_node<H: Hasher>(&self, node: usize, incarnation: u64, into: &mut H) {
         self.session.hash_node(node, Some(Incarnation::new(incarnation)), into);
     }

@@ -14,9 +14,9 @@ use crate::telemetry::log;
 
 /// Returns an environment that uses the clock, timers and tasks of the current tokio runtime.
 ///
-/// Pass it to [`LocksBuilder::env`](crate::LocksBuilder::env) in a test with paused time, so that TTLs and
-/// wait limits follow that time. Use memory nodes: a real server's clock does not pause. Nodes and `Locks`
-/// that work together need clones of the same environment.
+/// Pass it to [`LocksBuilder::env`](crate::LocksBuilder::env) in a test with paused time, so that
+/// TTLs and wait limits follow that time. Use memory nodes: a real server's clock does not pause.
+/// Nodes and `Locks` that work together need clones of the same environment.
 ///
 /// # Panics
 /// Outside of a tokio runtime.

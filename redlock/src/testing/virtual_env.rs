@@ -1,9 +1,9 @@
-//! A deterministic environment on virtual time. It uses one thread and never waits, and runs with the same
-//! seed are identical.
+//! A deterministic environment on virtual time. It uses one thread and never waits, and runs with
+//! the same seed are identical.
 //!
-//! The main future and all spawned tasks are polled in the order in which they were woken. If none can
-//! continue, time jumps to the next timer. A simulation can contain several clients, each with its own clock.
-//! Each client can be paused, like a stopped process, and crashed.
+//! The main future and all spawned tasks are polled in the order in which they were woken. If none
+//! can continue, time jumps to the next timer. A simulation can contain several clients, each with
+//! its own clock. Each client can be paused, like a stopped process, and crashed.
 
 mod client;
 mod executor;
@@ -25,14 +25,15 @@ use executor::{Executor, Sleep};
 
 pub use client::{ClientClock, ClientEnv};
 
-/// A simulation, with its executor, virtual time and random numbers. Dropping it drops all of its tasks.
+/// A simulation, with its executor, virtual time and random numbers. Dropping it drops all of its
+/// tasks.
 pub struct VirtualEnv {
     executor: Arc<Executor>,
 }
 
 impl VirtualEnv {
-    /// The true time at which every simulation starts. It is not zero, to reveal mistakes that involve the
-    /// origin of the clock.
+    /// The true time at which every simulation starts. It is not zero, to reveal mistakes that
+    /// involve the origin of the clock.
     pub const START: Instant = Instant::from_nanos(1_000_000 * 1_000_000_000);
 
     /// Creates a simulation whose random numbers are determined by `seed`.
@@ -41,8 +42,8 @@ impl VirtualEnv {
         Self { executor: Executor::new(seed) }
     }
 
-    /// The environment outside of all clients, with the true time and without pauses. Use it for nodes,
-    /// networks and the test itself.
+    /// The environment outside of all clients, with the true time and without pauses. Use it for
+    /// nodes, networks and the test itself.
     pub fn env(&self) -> Arc<dyn Env> {
         Arc::new(World { executor: Arc::clone(&self.executor) })
     }
@@ -77,12 +78,12 @@ impl VirtualEnv {
         self.executor.tasks()
     }
 
-    /// Runs `future` and all spawned tasks until `future` is done. Unfinished tasks continue with the next
-    /// call.
+    /// Runs `future` and all spawned tasks until `future` is done. Unfinished tasks continue with
+    /// the next call.
     ///
     /// # Panics
-    /// If nothing can continue any more, if tasks wake each other forever without time passing, or if it is
-    /// called recursively.
+    /// If nothing can continue any more, if tasks wake each other forever without time passing, or
+    /// if it is called recursively.
     pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
         self.executor.block_on(pin!(future))
     }

@@ -1,8 +1,8 @@
-//! The baseline: a lock's commands on bare fred. A cycle is SET NX PX, and a script that compares and
-//! deletes. Renewals use the scripts of the library, without tokens.
+//! The baseline: a lock's commands on bare fred. A cycle is SET NX PX, and a script that compares
+//! and deletes. Renewals use the scripts of the library, without tokens.
 //!
-//! Settings of fred: `TCP_NODELAY`, no reconnect policy, `max_command_attempts` 1, no command timeout, no check
-//! for unresponsive connections. One connection a node.
+//! Settings of fred: `TCP_NODELAY`, no reconnect policy, `max_command_attempts` 1, no command
+//! timeout, no check for unresponsive connections. One connection a node.
 
 use std::{
     sync::{

@@ -38,7 +38,8 @@ enum What {
     Latency(Effort),
     /// Acquire and release of free locks by many tasks
     Throughput(throughput::Effort),
-    /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside rslock and etcd
+    /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside
+    /// rslock and etcd
     Production(production::Effort),
     /// Many tasks of one process that want one lock, for each limit of handoffs
     OneKey(one_key::Effort),

@@ -36,7 +36,8 @@ pub const RSLOCK: &str = "rslock, current-thread";
 /// The same on a runtime with two threads.
 pub const RSLOCK_MULTI: &str = "rslock, multi-thread";
 
-/// The entry with this name, compared with the library on the same runtime. Entries of other libraries may fail.
+/// The entry with this name, compared with the library on the same runtime. Entries of other
+/// libraries may fail.
 pub fn entry(name: &'static str) -> Entry {
     let ours = if name == RSLOCK_MULTI { OURS_MULTI } else { OURS };
     if name.starts_with("redlock, ") { start(name) } else { start(name).beside(ours) }

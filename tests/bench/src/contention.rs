@@ -1,4 +1,5 @@
-//! Many processes want one lock: how long they wait, how many rounds they need, and how fast it goes from one to the next.
+//! Many processes want one lock: how long they wait, how many rounds they need, and how fast it
+//! goes from one to the next.
 
 pub mod client;
 mod extremes;
@@ -52,7 +53,8 @@ pub struct Effort {
 }
 
 const NODES: usize = 5;
-/// The sleep of processes that always want the lock. Tokio's timer rounds it up, so a hold lasts about 2 ms.
+/// The sleep of processes that always want the lock. Tokio's timer rounds it up, so a hold lasts
+/// about 2 ms.
 pub(super) const HOLD: Duration = Duration::from_millis(1);
 /// In pairs: the table compares the first of each pair with the second.
 const STRATEGIES: [(Strategy, &str); 4] = [
@@ -118,7 +120,8 @@ impl<'a> Stage<'a> {
             for turn in 0..self.effort.handovers as usize {
                 let (holder, waiter) = (turn % 2, (turn + 1) % 2);
                 crowd.send(waiter, &Order::Acquire { name: name.clone() })?;
-                // The pause lets the waiter start waiting, and ends at a random phase of its polling.
+                // The pause lets the waiter start waiting, and ends at a random phase of its
+                // polling.
                 std::thread::sleep(Duration::from_micros(random.random_range(10_000..40_000)));
                 crowd.send(holder, &Order::Release)?;
                 let released = crowd.account(holder)?.at;
@@ -153,8 +156,8 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Lets all tasks increment the counter. Returns the milliseconds from the order to the last report, and
-    /// the reports.
+    /// Lets all tasks increment the counter. Returns the milliseconds from the order to the last
+    /// report, and the reports.
     fn count(&self, crowd: &mut Crowd, tasks: u32, random: &mut StdRng) -> Result<(f64, Vec<Account>)> {
         let counter = self.reset_counter()?;
         let name = format!("counter-{:x}", random.random::<u64>());
@@ -319,7 +322,8 @@ struct Side {
     second: Vec<f64>,
 }
 
-/// Adds a row for each of the two figures: the median of every strategy, and the ratio of each pair.
+/// Adds a row for each of the two figures: the median of every strategy, and the ratio of each
+/// pair.
 fn compare(table: &mut Table, what: &str, figures: [&str; 2], sides: &[Side], digits: usize) {
     let (first, second): (Vec<_>, Vec<_>) = sides.iter().map(|side| (&side.first, &side.second)).unzip();
     for (figure, strategies) in figures.into_iter().zip([first, second]) {

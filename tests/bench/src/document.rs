@@ -8,13 +8,15 @@ use redlock_testkit::marked::Marks;
 use super::Result;
 use super::section::Section;
 
-/// A document with marks around its generated parts: a chapter for each benchmark, and the machine. Other text is kept.
+/// A document with marks around its generated parts: a chapter for each benchmark, and the machine.
+/// Other text is kept.
 pub struct Document {
     path: PathBuf,
 }
 
 impl Document {
-    /// Opens the document, and checks its marks for these benchmarks, so that a missing one fails before they run.
+    /// Opens the document, and checks its marks for these benchmarks, so that a missing one fails
+    /// before they run.
     pub fn open(path: &Path, benchmarks: &[&str]) -> Result<Self> {
         let document = Self { path: path.to_owned() };
         let text = document.read()?;

@@ -1,4 +1,5 @@
-//! The time without a leader after a resignation, a kill or a partition. Also checks that dead nodes change no leader.
+//! The time without a leader after a resignation, a kill or a partition. Also checks that dead
+//! nodes change no leader.
 
 pub mod candidate;
 
@@ -117,8 +118,8 @@ impl Field {
         std::iter::from_fn(next).collect()
     }
 
-    /// Kills a candidate with SIGKILL, and replaces it once another leads. Returns the time of the kill, and
-    /// the new leader.
+    /// Kills a candidate with SIGKILL, and replaces it once another leads. Returns the time of the
+    /// kill, and the new leader.
     fn kill(&mut self, number: usize) -> Result<(u64, Reign)> {
         let killed = redlock::Instant::now().as_nanos();
         self.candidates[number].kill();
@@ -157,7 +158,8 @@ fn resignations(effort: &Effort) -> Result<Vec<f64>> {
         field.candidates[leader.candidate].tell(&Order::Stand)?;
         millis.push(between(resigned, next.since));
         leader = next;
-        // Let all others queue again, as in production. `run` pauses for up to 100 ms after each term.
+        // Let all others queue again, as in production. `run` pauses for up to 100 ms after each
+        // term.
         field.listen(Duration::from_millis(150));
         progress.step();
     }
@@ -186,7 +188,8 @@ fn kills(effort: &Effort) -> Result<Vec<f64>> {
 struct Cuts {
     /// From the cut until somebody else leads.
     leaderless: Vec<f64>,
-    /// From the last moment of the old leader's work to the first one of the next; below zero, two have led.
+    /// From the last moment of the old leader's work to the first one of the next; below zero, two
+    /// have led.
     gaps: Vec<f64>,
 }
 
@@ -233,7 +236,8 @@ fn dead_nodes(effort: &Effort) -> Result<usize> {
         pair.iter().for_each(|node| fleet.server(*node).kill());
         changes += field.listen(away(effort)).len();
         pair.iter().try_for_each(|node| fleet.server(*node).restart())?;
-        // They are in quarantine for a TTL and its drift; the next two are killed when these count again.
+        // They are in quarantine for a TTL and its drift; the next two are killed when these count
+        // again.
         changes += field.listen(2 * effort.ttl).len();
         progress.step();
     }

@@ -14,7 +14,8 @@ use super::place::{Caller, Place};
 use super::progress::Progress;
 use super::stats;
 
-/// Several tasks need more cycles than one for a block of the same length: as many times as there are tasks, up to this.
+/// Several tasks need more cycles than one for a block of the same length: as many times as there
+/// are tasks, up to this.
 const CYCLES_OF_MANY: usize = 8;
 
 /// What one contender did in one block.
@@ -114,7 +115,8 @@ struct Stage {
     outcome: Outcome,
 }
 
-/// Measures `entries` on the nodes at `urls`, once for each number of tasks; `what` is shown while it runs.
+/// Measures `entries` on the nodes at `urls`, once for each number of tasks; `what` is shown while
+/// it runs.
 pub fn measure(
     what: &str,
     entries: Vec<Entry>,
@@ -150,8 +152,8 @@ pub fn measure_each(
     Ok(all)
 }
 
-/// Runs every stage once, in an order that differs from block to block, so that no contender always follows the
-/// same other one.
+/// Runs every stage once, in an order that differs from block to block, so that no contender always
+/// follows the same other one.
 fn measure_one_block(
     stages: &mut [Stage],
     tasks: usize,

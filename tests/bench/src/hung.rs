@@ -88,7 +88,8 @@ impl Stage {
     }
 
     fn measure(&mut self, tasks: usize, cycles: usize) -> Result<()> {
-        // Warm up connections and caches. All five nodes are healthy here, unless their fault is permanent.
+        // Warm up connections and caches. All five nodes are healthy here, unless their fault is
+        // permanent.
         self.place.measure(&self.contender, tasks, cycles / 10)?;
         if let Fate::JustHung(nodes) = self.fate {
             first(&self.fleet, nodes).try_for_each(RedisServer::pause)?;

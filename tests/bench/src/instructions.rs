@@ -1,5 +1,5 @@
-//! Counts the instructions of a cycle with callgrind, in a server and in the client. Unlike times, they hardly
-//! depend on the load of the machine.
+//! Counts the instructions of a cycle with callgrind, in a server and in the client. Unlike times,
+//! they hardly depend on the load of the machine.
 
 use std::fs;
 use std::hint::black_box;

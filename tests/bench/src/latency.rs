@@ -1,4 +1,5 @@
-//! Acquire and release when nobody else wants the lock, one task, five nodes: ours, bare fred, and rslock.
+//! Acquire and release when nobody else wants the lock, one task, five nodes: ours, bare fred, and
+//! rslock.
 
 use redlock::testing::servers::RedisFleet;
 

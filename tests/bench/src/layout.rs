@@ -9,7 +9,8 @@ use redlock_testkit::network::{Network, Protocol};
 use super::Result;
 
 pub(super) const NODES: usize = 3;
-/// For this long after `init`, the floor of tokens is ahead of the clock, and an acquire costs more.
+/// For this long after `init`, the floor of tokens is ahead of the clock, and an acquire costs
+/// more.
 pub(super) const FLOOR_LEAD: Duration = Duration::from_millis(1_200);
 
 pub(super) struct SyncedFleet {
@@ -37,7 +38,8 @@ impl SyncedFleet {
     }
 }
 
-/// Starts proxies that add these round trips, in milliseconds. They parse nothing, so they cost all clients alike.
+/// Starts proxies that add these round trips, in milliseconds. They parse nothing, so they cost all
+/// clients alike.
 pub(super) fn delayed(addresses: &[String], round_trips: &[u64]) -> Result<Network> {
     let network = Network::start_for(Protocol::Bytes, addresses, 1)?;
     for (way, &millis) in network.proxies().zip(round_trips) {

@@ -20,7 +20,8 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 pub(super) struct JsonProcess(Process);
 
 impl JsonProcess {
-    /// Starts another process of this program. A thread passes each line of its output to `on_line`.
+    /// Starts another process of this program. A thread passes each line of its output to
+    /// `on_line`.
     pub(super) fn start_self(
         words: &[&str],
         urls: &[String],

@@ -40,7 +40,8 @@ fn one_line(path: &str) -> String {
     fs::read_to_string(path).map_or_else(|_| "unknown".to_owned(), |text| text.trim().to_owned())
 }
 
-/// The first word of `program --version` that starts with `mark` and holds a digit, beside the program's name.
+/// The first word of `program --version` that starts with `mark` and holds a digit, beside the
+/// program's name.
 fn version(program: &str, mark: &str) -> Result<String> {
     let output = Command::new(program).arg("--version").output();
     let text = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned()).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! Restarts of the nodes under a running service, beside etcd: failed requests, and time without a leader.
+//! Restarts of the nodes under a running service, beside etcd: failed requests, and time without a
+//! leader.
 
 #[cfg(feature = "etcd")]
 mod etcd;

@@ -1,4 +1,5 @@
-//! More calls than can be served: how many still are, and what happens to a leader and a quiet lock beside them.
+//! More calls than can be served: how many still are, and what happens to a leader and a quiet lock
+//! beside them.
 
 mod bursts;
 pub mod bystander;
@@ -39,7 +40,8 @@ pub struct Effort {
 
 /// The offered rates, as multiples of the highest rate that was served before.
 const FACTORS: [f64; 3] = [1.0, 2.0, 10.0];
-/// The bytes a second of a link. So the nodes are the limit, and the callers have CPU time for ten times as much.
+/// The bytes a second of a link. So the nodes are the limit, and the callers have CPU time for ten
+/// times as much.
 const BANDWIDTH: u32 = 400_000;
 
 struct Layout {
@@ -58,7 +60,8 @@ const LAYOUTS: [Layout; 4] = [
 ];
 
 impl Layout {
-    /// Starts the servers and a client. The links narrow after that, so that the weak node is connected too.
+    /// Starts the servers and a client. The links narrow after that, so that the weak node is
+    /// connected too.
     async fn start(&self) -> Result<(SyncedFleet, Locks)> {
         let fleet = SyncedFleet::start(self.round_trips)?;
         let locks = fleet.builder().node_timeout(NODE_TIMEOUT).init().await?;

@@ -1,4 +1,5 @@
-//! Free locks, contended locks and cold starts on the recommended setup, beside rslock and etcd's own lock API.
+//! Free locks, contended locks and cold starts on the recommended setup, beside rslock and etcd's
+//! own lock API.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -21,7 +22,8 @@ pub struct Effort {
     /// Interleaved blocks
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     pub blocks: u32,
-    /// How long each client starts new cycles in a block. Blocks of contended locks last several times as long
+    /// How long each client starts new cycles in a block. Blocks of contended locks last several
+    /// times as long
     #[arg(long = "for", default_value = "750ms", value_parser = humantime::parse_duration)]
     pub lasts: Duration,
     /// Numbers of tasks that take free locks
@@ -33,7 +35,8 @@ pub struct Effort {
     /// Measure only the rows whose label contains this text; can be repeated
     #[arg(long, value_name = "TEXT", conflicts_with = "write")]
     pub only: Vec<String>,
-    /// Also measure the library in another build of this benchmark, such as that of the last release
+    /// Also measure the library in another build of this benchmark, such as that of the last
+    /// release
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     pub baseline: Option<PathBuf>,
 }
@@ -47,7 +50,8 @@ const LAYOUTS: [(&str, [u64; NODES]); 3] = [("2 ms", NEAR), ("40 ms", FAR), ("2+
 const CONTENDED_FACTOR: u32 = 2;
 /// Pollers need dozens of round trips to reach a steady rate.
 const DISTANT_FACTOR: u32 = 8;
-/// The library's tasks leave a gap only every few seconds. A block without several of those would flatter it.
+/// The library's tasks leave a gap only every few seconds. A block without several of those would
+/// flatter it.
 const FACTOR_WITH_GAPS: u32 = 12;
 
 const TASKS_IN_TURN: u32 = 4;
@@ -91,8 +95,8 @@ enum Load {
 }
 
 impl Load {
-    /// The library's strategy in each row of this workload. Where rslock is faster than the defaults, a second row
-    /// leaves out the feature that rslock lacks.
+    /// The library's strategy in each row of this workload. Where rslock is faster than the
+    /// defaults, a second row leaves out the feature that rslock lacks.
     fn strategies(self, effort: &Effort, round_trips: [u64; NODES]) -> &'static [Strategy] {
         let most_tasks = effort.tasks.iter().copied().max();
         match (self, round_trips) {
@@ -154,7 +158,8 @@ impl Load {
     }
 }
 
-/// Leaves out the first quarter of a block, in which pollers are in step, and the turns after its end, which have fewer rivals.
+/// Leaves out the first quarter of a block, in which pollers are in step, and the turns after its
+/// end, which have fewer rivals.
 fn steady_rate(accounts: &[Account], started: Instant, lasts: Duration) -> f64 {
     let warm_up = lasts / 4;
     let window = started.saturating_add(warm_up).as_nanos()..started.saturating_add(lasts).as_nanos();

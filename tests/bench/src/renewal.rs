@@ -1,4 +1,5 @@
-//! The cost of holding many locks: CPU time for renewals, memory, load on the nodes, and the margin before expiry.
+//! The cost of holding many locks: CPU time for renewals, memory, load on the nodes, and the margin
+//! before expiry.
 
 use std::str::FromStr;
 use std::thread;
@@ -70,7 +71,8 @@ struct Found {
     least_left: f64,
     /// Renewals a second.
     rate: f64,
-    /// Median and 99th percentile of acquiring and releasing another lock meanwhile, in microseconds.
+    /// Median and 99th percentile of acquiring and releasing another lock meanwhile, in
+    /// microseconds.
     others: (f64, f64),
     /// How often no quorum confirmed its release in time.
     unconfirmed: usize,

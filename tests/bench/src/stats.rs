@@ -4,9 +4,10 @@ use std::fmt;
 
 /// How one contender compares with another: a geometric mean of per-block ratios with its interval.
 ///
-/// Both ran in every block, one soon after the other, so that what disturbs the machine disturbs both. The
-/// interval is Student's t on the logarithms of the per-block ratios: ratios of times are skewed, their
-/// logarithms much less so. It says how well this run knows the ratio, not how another machine behaves.
+/// Both ran in every block, one soon after the other, so that what disturbs the machine disturbs
+/// both. The interval is Student's t on the logarithms of the per-block ratios: ratios of times are
+/// skewed, their logarithms much less so. It says how well this run knows the ratio, not how
+/// another machine behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Ratio {
     pub mean: f64,
@@ -27,8 +28,8 @@ impl Ratio {
 
     /// `ours[i] / theirs[i]` over all blocks `i`.
     ///
-    /// `None` with fewer than [`FEWEST_BLOCKS`] blocks, unequal numbers of them, or a value that is not above
-    /// zero and finite.
+    /// `None` with fewer than [`FEWEST_BLOCKS`] blocks, unequal numbers of them, or a value that is
+    /// not above zero and finite.
     pub fn paired(ours: &[f64], theirs: &[f64]) -> Option<Self> {
         let usable = |value: &f64| value.is_finite() && *value > 0.0;
         let enough = ours.len() == theirs.len() && ours.len() >= FEWEST_BLOCKS;
@@ -60,7 +61,8 @@ pub fn median(values: &[f64]) -> f64 {
     }
 }
 
-/// The value below which this share of them lies: the least for 0, the greatest for 1; NaN for an empty slice.
+/// The value below which this share of them lies: the least for 0, the greatest for 1; NaN for an
+/// empty slice.
 pub fn share(values: &[f64], share: f64) -> f64 {
     let mut sorted = values.to_vec();
     sorted.sort_by(f64::total_cmp);
@@ -68,8 +70,8 @@ pub fn share(values: &[f64], share: f64) -> f64 {
     sorted.get(index).copied().unwrap_or(f64::NAN)
 }
 
-/// The 97.5 % quantile of Student's t, by its expansion around the normal quantile (Abramowitz and Stegun
-/// 26.7.5); wrong by less than 0.3 % from four degrees of freedom on.
+/// The 97.5 % quantile of Student's t, by its expansion around the normal quantile (Abramowitz and
+/// Stegun 26.7.5); wrong by less than 0.3 % from four degrees of freedom on.
 fn t_quantile(freedom: f64) -> f64 {
     const Z: f64 = 1.959_963_985;
     let first = (Z.powi(3) + Z) / 4.0;

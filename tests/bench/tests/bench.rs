@@ -1,4 +1,5 @@
-//! Smoke tests: every benchmark runs on real servers and writes its chapter. No test checks a speed.
+//! Smoke tests: every benchmark runs on real servers and writes its chapter. No test checks a
+//! speed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,8 @@ fn written_by_people(text: &str) -> Vec<&str> {
     outside.collect()
 }
 
-/// Runs a benchmark on a copy of the document in which its chapter is empty. The new chapter must have all `texts`.
+/// Runs a benchmark on a copy of the document in which its chapter is empty. The new chapter must
+/// have all `texts`.
 fn check_chapter(benchmark: &str, texts: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("performance.md");

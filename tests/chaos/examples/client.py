@@ -19,7 +19,8 @@ def report(line: str) -> None:
         raise SystemExit("the report was refused")
 
 
-# redlock-py raises an exception if any node is down, so each connection retries until its node is back.
+# redlock-py raises an exception if any node is down, so each connection retries until its node is
+# back.
 retry = Retry(ConstantBackoff(0.05), retries=-1)
 nodes = [Redis.from_url(url, retry=retry) for url in os.environ["REDLOCK_NODES"].split(",")]
 locks = Redlock(nodes, retry_count=1, retry_delay=0.05)

@@ -28,7 +28,8 @@ use summary::Summary;
 
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
-/// Performs a run, and prints its result. `tool` is the path of this command, which starts copies of itself.
+/// Performs a run, and prints its result. `tool` is the path of this command, which starts copies
+/// of itself.
 pub fn run(options: &Options, tool: &Path) -> Result<Outcome> {
     let result = record(options, tool)
         .and_then(|(history, verdict, explanations)| conclude(options, &history, &verdict, &explanations))

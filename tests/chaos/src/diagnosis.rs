@@ -1,8 +1,8 @@
 //! Explains violations from the Redis traffic. Nothing here is specific to one lock library.
 //!
-//! The `log` records the recent commands and replies of each client. A `trace` adds their meaning for a lock,
-//! and the holds and faults of the history. The modules of `cause` state only what the trace shows, or
-//! nothing.
+//! The `log` records the recent commands and replies of each client. A `trace` adds their meaning
+//! for a lock, and the holds and faults of the history. The modules of `cause` state only what the
+//! trace shows, or nothing.
 
 mod attempt;
 mod blocked;
@@ -44,7 +44,8 @@ const CAPACITY: usize = 96 << 20;
 /// The explanations of a verdict, by the index of their violation.
 pub type Explanations = BTreeMap<usize, Explanation>;
 
-/// The first cause of each kind, with the index of its violation. The most frequent kind comes first.
+/// The first cause of each kind, with the index of its violation. The most frequent kind comes
+/// first.
 pub fn main_causes(explanations: &Explanations) -> Vec<(usize, &Cause)> {
     let mut first_causes = Vec::new();
     let mut counts: BTreeMap<CauseKind, usize> = BTreeMap::new();
@@ -101,7 +102,8 @@ impl Diagnosis {
         locked(&self.log).is_turning_over()
     }
 
-    /// Explains the new violations of an unfinished run, while their traffic and their keys still exist.
+    /// Explains the new violations of an unfinished run, while their traffic and their keys still
+    /// exist.
     pub fn save(&self, history: &History, verdict: &Verdict, urls: &[String]) {
         locked(&self.log).mark_read();
 
@@ -122,8 +124,8 @@ impl Diagnosis {
         }
     }
 
-    /// The exclusive holds that extended or overwrote the key of another client, each with the time of that
-    /// write.
+    /// The exclusive holds that extended or overwrote the key of another client, each with the time
+    /// of that write.
     pub fn foreign_renewals(&self, history: &History) -> Vec<(HoldId, u64)> {
         let snapshot = locked(&self.log).snapshot();
         let trace = Trace::new(&snapshot, Timeline::new(history));
@@ -138,8 +140,8 @@ impl Diagnosis {
         renewals
     }
 
-    /// The locks among `names` that clients have kept requesting since a time, and whose keys are on the
-    /// nodes at `urls`.
+    /// The locks among `names` that clients have kept requesting since a time, and whose keys are
+    /// on the nodes at `urls`.
     pub(crate) fn blocked_locks(
         &self,
         history: &History,
@@ -153,7 +155,8 @@ impl Diagnosis {
         blocked::find(&trace, names, since, urls)
     }
 
-    /// Explains the first violations of each rule. The blocking keys are read from the nodes at `urls`.
+    /// Explains the first violations of each rule. The blocking keys are read from the nodes at
+    /// `urls`.
     pub fn explain(&self, history: &History, verdict: &Verdict, urls: &[String]) -> Explanations {
         if verdict.is_good() {
             return Explanations::new();

@@ -65,12 +65,13 @@ pub enum FaultKind {
     Backup,
     /// Node: its memory is full, and it refuses writes for a while.
     Full,
-    /// Node: its wall clock jumps forward or back, by milliseconds to minutes, and is corrected later.
+    /// Node: its wall clock jumps forward or back, by milliseconds to minutes, and is corrected
+    /// later.
     Clock,
     /// Node: its wall clock slews for a while, as fast as chrony may (8 %).
     Slew,
-    /// Network: nothing passes in one direction or both, for a while. Some partitions are
-    /// splits, in which one client reaches a minority of the nodes, and the other clients reach the rest.
+    /// Network: nothing passes in one direction or both, for a while. Some partitions are splits,
+    /// in which one client reaches a minority of the nodes, and the other clients reach the rest.
     Partition,
     /// Network: the request arrives, its reply does not.
     ReplyLost,
@@ -88,7 +89,8 @@ pub enum FaultKind {
     LateGrant,
     /// Client: its release arrives when the next holder has the lock.
     LateRelease,
-    /// Client: SIGTERM for its main process, SIGKILL after a grace period, and another process in its place.
+    /// Client: SIGTERM for its main process, SIGKILL after a grace period, and another process in
+    /// its place.
     ClientStop,
 }
 
@@ -166,12 +168,14 @@ impl FaultKind {
         matches!(self, Self::Amnesia | Self::Power | Self::Flush | Self::Promote)
     }
 
-    /// Whether clients must assume a loss of data. They cannot tell a clean restart from another one.
+    /// Whether clients must assume a loss of data. They cannot tell a clean restart from another
+    /// one.
     pub const fn may_lose_data(self) -> bool {
         self.loses_data() || matches!(self, Self::Kill | Self::Outage | Self::Switchover)
     }
 
-    /// Whether it waits for a client to reach a step of its locking. That needs Redis and a program.
+    /// Whether it waits for a client to reach a step of its locking. That needs Redis and a
+    /// program.
     pub const fn waits_for_step(self) -> bool {
         matches!(self, Self::Stall | Self::LateGrant | Self::LateRelease)
     }

@@ -1,6 +1,7 @@
 //! The servers of a run, and the actions that inject faults into them.
 //!
-//! Every store can run as local processes. Redis can also run in containers, behind sentinels, or elsewhere.
+//! Every store can run as local processes. Redis can also run in containers, behind sentinels, or
+//! elsewhere.
 
 mod backup;
 mod client;
@@ -44,8 +45,8 @@ pub enum Servers {
     /// Independent nodes, of which a lock needs a majority.
     /// A restarted node may have lost its locks, so it grants nothing for a while.
     Nodes,
-    /// Members of one store, which is the only node of a lock and works while a majority of them does.
-    /// A restarted member keeps its data, and catches up with the others.
+    /// Members of one store, which is the only node of a lock and works while a majority of them
+    /// does. A restarted member keeps its data, and catches up with the others.
     Members,
 }
 
@@ -75,8 +76,8 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         None
     }
 
-    /// The TOML configuration of a client that reaches the nodes, or their sentinels, at these addresses.
-    /// The table of the store comes last, so the caller can append settings.
+    /// The TOML configuration of a client that reaches the nodes, or their sentinels, at these
+    /// addresses. The table of the store comes last, so the caller can append settings.
     fn config(&self, reached_at: &[String]) -> String;
 
     /// The URLs of Redis nodes at these addresses, with a user that any lock library can work with.
@@ -114,7 +115,8 @@ pub trait Fleet: Send + Sync + fmt::Debug {
         Err(text::failure("the nodes", &detail))
     }
 
-    /// Sends a command with all permissions. Only Redis servers that the tool has started support it.
+    /// Sends a command with all permissions. Only Redis servers that the tool has started support
+    /// it.
     fn command(&self, node: usize, _command: &[&str]) -> Result<Value, FleetError> {
         Err(FleetError::Failed {
             node: self.addresses().get(node).cloned().unwrap_or_default(),

@@ -1,8 +1,8 @@
-//! The events of a run: the acquires, holds and losses of locks, and the faults of the nodes, the network and
-//! the clients.
+//! The events of a run: the acquires, holds and losses of locks, and the faults of the nodes, the
+//! network and the clients.
 //!
-//! All times are of the machine's suspend-aware clock ([`redlock::Instant`]), which all processes of one
-//! machine share.
+//! All times are of the machine's suspend-aware clock ([`redlock::Instant`]), which all processes
+//! of one machine share.
 
 mod event;
 mod format;
@@ -92,7 +92,8 @@ pub struct Run {
     /// The time from the start to the signal that ended the run early, in milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interrupted_after_millis: Option<u64>,
-    /// The end of the run, on the clock of the events. A wait for a hold that never comes leaves no event.
+    /// The end of the run, on the clock of the events. A wait for a hold that never comes leaves no
+    /// event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at: Option<u64>,
     /// Whether SIGTERM or SIGHUP ended the run.
@@ -140,12 +141,13 @@ pub struct ProgramRun {
     pub successful_exits: usize,
     /// Whether the run must show a majority that loses its data during a hold.
     pub wipes_majority: bool,
-    /// The number of Redis commands since the first fault that may concern a lock, if they were counted.
+    /// The number of Redis commands since the first fault that may concern a lock, if they were
+    /// counted.
     pub commands: Option<usize>,
     /// Whether a signal ended `--check`.
     pub is_check_interrupted: bool,
-    /// Whether a fault needs [`RunEvent::TookEffect`] to count. Histories of earlier versions lack that
-    /// event.
+    /// Whether a fault needs [`RunEvent::TookEffect`] to count. Histories of earlier versions lack
+    /// that event.
     pub confirms_faults: bool,
     /// Whether the program has sent `valid`.
     pub reports_validity: bool,

@@ -1,4 +1,5 @@
-//! Tests the library without each safeguard. If no test fails, the safeguard is useless or untested.
+//! Tests the library without each safeguard. If no test fails, the safeguard is useless or
+//! untested.
 
 use std::fmt::{self, Write as _};
 use std::path::Path;
@@ -20,7 +21,8 @@ pub struct Mutant {
 }
 
 impl Mutant {
-    /// Runs the simulation without a safeguard. With the path of `redlock-chaos`, also runs the scenarios.
+    /// Runs the simulation without a safeguard. With the path of `redlock-chaos`, also runs the
+    /// scenarios.
     pub fn try_out(safeguard: &'static str, seeds: u64, chaos: Option<&Path>) -> Option<Self> {
         let without = Protections::without(safeguard)?;
 

@@ -1,10 +1,10 @@
 //! Checks a history for violations, and counts the evidence for each rule.
 //!
-//! All clients of a history read one clock, so their events can be compared. Each rule uses only certain
-//! facts, and its module names its tolerances.
+//! All clients of a history read one clock, so their events can be compared. Each rule uses only
+//! certain facts, and its module names its tolerances.
 //!
-//! * The client held the lock from `Acquired` to the last `Holds`. It reads the clock before it checks the
-//!   lock, and a validity has no gaps.
+//! * The client held the lock from `Acquired` to the last `Holds`. It reads the clock before it
+//!   checks the lock, and a validity has no gaps.
 //! * A paused or killed client records nothing. Its last recorded validity still applies.
 
 mod caveats;

@@ -1,8 +1,8 @@
-//! Writes a history as one HTML file: the verdict, a timeline, the violations, the configuration and
-//! statistics.
+//! Writes a history as one HTML file: the verdict, a timeline, the violations, the configuration
+//! and statistics.
 //!
-//! The file contains its style, picture and script. The picture is complete without the script, which
-//! adds zoom, tooltips and filters.
+//! The file contains its style, picture and script. The picture is complete without the script,
+//! which adds zoom, tooltips and filters.
 
 mod explanation;
 mod model;

@@ -1,7 +1,8 @@
 //! The known failures of Redlock, by name, on real servers.
 //!
-//! Each scenario is a sequence of events that breaks another lock library, or this one without a safeguard.
-//! The lock then has two holders, is lost, or blocks all clients. With all safeguards, every scenario passes.
+//! Each scenario is a sequence of events that breaks another lock library, or this one without a
+//! safeguard. The lock then has two holders, is lost, or blocks all clients. With all safeguards,
+//! every scenario passes.
 //!
 //! A function named `check_*` returns the [`Finding`] about the lock.
 //! An `Err` only means that the scenario could not finish.
@@ -66,7 +67,8 @@ pub struct Scenario {
     /// The failure of a lock without the safeguard, in one sentence.
     pub about: &'static str,
     pub source: &'static str,
-    /// The scenario fails without any one of these safeguards, which are among [`Protections::NAMES`].
+    /// The scenario fails without any one of these safeguards, which are among
+    /// [`Protections::NAMES`].
     pub kills: &'static [&'static str],
     /// The required kind of fleet, if any.
     pub on: Option<&'static str>,
@@ -137,14 +139,15 @@ impl Scenario {
         Self { ttl: Duration::from_millis(millis), ..self }
     }
 
-    /// Makes the scenario independent of the machine's speed: no lock or quarantine ends, and no healthy node
-    /// times out.
+    /// Makes the scenario independent of the machine's speed: no lock or quarantine ends, and no
+    /// healthy node times out.
     const fn patient(self) -> Self {
         Self { ttl: LONG, ..self }
     }
 
     /// Runs the scenario on a new fleet of one of [`KINDS`], unless it needs other servers.
-    /// `program` is the path of `redlock-chaos`, which runs the clients that need their own process.
+    /// `program` is the path of `redlock-chaos`, which runs the clients that need their own
+    /// process.
     pub fn play(&self, fleet: &str, program: &Path, protections: Protections) -> Result<Outcome> {
         if !KINDS.contains(&fleet) {
             return Err(Unplayed::Strangers.into());

@@ -40,7 +40,8 @@ const HANG_LENGTH: Duration = Duration::from_secs(4);
 const RESTART_INTERVAL: Duration = Duration::from_secs(15);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
-/// The time limit for the shutdown. Keys whose release the paused server has missed must expire first.
+/// The time limit for the shutdown. Keys whose release the paused server has missed must expire
+/// first.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The test could not start or finish.
@@ -107,7 +108,8 @@ impl fmt::Display for Report {
 /// Soaks for this long, and reports a line about every ten seconds.
 /// Blocks; needs redis-server and Linux's /proc.
 ///
-/// The process should do nothing else meanwhile: all of its memory, threads and connections are counted.
+/// The process should do nothing else meanwhile: all of its memory, threads and connections are
+/// counted.
 pub fn run(length: Duration, progress: &mut dyn FnMut(String)) -> Result<Report, SoakError> {
     let fleet = RedisFleet::start(SERVERS)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;

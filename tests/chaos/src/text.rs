@@ -92,8 +92,8 @@ pub(crate) fn grouped(number: usize) -> String {
     text
 }
 
-/// Shortens a random value, because a few digits tell it from others. An empty word becomes visible.
-/// Binary data, whose control characters are already escaped, is cut off.
+/// Shortens a random value, because a few digits tell it from others. An empty word becomes
+/// visible. Binary data, whose control characters are already escaped, is cut off.
 pub(crate) fn abbreviate(word: &str) -> String {
     let binary_start = ["\\u{", "\u{fffd}"].into_iter().filter_map(|sign| word.find(sign)).min();
     if let Some(start) = binary_start {

@@ -1,4 +1,5 @@
-//! Parses the values of options as people type them. Paths, commands and lock names are never changed.
+//! Parses the values of options as people type them. Paths, commands and lock names are never
+//! changed.
 
 use std::ffi::OsStr;
 use std::time::Duration;
@@ -38,7 +39,8 @@ pub(crate) fn one_of(names: impl Into<PossibleValuesParser>) -> Lenient<Possible
     Lenient(names.into())
 }
 
-/// Reads a duration as `redlock` does: with the parser of the configuration, and a bare number as seconds.
+/// Reads a duration as `redlock` does: with the parser of the configuration, and a bare number as
+/// seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let text = normalise(text);
     let is_bare_number = text.chars().all(|character| character.is_ascii_digit() || character == '.');

@@ -1,8 +1,9 @@
 //! A built-in client: a process that uses this library and records its events.
 //!
-//! Each task acquires, holds and releases locks until it reads `calm` from stdin. It then acquires every lock
-//! once more, and ends. The worker can also campaign in an election, and use an uncontested lock. Its tasks
-//! may hand locks over to each other. The worker exits at once if stdin closes: its parent has died.
+//! Each task acquires, holds and releases locks until it reads `calm` from stdin. It then acquires
+//! every lock once more, and ends. The worker can also campaign in an election, and use an
+//! uncontested lock. Its tasks may hand locks over to each other. The worker exits at once if stdin
+//! closes: its parent has died.
 
 mod candidate;
 mod control;
@@ -92,7 +93,8 @@ pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Runs a task on its own thread, because the work under a lock blocks. Sends the result to `sender`.
+/// Runs a task on its own thread, because the work under a lock blocks. Sends the result to
+/// `sender`.
 fn spawn_task<F: Future<Output = io::Result<()>>>(
     name: String,
     sender: &mpsc::Sender<io::Result<()>>,

@@ -33,7 +33,8 @@ pub(crate) enum Event {
     Nothing,
     /// All servers are some milliseconds away, so each further round trip shows.
     Distant,
-    /// The master, the leader or one node gets SIGKILL. Only a single Redis or memcached returns, and is empty.
+    /// The master, the leader or one node gets SIGKILL. Only a single Redis or memcached returns,
+    /// and is empty.
     Killed,
     /// That server gets SIGSTOP. Only a single Redis or memcached resumes.
     Frozen,
@@ -55,11 +56,13 @@ pub(crate) enum Event {
     Failover,
     /// `SENTINEL FAILOVER` with replicas in another region, and a short TTL.
     FailoverDistant,
-    /// The clients release locks and resign throughout a planned failover. The leader of an ensemble gets SIGTERM.
+    /// The clients release locks and resign throughout a planned failover. The leader of an
+    /// ensemble gets SIGTERM.
     FailoverRelease,
     /// The clients list all members of ZooKeeper. They use one follower, which gets SIGSTOP.
     MemberFrozen,
-    /// Many jobs start together, and each server accepts connections from half of them. etcd has no such limit.
+    /// Many jobs start together, and each server accepts connections from half of them. etcd has no
+    /// such limit.
     Crowd,
     /// Jobs start while the store is created.
     Created,
@@ -69,7 +72,8 @@ pub(crate) enum Event {
     SlowDisk,
     /// The same, but the clients of ZooKeeper keep their default timeout, which most calls exceed.
     SlowDiskDefaults,
-    /// All masters or members are killed, and return without their data. For a single server, that is `Killed`.
+    /// All masters or members are killed, and return without their data. For a single server, that
+    /// is `Killed`.
     Emptied,
     ShorterOutage,
     /// All connections are closed, and new ones fail for longer than any leadership lasts.
@@ -262,7 +266,8 @@ impl Cell {
     /// The time after the event. A leader that cannot renew any more is stopped within it.
     pub(crate) fn observation_time(self) -> Duration {
         Duration::from_secs(match self.event {
-            // This covers the quarantine of a new master, and the late packets of abandoned connections.
+            // This covers the quarantine of a new master, and the late packets of abandoned
+            // connections.
             Event::Network(fault) if fault.outlasts_locks() || fault.causes_failover() => 16,
             // The follower stops serving after 10 s, which must not stop the grants again.
             Event::Network(Fault::IsolatedFollower) => 16,
@@ -271,12 +276,14 @@ impl Cell {
         })
     }
 
-    /// Whether each build has its own servers. One that floods a slow store would stop the leaders of the others.
+    /// Whether each build has its own servers. One that floods a slow store would stop the leaders
+    /// of the others.
     pub(crate) fn separates_builds(self) -> bool {
         self.event.slows_disk()
     }
 
-    /// Whether jobs wait for their store. An ensemble has room for a whole crowd, because a job needs only one member.
+    /// Whether jobs wait for their store. An ensemble has room for a whole crowd, because a job
+    /// needs only one member.
     pub(crate) fn jobs_wait(self) -> bool {
         self.event == Event::Created || !self.layout.is_ensemble()
     }
@@ -296,7 +303,8 @@ impl Cell {
         if self.event == Event::FailoverRelease { 12 } else { 0 }
     }
 
-    /// The longest mean wait for the CPU with which a round still counts. A lock takes about ten such waits.
+    /// The longest mean wait for the CPU with which a round still counts. A lock takes about ten
+    /// such waits.
     pub(crate) fn max_cpu_wait(self) -> Duration {
         match (self.layout, self.event) {
             // Longer waits would hide a call that waits 16 ms for the replicas.
@@ -327,10 +335,12 @@ impl Cell {
         }
     }
 
-    /// The number of `Locks` of each build that live through the event, apart from the rival for the contended lock.
+    /// The number of `Locks` of each build that live through the event, apart from the rival for
+    /// the contended lock.
     pub(crate) fn running_clients(self) -> usize {
         match self.event {
-            // Only a client's first renewal waits for the replica, and each client picks its next member by chance.
+            // Only a client's first renewal waits for the replica, and each client picks its next
+            // member by chance.
             Event::ReplicaFrozen => 20,
             Event::MemberFrozen => 12,
             Event::Network(Fault::IsolatedFollower) if self.layout == Layout::ZooKeeper => 12,
@@ -339,7 +349,8 @@ impl Cell {
         }
     }
 
-    /// Whether the leaders are spread over the running clients, except for the one that takes the free locks.
+    /// Whether the leaders are spread over the running clients, except for the one that takes the
+    /// free locks.
     pub(crate) fn spreads_leaders(self) -> bool {
         self.event.slows_disk() || (self.event.is_on_network() && self.running_clients() > 1)
     }
@@ -352,7 +363,8 @@ impl Cell {
 
     /// The TTL of leaders, and `expiration`.
     pub(crate) fn leader_ttl(self) -> Duration {
-        // With the default, a slow disk stops most leaders of every release. That would hide a difference.
+        // With the default, a slow disk stops most leaders of every release. That would hide a
+        // difference.
         Duration::from_secs(if self.event.slows_each_flush() { 20 } else { 10 })
     }
 
@@ -363,13 +375,15 @@ impl Cell {
             return Duration::from_secs(10);
         }
 
-        // The recovery depends on a quarantine, or on the length of a ZooKeeper session. This TTL fits its default.
+        // The recovery depends on a quarantine, or on the length of a ZooKeeper session. This TTL
+        // fits its default.
         Duration::from_secs(if self.is_long() { 20 } else { 120 })
     }
 
     pub(crate) fn short_ttl(self) -> Duration {
         match self.event {
-            // A key that lacks its last renewal then expires just when the sentinels name the new master.
+            // A key that lacks its last renewal then expires just when the sentinels name the new
+            // master.
             Event::FailoverDistant => Duration::from_millis(1_700),
             _ => Duration::from_secs(3),
         }

@@ -1,4 +1,5 @@
-//! The deliberate prices for safety, the exemptions from absolute limits, and the cells that are stated as unsafe.
+//! The deliberate prices for safety, the exemptions from absolute limits, and the cells that are
+//! stated as unsafe.
 //!
 //! Each entry quotes the page that tells users about it. A test checks the quotes.
 
@@ -54,7 +55,8 @@ const UNSAFE_CELLS: &[(&str, &str)] = &[
 const LOST_IN_FAILOVER: &str = "a failover can lose a lock that was just granted";
 
 impl Price {
-    /// The value that a release would have if it paid this price. `None` if the price does not apply.
+    /// The value that a release would have if it paid this price. `None` if the price does not
+    /// apply.
     pub(crate) fn add_to(&self, value: f64, cell: Cell, release: &str, figure: Figure) -> Option<f64> {
         if !self.releases.contains(&release) || !self.cells.iter().any(|filter| cell.matches(filter)) {
             return None;

@@ -30,22 +30,26 @@ pub(crate) enum Figure {
     ContendedGap,
     /// The time until the first of the clients that start after the event has a lock, in seconds.
     NewClient,
-    /// The time from then until every running client has had a lock on each shard, in seconds. Infinite if they
-    /// have not, or if no new client has.
+    /// The time from then until every running client has had a lock on each shard, in seconds.
+    /// Infinite if they have not, or if no new client has.
     Lag,
     /// As `GrantsResume`, but only from the shard's first grant after the event.
     SecondStop,
-    /// The time that a client which was idle since before the event needs for a lock at the end, in seconds.
+    /// The time that a client which was idle since before the event needs for a lock at the end, in
+    /// seconds.
     IdleClient,
-    /// The calls that have waited through the event, and are not in the wait queue 15 s after grants have resumed.
+    /// The calls that have waited through the event, and are not in the wait queue 15 s after
+    /// grants have resumed.
     WaitersMissing,
-    /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile, because on a
-    /// busy machine the medians of equal clients differ by a factor of two. NaN with too few locks.
+    /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile,
+    /// because on a busy machine the medians of equal clients differ by a factor of two. NaN with
+    /// too few locks.
     Latency,
     /// The released locks and resigned leaderships that a rival did not get.
     LocksStuck,
     FailedJobs,
-    /// The longest time from the start of a job to its end, in seconds. NaN if one has failed, because that can be quick.
+    /// The longest time from the start of a job to its end, in seconds. NaN if one has failed,
+    /// because that can be quick.
     SlowestJob,
     /// The attempts to connect since the start of the event.
     Connections,
@@ -147,7 +151,8 @@ pub(crate) struct Figures([f64; Figure::ALL.len()]);
 impl Figures {
     const UNMEASURED: Self = Self([f64::NAN; Figure::ALL.len()]);
 
-    /// Reads lines of the form `SECONDS KIND [DETAIL]`. A wait that has not ended counts until the entry `end`.
+    /// Reads lines of the form `SECONDS KIND [DETAIL]`. A wait that has not ended counts until the
+    /// entry `end`.
     pub(crate) fn from_log(log: &str) -> Result<Self> {
         let entries: Vec<_> = log.lines().filter_map(Entry::parse).collect();
         let end = times(&entries, "end").next().context("the log has no end")?;
@@ -259,8 +264,8 @@ fn stuck_locks(entries: &[Entry<'_>]) -> f64 {
     released.saturating_sub(times(entries, "freed").count()) as f64
 }
 
-/// Leaves out the holders that have learnt of a second holder. They must lose their locks, and the overlap is a figure
-/// of its own. A client that never tells them would otherwise look better.
+/// Leaves out the holders that have learnt of a second holder. They must lose their locks, and the
+/// overlap is a figure of its own. A client that never tells them would otherwise look better.
 fn lost_locks(entries: &[Entry<'_>]) -> usize {
     entries.iter().filter(|entry| entry.kind == "lost" && !is_lost_to_overlap(entry, entries)).count()
 }

@@ -1,7 +1,7 @@
 //! Checks exclusion and the order of tokens across processes, from the holds that they have logged.
 //!
-//! The logs arrive through pipes, and their times come from the kernel's clock. So this check depends on neither
-//! the network nor the store.
+//! The logs arrive through pipes, and their times come from the kernel's clock. So this check
+//! depends on neither the network nor the store.
 
 use anyhow::{Context as _, Result, ensure};
 

@@ -1,6 +1,7 @@
 //! Runs a candidate and released builds through the same everyday events, and judges their figures.
 //!
-//! `run.sh` builds the clients and starts this program. `tests/drills/README.md` describes the drills.
+//! `run.sh` builds the clients and starts this program. `tests/drills/README.md` describes the
+//! drills.
 
 mod cell;
 mod drill;

@@ -1,6 +1,8 @@
-//! A real network for one round. Each server, the two clients and a name server have a machine of their own.
+//! A real network for one round. Each server, the two clients and a name server have a machine of
+//! their own.
 //!
-//! Unlike a proxy, it loses packets below TCP. The clients meet the kernel's retransmissions and the resolver's timeouts.
+//! Unlike a proxy, it loses packets below TCP. The clients meet the kernel's retransmissions and
+//! the resolver's timeouts.
 
 mod fault;
 mod host;
@@ -32,7 +34,8 @@ use switch::Switch;
 const SHORT_TIME: Duration = Duration::from_millis(1_800);
 /// A leader that cannot renew is stopped within this time.
 const TROUBLE_TIME: Duration = Duration::from_secs(10);
-/// Outlasts every TTL. TCP retransmits after about 13 and 26 s, so a client that relies on that recovers too late.
+/// Outlasts every TTL. TCP retransmits after about 13 and 26 s, so a client that relies on that
+/// recovers too late.
 const LONG_TIME: Duration = Duration::from_secs(15);
 const LOSS_PERCENT: u8 = 5;
 
@@ -103,7 +106,8 @@ impl Network {
         }
     }
 
-    /// Ends a transient fault when its time is up. After a lasting one, waits for the remaining servers to take over.
+    /// Ends a transient fault when its time is up. After a lasting one, waits for the remaining
+    /// servers to take over.
     fn await_recovery(&mut self) -> Result<()> {
         let start = Instant::now();
         let duration = match self.fault {
@@ -118,7 +122,8 @@ impl Network {
             Fault::Partition => {
                 self.await_failover()?;
 
-                // Two holders can only show if the new master grants locks before the partition ends.
+                // Two holders can only show if the new master grants locks before the partition
+                // ends.
                 if self.store.quarantines_successor() { 2 * LONG_TIME } else { LONG_TIME }
             }
             Fault::NewAddresses(_) => {

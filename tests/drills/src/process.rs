@@ -16,7 +16,8 @@ use crate::testbed::Testbed;
 
 /// Waiters poll seldom, which saves CPU time.
 const SETTINGS: &str = "acquireInterval = '200ms'";
-/// The start of a crowd saturates a small machine. Only the limit of connections may let a job fail.
+/// The start of a crowd saturates a small machine. Only the limit of connections may let a job
+/// fail.
 const CROWD_TIMEOUTS: &str = "nodeTimeout = '5s'\nconnectTimeout = '5s'";
 
 /// The client program for one version of the library.
@@ -127,7 +128,8 @@ impl Client {
         command.env("SPREADS_LEADERS", cell.spreads_leaders().to_string());
         command.env("KEEPS_JOURNAL", cell.event.is_on_network().to_string());
         command.env("RELEASES", cell.releases().to_string());
-        // A fixed interval would give one client the same disadvantage in each round: a moment when the CPU is busy.
+        // A fixed interval would give one client the same disadvantage in each round: a moment when
+        // the CPU is busy.
         command.env("CALL_INTERVAL_MS", SysRng.try_next_u32().map(|number| 203 + number % 20)?.to_string());
         player.spawn(command, "connected")
     }

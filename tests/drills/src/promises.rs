@@ -9,9 +9,11 @@ use crate::network::Fault;
 
 /// A running client gets a lock at most this many seconds after a new one.
 const MAX_LAG: f64 = 3.0;
-/// The same after the servers have moved. A client that waits out its timeout at an old address needs longer.
+/// The same after the servers have moved. A client that waits out its timeout at an old address
+/// needs longer.
 const MAX_LAG_AFTER_MOVE: f64 = 1.0;
-/// Grants have stopped if a call waits for more seconds. A single timeout and the next call take less.
+/// Grants have stopped if a call waits for more seconds. A single timeout and the next call take
+/// less.
 const MAX_WAIT: f64 = 1.5;
 /// A client opens one session at each member, to check that they are one ensemble.
 const SESSIONS_OF_A_START: usize = 3;
@@ -37,7 +39,8 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
         Figure::GrantsResume => cell.advised_timeout().map(|timeout| timeout.as_secs_f64()),
         // The margin of a cautious leader leaves less than a second for a renewal.
         Figure::CautiousStopped if serves_throughout(cell) => Some(0.0),
-        // Only a running client knows that an empty ensemble has had locks, and waits for their end.
+        // Only a running client knows that an empty ensemble has had locks, and waits for their
+        // end.
         Figure::Lag if cell.event == Event::Emptied && cell.layout.is_ensemble() => {
             Some(cell.long_ttl().as_secs_f64() + MAX_LAG)
         }
@@ -46,7 +49,8 @@ pub(crate) fn limit(cell: Cell, figure: Figure) -> Option<f64> {
             let quarantine_end = CHECK_INTERVAL + cell.long_ttl().as_secs_f64();
             Some(quarantine_end - cell.observation_time().as_secs_f64() + MAX_LAG)
         }
-        // A ZooKeeper client tests a silent member only once a second, and then needs a new session.
+        // A ZooKeeper client tests a silent member only once a second, and then needs a new
+        // session.
         Figure::Lag if moves_servers(cell) && cell.layout != Layout::ZooKeeper => Some(MAX_LAG_AFTER_MOVE),
         Figure::Lag | Figure::IdleClient => Some(MAX_LAG),
         Figure::WaitersMissing => Some(0.0),

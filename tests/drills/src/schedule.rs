@@ -10,7 +10,8 @@ use crate::drill::{Drill, Outcome};
 
 const STARVATION_BACKOFF: Duration = Duration::from_secs(40);
 
-/// Returns the outcomes in the order of the cells. Starved cells run again, with half as many side by side.
+/// Returns the outcomes in the order of the cells. Starved cells run again, with half as many side
+/// by side.
 pub(crate) fn run(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
     let mut outcomes = run_once(drill, cells, jobs);
 
@@ -25,7 +26,8 @@ pub(crate) fn run(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
 }
 
 fn run_once(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
-    // This order mixes the layouts. It begins with the long outages, and ends with the quiet events, which are seldom repeated.
+    // This order mixes the layouts. It begins with the long outages, and ends with the quiet
+    // events, which are seldom repeated.
     let mut queue = cells.to_vec();
     queue.sort_by_key(|cell| std::cmp::Reverse(cell.event));
     let queue = &Mutex::new(queue);

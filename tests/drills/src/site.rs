@@ -48,7 +48,8 @@ impl Site {
         let start = || options(cell).start(cell.layout);
         let servers = if cell.event.slows_disk() { disk.attach(start)? } else { start()? };
 
-        // An idle client can tell that etcd was emptied only while the revision is below the old one.
+        // An idle client can tell that etcd was emptied only while the revision is below the old
+        // one.
         if cell.event == Event::Emptied
             && let Servers::Etcd(ensemble) = &servers
         {

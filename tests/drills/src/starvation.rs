@@ -1,4 +1,5 @@
-//! Notices a round in which the clients lacked CPU time. All builds look equally bad then, so it proves nothing.
+//! Notices a round in which the clients lacked CPU time. All builds look equally bad then, so it
+//! proves nothing.
 
 use std::time::Duration;
 use std::{fmt, fs};
@@ -11,7 +12,8 @@ pub(crate) struct Starvation {
 }
 
 impl Starvation {
-    /// Reads the scheduler's statistics of these running processes. Without statistics it finds nothing.
+    /// Reads the scheduler's statistics of these running processes. Without statistics it finds
+    /// nothing.
     pub(crate) fn detect(pids: impl Iterator<Item = i32>, limit: Duration) -> Option<Self> {
         let threads = pids.flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten().flatten();
         let statistics = threads.flat_map(|thread| fs::read_to_string(thread.path().join("schedstat")));

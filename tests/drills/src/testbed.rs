@@ -1,4 +1,5 @@
-//! The interface between a round and its servers, which run either on loopback or in a network of their own.
+//! The interface between a round and its servers, which run either on loopback or in a network of
+//! their own.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,8 +1,8 @@
 //! Decides from the rounds of a cell whether the candidate passes. Pure code without I/O.
 //!
-//! Figures are compared only within a round, where all clients have met the same event and the same noise.
-//! The candidate is compared with each baseline, and so with the better one for each figure. It must also keep the
-//! absolute limits.
+//! Figures are compared only within a round, where all clients have met the same event and the same
+//! noise. The candidate is compared with each baseline, and so with the better one for each figure.
+//! It must also keep the absolute limits.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +14,8 @@ use crate::promises;
 
 /// A figure fails once it was clearly worse in this many rounds.
 const ROUNDS_TO_FAIL: usize = 4;
-/// A figure fails once it has exceeded its absolute limit in this many rounds. One may be a stall of the machine.
+/// A figure fails once it has exceeded its absolute limit in this many rounds. One may be a stall
+/// of the machine.
 const ROUNDS_TO_BREAK: usize = 2;
 /// A doubtful figure passes once it was good in this many rounds.
 const ROUNDS_TO_CLEAR: usize = 2;
@@ -143,11 +144,13 @@ fn is_compared(cell: Cell, figure: Figure) -> bool {
         return true;
     }
 
-    // Attempts to connect are a load only for servers that run. Elsewhere they are the price of a quick recovery.
+    // Attempts to connect are a load only for servers that run. Elsewhere they are the price of a
+    // quick recovery.
     cell.event.slows_disk() || matches!(cell.event, Event::Nothing | Event::Crowd)
 }
 
-/// The greatest value that is not clearly worse than the baseline's. Two clients of one build differ by less.
+/// The greatest value that is not clearly worse than the baseline's. Two clients of one build
+/// differ by less.
 fn limit(figure: Figure, baseline: f64) -> f64 {
     let margin = match figure {
         // A single loss counts where the baseline has none.

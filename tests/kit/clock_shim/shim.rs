@@ -1,10 +1,13 @@
-//! The wall clock of one process, read from a file that a test writes: preload it into a server (`LD_PRELOAD`).
+//! The wall clock of one process, read from a file that a test writes: preload it into a server
+//! (`LD_PRELOAD`).
 //!
-//! It replaces `clock_gettime` for the two wall clocks, `gettimeofday` and `time`; every other clock is the machine's. The
-//! true time comes from the kernel by a system call, so that nothing can lead back here. There is no allocation and no
-//! lock: servers ask for the time in constructors, in signal handlers, and in allocators.
+//! It replaces `clock_gettime` for the two wall clocks, `gettimeofday` and `time`; every other
+//! clock is the machine's. The true time comes from the kernel by a system call, so that nothing
+//! can lead back here. There is no allocation and no lock: servers ask for the time in
+//! constructors, in signal handlers, and in allocators.
 //!
-//! `redlock/src/testing/servers/clock.rs` writes the file; both must agree on its layout. `tests/kit/build.rs` compiles this.
+//! `redlock/src/testing/servers/clock.rs` writes the file; both must agree on its layout.
+//! `tests/kit/build.rs` compiles this.
 
 #![no_std]
 
@@ -18,7 +21,8 @@ const VARIABLE: &CStr = c"REDLOCK_CLOCK_FILE";
 /// The file. All numbers are in the machine's own order of bytes.
 #[repr(C)]
 struct Clock {
-    /// Counts changes; its lowest bit says which reading is current. One byte, so that no write is seen half done.
+    /// Counts changes; its lowest bit says which reading is current. One byte, so that no write is
+    /// seen half done.
     generation: AtomicU8,
     /// The last process that used the file. The shim writes this field.
     user: AtomicU32,
@@ -85,8 +89,8 @@ static CLOCK: AtomicPtr<Clock> = AtomicPtr::new(null_mut());
 static ATTACH: extern "C" fn() = attach;
 
 extern "C" fn attach() {
-    // SAFETY: the strings end in 0, the mapping is as large as `Clock` and never undone. If the file cannot
-    // be mapped, `user` stays 0.
+    // SAFETY: the strings end in 0, the mapping is as large as `Clock` and never undone. If the
+    // file cannot be mapped, `user` stays 0.
     unsafe {
         let path = getenv(VARIABLE.as_ptr());
         if path.is_null() {
@@ -172,7 +176,8 @@ fn wall_clock(clock: c_int) -> Result<Timespec, c_int> {
     // SAFETY: what it points to is mapped for as long as the process lives.
     if let Some(file) = unsafe { CLOCK.load(Ordering::Acquire).as_ref() } {
         let mut nanos = now.nanos_in_all().wrapping_add(file.offset(monotonic)).max(0);
-        // Valkey 9.1 counts on from a reading for up to a millisecond. That must not reach the next one.
+        // Valkey 9.1 counts on from a reading for up to a millisecond. That must not reach the next
+        // one.
         if file.is_stopped() {
             nanos -= nanos % 1_000_000;
         }

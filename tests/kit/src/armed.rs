@@ -1,6 +1,7 @@
 //! Fails a test if a fault that it has armed for a particular message never fires.
 //!
-//! Such a test would otherwise pass without testing anything, for example after the client has stopped sending that message.
+//! Such a test would otherwise pass without testing anything, for example after the client has
+//! stopped sending that message.
 
 use std::panic::Location;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +15,8 @@ use crate::support::eventually;
 pub struct ArmedFaults(Mutex<Vec<ArmedFault>>);
 
 impl ArmedFaults {
-    /// Adds a fault. Earlier ones are still expected to fire, even if this one replaces them in the fixture.
+    /// Adds a fault. Earlier ones are still expected to fire, even if this one replaces them in the
+    /// fixture.
     #[track_caller]
     pub fn arm(&self, description: impl Into<String>) -> ArmedFault {
         let fault = ArmedFault(Arc::new(Record {
@@ -64,7 +66,8 @@ struct Record {
 }
 
 impl ArmedFault {
-    /// Records that the fault has met its message. A fixture calls this before the client can see the effect.
+    /// Records that the fault has met its message. A fixture calls this before the client can see
+    /// the effect.
     pub fn fire(&self) {
         self.0.has_fired.store(true, Ordering::SeqCst);
     }

@@ -20,7 +20,8 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{eventually, paced, poll};
 
-/// The longest wait for an exit. It is below nextest's limit, so that the failure names the command.
+/// The longest wait for an exit. It is below nextest's limit, so that the failure names the
+/// command.
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(270);
 
 /// A running process. Dropping it kills it, and prints its output if the test has failed.
@@ -40,7 +41,8 @@ impl Process {
         Self::spawn(command.borrow_mut().stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()))
     }
 
-    /// As [`Process::start`]. On Linux, the server also ends with the calling thread, even if the test aborts.
+    /// As [`Process::start`]. On Linux, the server also ends with the calling thread, even if the
+    /// test aborts.
     #[track_caller]
     pub fn start_server(mut command: Command) -> Self {
         #[cfg(target_os = "linux")]
@@ -54,7 +56,8 @@ impl Process {
         Self::try_spawn(command.borrow_mut(), drop).unwrap()
     }
 
-    /// As [`Process::spawn`]. A thread also passes each line of a piped stdout to the callback when it arrives.
+    /// As [`Process::spawn`]. A thread also passes each line of a piped stdout to the callback when
+    /// it arrives.
     pub fn try_spawn(
         command: &mut Command,
         on_line: impl FnMut(String) + Send + 'static,
@@ -160,7 +163,8 @@ impl Process {
         status
     }
 
-    /// Waits for the end of the output and for the exit. The result lacks the lines that were consumed.
+    /// Waits for the end of the output and for the exit. The result lacks the lines that were
+    /// consumed.
     #[track_caller]
     pub fn finish(mut self) -> Finished {
         let (stdout, stderr) = (self.stdout.rest().unwrap(), self.stderr.rest().unwrap());
@@ -177,7 +181,8 @@ impl Drop for Process {
     }
 }
 
-/// The state of a process or thread in proc(5), such as `T` for a stopped one. `None` if it does not exist.
+/// The state of a process or thread in proc(5), such as `T` for a stopped one. `None` if it does
+/// not exist.
 pub fn state(id: impl std::fmt::Display) -> Option<char> {
     let stat = fs::read_to_string(format!("/proc/{id}/stat")).ok()?;
     // The state follows the name, which is in parentheses.

@@ -1,8 +1,10 @@
-//! The library that gives a server its own wall clock. `build.rs` compiles it, and this module embeds it.
+//! The library that gives a server its own wall clock. `build.rs` compiles it, and this module
+//! embeds it.
 
 use std::path::Path;
 
-/// The file to pass to [`RedisOptions::clock_shim`](redlock::testing::servers::RedisOptions::clock_shim).
+/// The file to pass to
+/// [`RedisOptions::clock_shim`](redlock::testing::servers::RedisOptions::clock_shim).
 ///
 /// # Panics
 /// If [`try_clock_shim`] returns `None`.
@@ -11,7 +13,8 @@ pub fn clock_shim() -> &'static Path {
     try_clock_shim().expect("a server with its own clock needs Linux with memfd_create and /proc")
 }
 
-/// The shim as a file in memory, so an installed program needs no build directory and leaves no file behind.
+/// The shim as a file in memory, so an installed program needs no build directory and leaves no
+/// file behind.
 #[cfg(target_os = "linux")]
 pub fn try_clock_shim() -> Option<&'static Path> {
     use std::fs::File;

@@ -1,4 +1,5 @@
-//! The tables and keys of the configuration. They come from the library's errors, so no test can forget a new one.
+//! The tables and keys of the configuration. They come from the library's errors, so no test can
+//! forget a new one.
 
 /// The headers of all tables, each with its keys. `refusal` gives the error for a configuration.
 pub fn by_table(refusal: impl Fn(&str) -> String) -> Vec<(String, Vec<String>)> {

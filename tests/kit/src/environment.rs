@@ -1,8 +1,8 @@
 //! Makes a test binary independent of the shell that started it.
 //!
-//! Each binary of tests on real servers calls [`prepare_environment!`](crate::prepare_environment). The
-//! preparation changes the test process itself, so it reaches every program that a test starts, and
-//! it works with any test runner.
+//! Each binary of tests on real servers calls [`prepare_environment!`](crate::prepare_environment).
+//! The preparation changes the test process itself, so it reaches every program that a test starts,
+//! and it works with any test runner.
 
 use std::ffi::OsStr;
 use std::num::NonZero;
@@ -12,9 +12,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::isolation::ISOLATED;
 
-/// The variables that are meant for the user's own terminal, servers and locks. `*` matches any ending.
+/// The variables that are meant for the user's own terminal, servers and locks. `*` matches any
+/// ending.
 ///
-/// Variables that a program needs in order to run at all, such as `LD_LIBRARY_PATH`, are not listed.
+/// Variables that a program needs in order to run at all, such as `LD_LIBRARY_PATH`, are not
+/// listed.
 const REMOVED: &[&[&str]] = &[
     // The locale.
     &["LANG", "LANGUAGE", "LC_*"],
@@ -48,7 +50,8 @@ const WANTED_FILES: u64 = 16_384;
 /// The open files to allow for each test, where all tests of a binary share one process.
 const FILES_PER_TEST: u64 = 512;
 
-/// The longest `TMPDIR` that leaves room for the tests' Unix sockets, whose paths have about 100 bytes.
+/// The longest `TMPDIR` that leaves room for the tests' Unix sockets, whose paths have about 100
+/// bytes.
 const MAX_TMPDIR_BYTES: usize = 56;
 
 /// Runs [`prepare`] before the `main` function of a test binary.
@@ -63,7 +66,8 @@ macro_rules! prepare_environment {
     };
 }
 
-/// Removes the user's variables, raises the limit of open files, and fits the number of tests to it.
+/// Removes the user's variables, raises the limit of open files, and fits the number of tests to
+/// it.
 ///
 /// # Safety
 /// The process must have only one thread, because this changes its environment.
@@ -108,7 +112,8 @@ fn is_usable_tmpdir(directory: &OsStr) -> bool {
     text.starts_with('/') && text.len() <= MAX_TMPDIR_BYTES && !text.contains(['%', '#', '?', '@', ',', ':'])
 }
 
-/// Raises this process's soft limit of open files as far as is useful and allowed. Returns the limit.
+/// Raises this process's soft limit of open files as far as is useful and allowed. Returns the
+/// limit.
 fn raise_file_limit() -> u64 {
     let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
     let current = current.unwrap_or(u64::MAX);

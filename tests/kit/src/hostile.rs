@@ -8,7 +8,8 @@ use crate::armed::ArmedFault;
 use crate::network::{Network, Proxy};
 pub use crate::network::{Request, Treatment};
 
-/// Dropping it ends every connection through it, and panics if a fault [has never fired](crate::armed).
+/// Dropping it ends every connection through it, and panics if a fault
+/// [has never fired](crate::armed).
 pub struct HostileServer {
     network: Network,
     url: String,

@@ -17,7 +17,8 @@ pub fn this_test() -> Command {
     command
 }
 
-/// Runs the body of a test in a process that runs no other test. `cargo test` shares one among all tests.
+/// Runs the body of a test in a process that runs no other test. `cargo test` shares one among all
+/// tests.
 pub fn isolated(body: impl FnOnce()) {
     let under_nextest = env::var("NEXTEST_EXECUTION_MODE").is_ok_and(|mode| mode == "process-per-test");
     if under_nextest || env::var_os(ISOLATED).is_some() {

@@ -1,4 +1,5 @@
-//! The load generator of the benchmarks and the soak: tasks that each make one call after the other.
+//! The load generator of the benchmarks and the soak: tasks that each make one call after the
+//! other.
 
 use std::panic::resume_unwind;
 use std::sync::Arc;
@@ -18,8 +19,8 @@ pub struct Load<T, E> {
 }
 
 impl<T: Send + 'static, E: Send + 'static> Load<T, E> {
-    /// Starts tasks that make this many calls each. `call` gets the number of the task and of its call.
-    /// An error ends its task.
+    /// Starts tasks that make this many calls each. `call` gets the number of the task and of its
+    /// call. An error ends its task.
     pub fn start<F: Future<Output = Result<T, E>> + Send>(
         runtime: &Handle,
         tasks: usize,
@@ -49,7 +50,8 @@ impl<T: Send + 'static, E: Send + 'static> Load<T, E> {
         self.join().await
     }
 
-    /// Waits for all tasks. Returns the results of all calls, or an error. A panic of a task is passed on.
+    /// Waits for all tasks. Returns the results of all calls, or an error. A panic of a task is
+    /// passed on.
     pub async fn join(self) -> Result<Vec<T>, E> {
         let mut results = Vec::new();
         for task in join_all(self.tasks).await {

@@ -1,19 +1,21 @@
 //! A TCP proxy between each client and each node. It can be cut, delayed, reset or redirected,
 //! and can lose, repeat, swap or falsify a reply.
 //!
-//! The [`Protocol`] splits a stream into messages. RESP (2, 3 and inline) is parsed, so messages can be
-//! [observed](Network::observe) and exactly one reply can be lost. In any other stream, such as TLS, each
-//! read is a message. Losing a reply there drops the server's next bytes, and all that follow on that
-//! connection within a moment.
+//! The [`Protocol`] splits a stream into messages. RESP (2, 3 and inline) is parsed, so messages
+//! can be [observed](Network::observe) and exactly one reply can be lost. In any other stream, such
+//! as TLS, each read is a message. Losing a reply there drops the server's next bytes, and all that
+//! follow on that connection within a moment.
 //!
 //! A fault for a particular message [must fire](crate::armed) before the network is dropped.
 //!
 //! # Differences from a real network
-//! - The kernel accepts connections during a cut, whereas a partition would let `connect` hang. They get no
-//!   reply until the proxy is mended. A connection that its client has closed by then never reaches the server.
+//! - The kernel accepts connections during a cut, whereas a partition would let `connect` hang.
+//!   They get no reply until the proxy is mended. A connection that its client has closed by then
+//!   never reaches the server.
 //! - If nothing listens at a node's address, a connection is accepted and reset instead of refused.
-//! - Replies are matched to commands by their order. Commands that have no reply (`CLIENT REPLY OFF`) or several (`MONITOR`,
-//!   and SUBSCRIBE beside others on one connection of RESP2) make [`Proxy::lose_reply_to`] choose another reply.
+//! - Replies are matched to commands by their order. Commands that have no reply
+//!   (`CLIENT REPLY OFF`) or several (`MONITOR`, and SUBSCRIBE beside others on one connection of
+//!   RESP2) make [`Proxy::lose_reply_to`] choose another reply.
 
 mod connection;
 mod held;
@@ -60,7 +62,8 @@ pub struct Network {
 }
 
 impl Network {
-    /// Starts a proxy from each client to each of these RESP nodes (`HOST:PORT`). Each proxy has its own local port.
+    /// Starts a proxy from each client to each of these RESP nodes (`HOST:PORT`). Each proxy has
+    /// its own local port.
     pub fn start(addresses: &[String], clients: usize) -> io::Result<Self> {
         Self::start_for(Protocol::Resp, addresses, clients)
     }
@@ -92,8 +95,9 @@ impl Network {
         network.run(runtime)
     }
 
-    /// Starts proxies for a group that counts as one node. Each client has one [`Proxy`], with a port for each
-    /// server and each sentinel. The sentinels announce those ports, so no client can bypass its proxy.
+    /// Starts proxies for a group that counts as one node. Each client has one [`Proxy`], with a
+    /// port for each server and each sentinel. The sentinels announce those ports, so no client can
+    /// bypass its proxy.
     ///
     /// Observers do not see the traffic of the sentinels.
     pub fn start_with_sentinels(host: Ipv4Addr, group: &SentinelGroup, clients: usize) -> io::Result<Self> {
@@ -155,7 +159,8 @@ impl Network {
         Ok(self)
     }
 
-    /// The addresses (`HOST:PORT`) at which a client reaches the nodes, or their sentinels, in their order.
+    /// The addresses (`HOST:PORT`) at which a client reaches the nodes, or their sentinels, in
+    /// their order.
     ///
     /// # Panics
     /// If there is no such client.
@@ -172,11 +177,11 @@ impl Network {
         &self.proxies[client * self.nodes + node]
     }
 
-    /// Calls `observer` at each [`Stage`] of every later RESP command and of its reply. It can return a [`Hold`]
-    /// at the first stage.
+    /// Calls `observer` at each [`Stage`] of every later RESP command and of its reply. It can
+    /// return a [`Hold`] at the first stage.
     ///
-    /// The observer runs on the thread of all proxies, so it must not block. It sees no unreadable traffic, no
-    /// push messages and no falsified replies.
+    /// The observer runs on the thread of all proxies, so it must not block. It sees no unreadable
+    /// traffic, no push messages and no falsified replies.
     pub fn observe(&self, observer: impl Fn(&Message) -> Option<Hold> + Send + Sync + 'static) {
         self.observers.add(Box::new(observer));
     }

@@ -11,8 +11,8 @@ use rustix::fs::{FlockOperation, flock};
 pub const PACKAGES: &[&str] =
     &["redlock-py==1.0.8", "pottery==3.0.1", "redis==8.1.0", "mmh3==5.3.1", "typing_extensions==4.16.0"];
 
-/// The interpreter of a virtual environment under `cache` that has [`PACKAGES`]. The environment is created
-/// once, and named after its packages.
+/// The interpreter of a virtual environment under `cache` that has [`PACKAGES`]. The environment is
+/// created once, and named after its packages.
 pub fn interpreter(cache: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(cache)?;
     let environment = cache.join(format!("python-{}", PACKAGES.concat().replace("==", "-")));

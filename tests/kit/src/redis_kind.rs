@@ -45,7 +45,8 @@ impl RedisKind {
         RedisServer::options().program(program)
     }
 
-    /// The path at which `.ci/redis-servers` installs this version. `None` for the machine's own server.
+    /// The path at which `.ci/redis-servers` installs this version. `None` for the machine's own
+    /// server.
     pub fn pinned_program(self) -> Option<PathBuf> {
         Some(folder().join(match self {
             Self::Installed => return None,
@@ -62,8 +63,9 @@ fn folder() -> PathBuf {
     cache.unwrap_or_default().join("redlock-tests/redis-servers")
 }
 
-/// Makes a test on each [`RedisKind`] of every function named, which takes the kind. Only the installed server is in
-/// the first tier. `run-tests` skips the others by these names if their server is missing.
+/// Makes a test on each [`RedisKind`] of every function named, which takes the kind. Only the
+/// installed server is in the first tier. `run-tests` skips the others by these names if their
+/// server is missing.
 #[macro_export]
 macro_rules! on_every_redis {
     ($($behaviour:ident),+ $(,)?) => {$(

@@ -1,4 +1,5 @@
-//! The real environment with a fake resolver, which gives every name the addresses that the test has set.
+//! The real environment with a fake resolver, which gives every name the addresses that the test
+//! has set.
 
 use std::collections::HashMap;
 use std::io;

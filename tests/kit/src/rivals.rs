@@ -8,7 +8,8 @@ use redlock::{LockGuard, Locks, LocksBuilder};
 
 use crate::support::{patient, redis_config};
 
-/// A builder with the restart guard and generous timeouts. `ttl` is also the length of a quarantine.
+/// A builder with the restart guard and generous timeouts. `ttl` is also the length of a
+/// quarantine.
 ///
 /// # Panics
 /// If a URL is invalid.

@@ -1,4 +1,5 @@
-//! One adapter for the servers of every store. It starts them, names them in a configuration, and injects their faults.
+//! One adapter for the servers of every store. It starts them, names them in a configuration, and
+//! injects their faults.
 
 mod server;
 mod start;
@@ -47,7 +48,8 @@ impl Layout {
         }
     }
 
-    /// The table that leads a client to these addresses: those of [`Servers::addresses`], or of proxies.
+    /// The table that leads a client to these addresses: those of [`Servers::addresses`], or of
+    /// proxies.
     pub fn configuration(self, addresses: &[String]) -> String {
         let keys = match self {
             Self::ThreeRedis => format!("nodes = {:?}", urls("redis", addresses)),
@@ -140,7 +142,8 @@ impl Servers {
         self.members().into_iter().try_for_each(Server::erase)
     }
 
-    /// Kills all members, starts them again, and waits until they serve. Only an ensemble keeps its data.
+    /// Kills all members, starts them again, and waits until they serve. Only an ensemble keeps its
+    /// data.
     pub fn restart(&self) -> Result<()> {
         self.kill_all();
 

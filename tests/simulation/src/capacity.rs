@@ -12,8 +12,9 @@ use redlock::node::{
     RaiseRequest, Reply, RevokeRequest,
 };
 
-/// Runs the requests of all clients one at a time, in the order of their arrival. An expired request takes as
-/// long as any other, as on a narrow link. Put it behind a `FaultyNode`, which never drops a request's future.
+/// Runs the requests of all clients one at a time, in the order of their arrival. An expired
+/// request takes as long as any other, as on a narrow link. Put it behind a `FaultyNode`, which
+/// never drops a request's future.
 #[derive(Debug)]
 pub struct LimitedNode {
     node: Arc<dyn Node>,
@@ -46,7 +47,8 @@ impl LimitedNode {
     }
 }
 
-/// Implements the requests that name a marker. The link has compared it on arrival, but it may change in the queue.
+/// Implements the requests that name a marker. The link has compared it on arrival, but it may
+/// change in the queue.
 macro_rules! with_marker {
     ($($method:ident($request:ty) -> $reply:ty;)+) => {
         $(fn $method(self: Arc<Self>, request: $request) -> NodeFuture<$reply> {

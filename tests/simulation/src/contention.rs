@@ -71,7 +71,8 @@ pub enum Wait {
     Unlimited,
     AtMost(Duration),
     Retries(u32),
-    /// Single attempts until one succeeds, with random pauses of at most this time. Other libraries wait like that.
+    /// Single attempts until one succeeds, with random pauses of at most this time. Other libraries
+    /// wait like that.
     Polls(Duration),
 }
 

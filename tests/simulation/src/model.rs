@@ -1,28 +1,30 @@
 //! A model of the protocol for exhaustive checking.
 //!
-//! A few clients want one name on three nodes. Within a [`Bound`] every order of events is tried: requests
-//! are late, reordered or lost, replies are lost after their effect, clients pause between steps, give up and
-//! release late, and nodes lose their data. Holders hand over, processes shut down, operators revoke, and
-//! readers share. `property.rs` has the invariants, and the states that must be reachable. Without a
-//! safeguard, the checker finds a shortest counterexample.
+//! A few clients want one name on three nodes. Within a [`Bound`] every order of events is tried:
+//! requests are late, reordered or lost, replies are lost after their effect, clients pause between
+//! steps, give up and release late, and nodes lose their data. Holders hand over, processes shut
+//! down, operators revoke, and readers share. `property.rs` has the invariants, and the states that
+//! must be reachable. Without a safeguard, the checker finds a shortest counterexample.
 //!
-//! The clients are the library's own state machine ([`Lease`](redlock::testing::lease::Lease)). The nodes are
-//! modelled here.
+//! The clients are the library's own state machine ([`Lease`](redlock::testing::lease::Lease)). The
+//! nodes are modelled here.
 //!
 //! The model simplifies these aspects, so it proves nothing about them:
-//! - Time advances in global ticks. Node clocks run as fast as the drift allows, and the drift is one tick.
-//!   Clock steps, the clock checks, hints and `fence_clamp` are left out. Counters only count up.
+//! - Time advances in global ticks. Node clocks run as fast as the drift allows, and the drift is
+//!   one tick. Clock steps, the clock checks, hints and `fence_clamp` are left out. Counters only
+//!   count up.
 //! - Counters never expire.
 //! - Deadlines are exact: the client's estimate of a node's time is not modelled.
-//! - A client validates and marks a node in one step. A restart equals a flush. A request for an earlier
-//!   incarnation runs on a later one if its rules allow it, which only adds behaviour.
-//! - With tokens, a majority never loses its data without a renewal in between, because token order would then
-//!   rest on clocks. Without tokens, any node may lose its data at any time. The other nodes' highest counters
-//!   are read after the quarantine. **An earlier read would miss the token of a round with a vote from before
-//!   the data loss**, and tokens would repeat.
-//! - A release goes to each node once, and arrives at any time or never. The property tests of the session show
-//!   that it is repeated until nothing is left.
-//! - Delivery and handoff are one step each, except in bounds with `lifecycle`. Only these set leases aside.
+//! - A client validates and marks a node in one step. A restart equals a flush. A request for an
+//!   earlier incarnation runs on a later one if its rules allow it, which only adds behaviour.
+//! - With tokens, a majority never loses its data without a renewal in between, because token order
+//!   would then rest on clocks. Without tokens, any node may lose its data at any time. The other
+//!   nodes' highest counters are read after the quarantine. **An earlier read would miss the token
+//!   of a round with a vote from before the data loss**, and tokens would repeat.
+//! - A release goes to each node once, and arrives at any time or never. The property tests of the
+//!   session show that it is repeated until nothing is left.
+//! - Delivery and handoff are one step each, except in bounds with `lifecycle`. Only these set
+//!   leases aside.
 //! - Minimum hold times, takeover delays and renewal limits are left to the machine's unit tests.
 //! - A tombstone replaces a writer's key, and lasts only as long as that key would have.
 //! - No key is deleted by itself, which the protocol's assumptions exclude.
@@ -88,7 +90,8 @@ pub struct Report {
     pub violated: Option<Violation>,
     /// The reachability properties that were satisfied.
     pub reached: Vec<&'static str>,
-    /// The reachability properties that were not. Meaningless after a violation, which ends the search.
+    /// The reachability properties that were not. Meaningless after a violation, which ends the
+    /// search.
     pub missed: Vec<&'static str>,
 }
 
@@ -126,7 +129,8 @@ impl fmt::Display for Report {
 pub fn check(bound: Bound, on: Protections) -> Report {
     let model = Protocol { bound, on };
     let began = Instant::now();
-    // One thread: the first violation that is found is then one with the fewest steps, and every run is the same.
+    // One thread: the first violation that is found is then one with the fewest steps, and every
+    // run is the same.
     let checker = model.checker().finish_when(HasDiscoveries::AnyFailures).spawn_bfs().join();
     let elapsed = began.elapsed();
 

@@ -1,7 +1,8 @@
 //! The library on virtual time, over nodes, clocks and a network with faults. One seed is one run.
 //!
-//! The seed decides the plan, the nodes, the clients, their calls, the faults and every delay. Invariants see
-//! every event together with the truth, which no client knows. [`replay`] describes a run line by line.
+//! The seed decides the plan, the nodes, the clients, their calls, the faults and every delay.
+//! Invariants see every event together with the truth, which no client knows. [`replay`] describes
+//! a run line by line.
 //!
 //! | part | job |
 //! |---|---|
@@ -17,7 +18,8 @@
 //! | `invariants/` | judge each event; `ledger.rs` calls them |
 //! | `situations.rs` | counts the cases that a set of runs must reach |
 //!
-//! tests/simulation/README.md lists the limits. Groups share their servers, under different prefixes.
+//! tests/simulation/README.md lists the limits. Groups share their servers, under different
+//! prefixes.
 //!
 //! To add a feature:
 //!
@@ -27,11 +29,11 @@
 //! 4. Write its promise as a function in `invariants/`, and add a situation that shows that it ran.
 //! 5. Break the feature by hand, and check that a seed fails.
 //!
-//! Draw a new kind of fault with `World::side_dice`, so that most seeds keep their runs. Give each fault that a seed
-//! has found a scripted test in `past_faults/`.
+//! Draw a new kind of fault with `World::side_dice`, so that most seeds keep their runs. Give each
+//! fault that a seed has found a scripted test in `past_faults/`.
 //!
-//! `known_seeds.rs` keeps a failing seed for each safeguard. If a change outdates one, `./run-tests --quick mutants`
-//! fails and names a new seed.
+//! `known_seeds.rs` keeps a failing seed for each safeguard. If a change outdates one,
+//! `./run-tests --quick mutants` fails and names a new seed.
 
 mod address;
 mod call;

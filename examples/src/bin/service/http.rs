@@ -31,7 +31,8 @@ pub(crate) fn routes(service: Service) -> Router {
 
 /// The startup probe: an instance that cannot use the nodes must not replace one that can.
 ///
-/// It is no liveness or readiness probe, because an outage of the nodes fails it on all instances at once.
+/// It is no liveness or readiness probe, because an outage of the nodes fails it on all instances
+/// at once.
 async fn can_lock(State(service): State<Service>) -> StatusCode {
     let readiness = service.locks.readiness().await;
     if readiness.is_ready() {
@@ -79,7 +80,8 @@ fn not_locked(error: &AcquireError) -> Response {
     let (status, seconds) = match error {
         // Another instance can serve the request.
         AcquireError::ShutDown | AcquireError::NodeSetChanged { .. } => (StatusCode::SERVICE_UNAVAILABLE, 1),
-        // `retry_after` is the time until a dead holder's lock expires. A transfer ends much sooner.
+        // `retry_after` is the time until a dead holder's lock expires. A transfer ends much
+        // sooner.
         _ if error.is_busy() => (StatusCode::CONFLICT, 1),
         _ if error.is_unavailable() => {
             (StatusCode::SERVICE_UNAVAILABLE, error.retry_after().map_or(1, |wait| wait.as_secs() + 1))

@@ -6,13 +6,13 @@ use redlock::LockGuard;
 
 use crate::transfer::TransferError;
 
-/// The longest time for the work of one request. A shutdown must wait longer, and platforms usually allow it
-/// 30 s.
+/// The longest time for the work of one request. A shutdown must wait longer, and platforms usually
+/// allow it 30 s.
 pub(crate) const WORK_LIMIT: Duration = Duration::from_secs(20);
 
-/// Moves the work and its guards into a task. The server drops a handler when its caller hangs up, which
-/// would release the locks while a write is on its way. `Locks::shutdown` waits for the guards, and so for
-/// the task.
+/// Moves the work and its guards into a task. The server drops a handler when its caller hangs up,
+/// which would release the locks while a write is on its way. `Locks::shutdown` waits for the
+/// guards, and so for the task.
 pub(crate) async fn run_to_end<T: Send + 'static>(
     guards: Vec<LockGuard>,
     work: impl Future<Output = Result<T, TransferError>> + Send + 'static,
@@ -27,7 +27,8 @@ pub(crate) async fn run_to_end<T: Send + 'static>(
             match &result {
                 // The write may still arrive, so others must wait.
                 Err(TransferError::Unknown(_)) => guard.let_expire(),
-                // `finish` returns no error: the work is done, whether or not the release is confirmed.
+                // `finish` returns no error: the work is done, whether or not the release is
+                // confirmed.
                 _ => guard.finish().await,
             }
         }

@@ -1,5 +1,5 @@
-//! A service with several instances. It transfers money between accounts, writes one report a day, has
-//! metrics, and leaves no lock behind when it is stopped.
+//! A service with several instances. It transfers money between accounts, writes one report a day,
+//! has metrics, and leaves no lock behind when it is stopped.
 //!
 //! ```sh
 //! LISTEN=127.0.0.1:8080 cargo run -p redlock-examples --bin service
@@ -9,8 +9,8 @@
 //! curl --fail http://127.0.0.1:8080/can-lock
 //! ```
 //!
-//! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis with the
-//! accounts: `redis://HOST:PORT`.
+//! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis
+//! with the accounts: `redis://HOST:PORT`.
 
 mod http;
 mod locked;
@@ -35,7 +35,8 @@ async fn main() -> anyhow::Result<()> {
     // The recorder must come first, because locks register their metrics when they are built.
     let metrics = PrometheusBuilder::new().install_recorder()?;
     let nodes = Nodes::find(3)?;
-    // An instance that starts during an outage waits for the nodes. `/can-lock` says when it has them.
+    // An instance that starts during an outage waits for the nodes. `/can-lock` says when it has
+    // them.
     let locks = Locks::builder().nodes(nodes.urls()).start_without_quorum().build().await?;
 
     let url = env::var("ACCOUNTS").ok().or_else(|| nodes.urls().first().cloned());
@@ -61,7 +62,8 @@ async fn main() -> anyhow::Result<()> {
         never = report::every_day(&locks, &accounts) => match never {},
     }
 
-    // This waits for transfers whose callers have hung up, and sends the releases that are still due.
+    // This waits for transfers whose callers have hung up, and sends the releases that are still
+    // due.
     let left = locks.shutdown(locked::WORK_LIMIT + Duration::from_secs(5)).await;
     println!("stopped; locks that others must wait for: {}", left.open_guards + left.unsettled);
     Ok(())

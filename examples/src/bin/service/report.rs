@@ -16,8 +16,8 @@ pub(crate) async fn every_day(locks: &Locks, accounts: &Accounts) -> Infallible 
     loop {
         let today = days_since_epoch();
 
-        // A busy lock means that another instance writes the report. If the lock is lost, the work is
-        // cancelled.
+        // A busy lock means that another instance writes the report. If the lock is lost, the work
+        // is cancelled.
         let lock = locks.lock("report").wait_at_most(Duration::from_secs(1));
         match lock.run(|held| write(held, accounts, today)).await {
             Ok(Ok(true)) => println!("the report of day {today} is written"),

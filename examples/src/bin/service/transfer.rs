@@ -56,7 +56,8 @@ impl Transfer {
         let from = locks.lock(key(self.from)).wait_at_most(LIMIT);
         let to = locks.lock(key(self.to)).wait_at_most(LIMIT);
 
-        // This takes the locks in one order for all clients, so two transfers never wait for each other.
+        // This takes the locks in one order for all clients, so two transfers never wait for each
+        // other.
         let guards = Lock::acquire_each([from, to]).await?;
         let tokens = [fencing::token(&guards[0])?, fencing::token(&guards[1])?];
         run_to_end(guards.into(), self.book(accounts, tokens)).await

@@ -16,7 +16,8 @@ use tokio::time::{sleep, timeout};
 
 use super::spawned_work::{Recipe, Store};
 
-/// The value in the guide. It also fits a leader, whose default stop margin is 1.5 times as long with `SHORT_TTL`.
+/// The value in the guide. It also fits a leader, whose default stop margin is 1.5 times as long
+/// with `SHORT_TTL`.
 const LONGEST_STEP: Duration = Duration::from_secs(1);
 /// The actual steps are short, so that one begins as late as its recipe allows.
 const ACTUAL_STEP: Duration = Duration::from_millis(20);
@@ -31,7 +32,8 @@ async fn connect(url: &str, settings: &str) -> Result<Locks> {
     Ok(Locks::from_toml(file.path()).await?)
 }
 
-/// Cuts the holder off during its first step. Returns the time from the start of its last step to the next holder.
+/// Cuts the holder off during its first step. Returns the time from the start of its last step to
+/// the next holder.
 async fn time_for_last_step(recipe: Recipe, settings: &str) -> Result<Duration> {
     let servers = RedisFleet::start(1)?;
     let server = servers.server(0);

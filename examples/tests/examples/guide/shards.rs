@@ -88,7 +88,8 @@ async fn serve_shards(locks: &Locks, my_name: &str, journals: &Journals) -> Resu
     }
 }
 
-/// A folder with one file for each shard. Each line names an item and the replica that processed it.
+/// A folder with one file for each shard. Each line names an item and the replica that processed
+/// it.
 #[derive(Clone)]
 struct Journals(PathBuf);
 

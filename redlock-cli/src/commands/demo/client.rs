@@ -117,7 +117,8 @@ impl Contender {
             let waited = start.saturating_since(requested_at);
             self.report(Event::Hold(Hold { contender: self.number, waited, start, end, token }));
             match released {
-                // The lock was held to the end. Nodes that have not confirmed the release get it again in the background.
+                // The lock was held to the end. Nodes that have not confirmed the release get it
+                // again in the background.
                 Ok(()) | Err(ReleaseError::Unconfirmed { .. }) => {}
                 Err(lost) => return Err(lost.into()),
             }

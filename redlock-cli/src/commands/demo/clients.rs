@@ -19,7 +19,8 @@ use super::worker;
 pub(super) struct Clients {
     handles: Vec<Handle>,
     updates: UnboundedReceiver<(usize, Update)>,
-    /// Dropping it ends the clients: a worker process is killed together with the task that reads its output.
+    /// Dropping it ends the clients: a worker process is killed together with the task that reads
+    /// its output.
     tasks: JoinSet<()>,
 }
 
@@ -152,7 +153,8 @@ impl Handle {
     }
 }
 
-/// Forwards a worker's output until its process has ended. Returns the reason if that was too early.
+/// Forwards a worker's output until its process has ended. Returns the reason if that was too
+/// early.
 async fn forward(
     index: usize,
     mut child: Child,

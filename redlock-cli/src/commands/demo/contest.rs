@@ -204,7 +204,8 @@ impl Contest {
         }
     }
 
-    /// Spreads the kills over the run. Two nodes are killed after a quarter and a half of the increments.
+    /// Spreads the kills over the run. Two nodes are killed after a quarter and a half of the
+    /// increments.
     fn kill_due_nodes(&mut self, fleet: &Fleet, screen: &mut Screen) {
         while self.killed < self.plan.kills {
             let parts = self.plan.kills as u64 + 2;

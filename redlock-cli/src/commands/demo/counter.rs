@@ -52,7 +52,8 @@ impl Counter {
         self.write(value + 1).map_err(|error| self.failed("cannot be written", &error))
     }
 
-    /// Overwrites the number in place. If the file were truncated first, somebody without the lock could read it empty.
+    /// Overwrites the number in place. If the file were truncated first, somebody without the lock
+    /// could read it empty.
     fn write(&self, value: u64) -> io::Result<()> {
         OpenOptions::new().write(true).open(&self.file)?.write_all(text(value).as_bytes())
     }

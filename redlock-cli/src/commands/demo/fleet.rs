@@ -9,8 +9,8 @@ use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisFleet, RedisServer, ServerError};
 
-/// The Redis user of the workers, and its password. Only the demo's servers have this user, so a worker
-/// with a safeguard switched off cannot log in to any other server.
+/// The Redis user of the workers, and its password. Only the demo's servers have this user, so a
+/// worker with a safeguard switched off cannot log in to any other server.
 pub(super) const LOGIN: &str = "redlock-demo";
 
 /// Starts Redis servers that accept the workers.

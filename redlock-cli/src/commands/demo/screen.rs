@@ -18,9 +18,11 @@ const MAX_SHOWN_EVENTS: usize = 5;
 /// For terminals that do not tell their width.
 const DEFAULT_WIDTH: usize = 80;
 
-/// The output of a run. Errors of printing are ignored: a reader that has gone (`| head`) changes neither the run nor the exit code.
+/// The output of a run. Errors of printing are ignored: a reader that has gone (`| head`) changes
+/// neither the run nor the exit code.
 ///
-/// The demo may be killed at any time, so the terminal must never need a repair. No mode is changed, and the cursor stays visible.
+/// The demo may be killed at any time, so the terminal must never need a repair. No mode is
+/// changed, and the cursor stays visible.
 pub(super) struct Screen {
     out: Box<dyn Output>,
     colours: Colours,

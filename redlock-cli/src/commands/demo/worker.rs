@@ -1,6 +1,7 @@
 //! A worker process: one client that the demo controls through pipes.
 //!
-//! The worker connects, writes `ready`, and begins when it reads the line `go`. When stdin ends, the demo is dead, and the worker exits.
+//! The worker connects, writes `ready`, and begins when it reads the line `go`. When stdin ends,
+//! the demo is dead, and the worker exits.
 
 use std::io::{self, BufRead as _, Write as _};
 use std::path::{Path, PathBuf};

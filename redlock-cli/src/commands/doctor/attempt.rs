@@ -1,4 +1,5 @@
-//! `--try`: takes and releases a lock under a name of its own, and tries the other features of each node.
+//! `--try`: takes and releases a lock under a name of its own, and tries the other features of each
+//! node.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

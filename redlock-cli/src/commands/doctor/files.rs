@@ -1,4 +1,5 @@
-//! Finds the files in a directory of locks that its user cannot use. Each would fail only the lock that needs it.
+//! Finds the files in a directory of locks that its user cannot use. Each would fail only the lock
+//! that needs it.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
@@ -21,7 +22,8 @@ pub(super) fn directory(address: &str) -> Option<PathBuf> {
     Some(address.strip_prefix("file://")?.replace("\\'", "'").replace("\\\"", "\"").into())
 }
 
-/// The finding for the node with this address, if it is a directory with such files. Root checks for the directory's owner.
+/// The finding for the node with this address, if it is a directory with such files. Root checks
+/// for the directory's owner.
 pub(super) fn finding(address: &str) -> Option<Finding> {
     let directory = directory(address)?;
     // The library reports a directory that this user may not use at all.
@@ -56,7 +58,8 @@ pub(super) fn finding(address: &str) -> Option<Finding> {
     Some(Finding::new(Some(address.into()), kind))
 }
 
-/// The command that opens all files to those who may write to the directory. `top` describes the directory.
+/// The command that opens all files to those who may write to the directory. `top` describes the
+/// directory.
 fn remedy(directory: &Path, top: &Metadata) -> String {
     let path = format!("'{}/'", directory.display().to_string().replace('\'', r"'\''"));
     let classes = [(0o200, "u"), (0o020, "g"), (0o002, "o")];

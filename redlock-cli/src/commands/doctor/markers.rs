@@ -1,4 +1,5 @@
-//! Findings about the nodes' markers: which fleet they belong to, and which of them grant no new locks yet.
+//! Findings about the nodes' markers: which fleet they belong to, and which of them grant no new
+//! locks yet.
 
 use std::sync::Arc;
 
@@ -7,7 +8,8 @@ use redlock::preflight::{Finding, FindingKind, Severity};
 
 use crate::listing;
 
-/// A finding for each node that has a marker, or should have one. `is_brief` leaves out the details of normal states.
+/// A finding for each node that has a marker, or should have one. `is_brief` leaves out the details
+/// of normal states.
 pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> {
     let has_markers = listing::has_markers(nodes);
     nodes.iter().filter_map(|node| finding(node.as_ref(), has_markers, is_brief)).collect()
@@ -35,7 +37,8 @@ fn brief(status: MemoryStatus, has_markers: bool) -> Option<&'static str> {
     }
 }
 
-/// The severity and the advice. A node without a marker is normal only in a fleet that was never used.
+/// The severity and the advice. A node without a marker is normal only in a fleet that was never
+/// used.
 fn judge(status: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
     const WAIT: &str = "keep the other nodes up until `redlock wait` returns, and find out whether this one \
          was restarted, flushed or promoted";

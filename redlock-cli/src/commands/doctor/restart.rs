@@ -93,7 +93,8 @@ fn is_known(cost: &RestartCost) -> bool {
     !matches!(cost.effect, RestartEffect::Unknown | RestartEffect::Unusable)
 }
 
-/// Whether every node may restart empty. Holders restore their locks then, but nobody restores a period.
+/// Whether every node may restart empty. Holders restore their locks then, but nobody restores a
+/// period.
 fn forgets_periods(report: &Report) -> bool {
     let without_aof = report.findings().iter().filter(|finding| has_no_aof(finding)).count();
     without_aof == report.quorum().nodes()

@@ -1,6 +1,7 @@
 //! Finds directories of locks whose file system is full.
 //!
-//! This is no preflight check of the library: a strict client would refuse to start, and so never free any space.
+//! This is no preflight check of the library: a strict client would refuse to start, and so never
+//! free any space.
 
 use redlock::preflight::{Finding, FindingKind, Report, Severity};
 use rustix::fs::statvfs;

@@ -11,7 +11,8 @@ use crate::hints;
 use crate::readiness;
 use crate::terminal::{self, Colours, Tone, wrap};
 
-/// Continued lines are indented to the text behind the severity, and continued advice to the text behind its arrow.
+/// Continued lines are indented to the text behind the severity, and continued advice to the text
+/// behind its arrow.
 const INDENT: &str = "         ";
 const ADVICE_INDENT: &str = "            ";
 
@@ -21,7 +22,8 @@ pub(super) fn width(out: &io::Stdout) -> usize {
     terminal::width(out).or_else(variable).unwrap_or(100)
 }
 
-/// The library's text and the cost of a restart, wrapped to the terminal and with coloured severities.
+/// The library's text and the cost of a restart, wrapped to the terminal and with coloured
+/// severities.
 pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) -> String {
     let mut text = report.to_string() + &restart::text(report);
     for hint in hints::for_text(&text) {
@@ -96,7 +98,8 @@ pub(super) fn summary(
     colours.paint(tone, wrap(&text, width, ""))
 }
 
-/// The most urgent statement: first about the nodes, then about the trial, and then about lesser findings.
+/// The most urgent statement: first about the nodes, then about the trial, and then about lesser
+/// findings.
 fn verdict(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> (Tone, String) {
     const NOT_FIT: &str = "Not fit for locks: see the errors.";
 

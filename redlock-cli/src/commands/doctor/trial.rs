@@ -1,6 +1,7 @@
 //! Tries the features that can fail although a plain lock works.
 //!
-//! A client hides such failures: waiters poll, and a quorum outvotes one node. So each node gets the requests directly.
+//! A client hides such failures: waiters poll, and a quorum outvotes one node. So each node gets
+//! the requests directly.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -99,10 +100,11 @@ impl Outcome {
     }
 }
 
-/// Tries all features of a node, under names that begin with `lock`. Tries none if the node is down or in quarantine,
-/// which the report says already.
+/// Tries all features of a node, under names that begin with `lock`. Tries none if the node is down
+/// or in quarantine, which the report says already.
 pub(super) async fn run(node: Arc<dyn Node>, lock: String, ttl: Duration) -> Vec<Outcome> {
-    // The entries on a node with a queue must outlast a slow trial. Other stores may refuse such a TTL.
+    // The entries on a node with a queue must outlast a slow trial. Other stores may refuse such a
+    // TTL.
     let ttl = if node.has_queue() { TIMEOUT * 3 } else { ttl };
     let mut outcomes = Vec::new();
     for feature in Feature::ALL.into_iter().filter(|feature| feature.is_offered_by(&*node)) {

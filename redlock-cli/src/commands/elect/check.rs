@@ -25,11 +25,11 @@ const START_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct CheckArgs {
     /// Run this health check while leading; if it keeps failing, stop the command and resign
     ///
-    /// The text is run by /bin/sh, and exit code 0 means that the command is healthy. A JSON array, such as
-    /// '["/app", "ping"]', is run without a shell. The program must exist when redlock starts. After too many
-    /// failures the command gets SIGTERM, and SIGKILL after --stop-timeout, or else after --grace. This
-    /// process then exits with 75, or with --restart campaigns again. A request to stop ends the checks, so
-    /// pass --stop-timeout too.
+    /// The text is run by /bin/sh, and exit code 0 means that the command is healthy. A JSON array,
+    /// such as '["/app", "ping"]', is run without a shell. The program must exist when redlock
+    /// starts. After too many failures the command gets SIGTERM, and SIGKILL after --stop-timeout,
+    /// or else after --grace. This process then exits with 75, or with --restart campaigns again. A
+    /// request to stop ends the checks, so pass --stop-timeout too.
     #[arg(long, value_name = "COMMAND", value_parser = CommandLine::parse)]
     check: Option<CommandLine>,
     /// The delay before each check
@@ -55,8 +55,9 @@ impl CheckArgs {
         check.validate().map_err(|why| CliError::Misconfigured(format!("--check: {why}")))
     }
 
-    /// Completes with the reason when too many checks have failed, and never without a check. Dropping the future ends a running check.
-    /// Calls `on_ready` when the first check has passed, or at once if there is none.
+    /// Completes with the reason when too many checks have failed, and never without a check.
+    /// Dropping the future ends a running check. Calls `on_ready` when the first check has passed,
+    /// or at once if there is none.
     pub(super) async fn failure(&self, term: &Term, on_ready: impl FnOnce()) -> String {
         let Some(words) = self.check.as_ref().map(CommandLine::words) else {
             on_ready();
@@ -69,7 +70,8 @@ impl CheckArgs {
         let mut on_ready = Some(on_ready);
 
         loop {
-            // Until a check has passed, extra checks fill the pause. They only detect readiness, and do not count.
+            // Until a check has passed, extra checks fill the pause. They only detect readiness,
+            // and do not count.
             let pause = self.check_interval.saturating_sub(counted_at.elapsed());
             let is_extra = on_ready.is_some() && pause > START_INTERVAL;
             sleep(if is_extra { START_INTERVAL } else { pause }).await;

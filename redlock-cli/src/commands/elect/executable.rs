@@ -22,7 +22,8 @@ pub(super) fn require(program: &str, advice: &str) -> Result<(), String> {
     Ok(())
 }
 
-/// Finds a program as a shell does: a name with a slash is a path, and any other is searched on `PATH`.
+/// Finds a program as a shell does: a name with a slash is a path, and any other is searched on
+/// `PATH`.
 fn find_executable(program: &str) -> Option<PathBuf> {
     if program.contains('/') {
         let file = PathBuf::from(program);

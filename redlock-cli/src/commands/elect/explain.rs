@@ -12,7 +12,8 @@ use crate::log;
 /// The pause between two checks for an outage.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Warns once of each outage. Inspects the nodes only after the start, and when too few are known to be admitted.
+/// Warns once of each outage. Inspects the nodes only after the start, and when too few are known
+/// to be admitted.
 pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infallible {
     let mut is_start = true;
     loop {

@@ -11,16 +11,17 @@ use crate::supervise::FrontLink;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PriorityArgs {
-    /// Take precedence over waiting candidates with a lower priority; use a build number or a timestamp, for example
+    /// Take precedence over waiting candidates with a lower priority; use a build number or a
+    /// timestamp, for example
     ///
-    /// The range is 0 to 18446744073709551615. Ties are served in order, and a leader is never deposed. With
-    /// the version as the priority, a rollout changes the leader once. This option requires the wait queue:
-    /// with nodes other than Redis or Valkey, with waitQueue = false or with acquireMaxRetries, it has no
-    /// effect and redlock warns.
+    /// The range is 0 to 18446744073709551615. Ties are served in order, and a leader is never
+    /// deposed. With the version as the priority, a rollout changes the leader once. This option
+    /// requires the wait queue: with nodes other than Redis or Valkey, with waitQueue = false or
+    /// with acquireMaxRetries, it has no effect and redlock warns.
     ///
-    /// If the command or its check fails, or the leadership is lost, the candidate waits with priority 0, so
-    /// that a healthy one gets its turn. If a supervisor restarts redlock, pass --health-file so that it
-    /// remembers the failure.
+    /// If the command or its check fails, or the leadership is lost, the candidate waits with
+    /// priority 0, so that a healthy one gets its turn. If a supervisor restarts redlock, pass
+    /// --health-file so that it remembers the failure.
     #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = Lenient(parse), allow_negative_numbers = true)]
     priority: u64,
 }

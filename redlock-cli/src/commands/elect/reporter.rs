@@ -36,7 +36,8 @@ impl Reporter {
         Self { wanted: watch::Sender::new(status.clone()), written: watch::channel(status).1 }
     }
 
-    /// Writes the file now, after every change, and at least once in `interval`. A runtime that hangs writes nothing.
+    /// Writes the file now, after every change, and at least once in `interval`. A runtime that
+    /// hangs writes nothing.
     pub(super) fn start(
         file: PathBuf,
         election: Election,
@@ -64,7 +65,8 @@ impl Reporter {
                 let file = file.clone();
                 let report = report(&status, &election);
 
-                // An error needs no report: the next write may succeed, and otherwise the probe finds an expired state.
+                // An error needs no report: the next write may succeed, and otherwise the probe
+                // finds an expired state.
                 let _ = thread.run(move || report.write(&file)).await;
                 confirm.send_replace(status);
             }
@@ -137,7 +139,8 @@ fn report(status: &Status, election: &Election) -> Report {
     }
 }
 
-/// The state of the command counts while the election leads. A failed check and the end always count.
+/// The state of the command counts while the election leads. A failed check and the end always
+/// count.
 fn reported_state(state: &State, health: &Health) -> State {
     if matches!(state, State::Stalled(_) | State::Ended) {
         return state.clone();

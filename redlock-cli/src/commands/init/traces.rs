@@ -32,7 +32,8 @@ impl<'a> Traces<'a> {
         for (node, list) in nodes.iter().zip(builder.held_locks(nodes).await?) {
             match list {
                 Ok(names) => traces.held.extend(names.into_iter().map(|name| (name, node))),
-                // A new node that cannot list is harmless. One that does not reply may have a restored lock.
+                // A new node that cannot list is harmless. One that does not reply may have a
+                // restored lock.
                 Err(error)
                     if !error.kind.is_transient() && node.standing() == MemoryStatus::Unmarked(None) => {}
                 Err(error) => traces.unlisted.push(error),

@@ -1,10 +1,12 @@
-//! Reads the exit codes of a subcommand from its help, which lists them: `Exit codes: 0 this, 1 that (or what), 64 usage`.
+//! Reads the exit codes of a subcommand from its help, which lists them:
+//! `Exit codes: 0 this, 1 that (or what), 64 usage`.
 
 use clap::Command;
 
 const HEADING: &str = "Exit codes: ";
 
-/// An exit code and its meaning. The code is empty where the text names none, such as "the command's own".
+/// An exit code and its meaning. The code is empty where the text names none, such as
+/// "the command's own".
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct ExitCode {
     pub(super) code: String,

@@ -1,4 +1,5 @@
-//! Describes the output of `--json`, key by key: `a.b` is in the object `a`, `a[].b` in each object of the array `a`.
+//! Describes the output of `--json`, key by key: `a.b` is in the object `a`, `a[].b` in each object
+//! of the array `a`.
 
 use std::fmt::Write as _;
 

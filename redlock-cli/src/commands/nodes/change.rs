@@ -49,7 +49,8 @@ pub(super) struct Replace {
 struct Options {
     #[command(flatten)]
     source: Source,
-    /// Confirm the change, and in later runs that all clients have been restarted, without being prompted
+    /// Confirm the change, and in later runs that all clients have been restarted, without being
+    /// prompted
     #[arg(long)]
     yes: bool,
     /// An unreachable server that will never come back with its data
@@ -57,11 +58,12 @@ struct Options {
     gone: Vec<String>,
     /// The step to run: 1 or 2, for replace also 3 [default: the next one]
     ///
-    /// A retry with the same number repeats that step, and never advances to the next. Running a step too
-    /// early is an error.
+    /// A retry with the same number repeats that step, and never advances to the next. Running a
+    /// step too early is an error.
     #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u8).range(1..=3)))]
     step: Option<u8>,
-    /// Delete the plan of an interrupted change that has not opened a node; no other change may run meanwhile
+    /// Delete the plan of an interrupted change that has not opened a node; no other change may run
+    /// meanwhile
     #[arg(long, conflicts_with = "step")]
     abandon: bool,
 }

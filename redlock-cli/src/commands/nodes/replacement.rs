@@ -1,4 +1,5 @@
-//! A replacement is a removal and then an addition. Both are validated before either changes anything.
+//! A replacement is a removal and then an addition. Both are validated before either changes
+//! anything.
 
 use std::sync::Arc;
 
@@ -38,7 +39,8 @@ impl Replacement {
             return Err(error.into());
         }
 
-        // Each half learns of its own gone nodes. An address in neither half goes to the removal, which validates it.
+        // Each half learns of its own gone nodes. An address in neither half goes to the removal,
+        // which validates it.
         for address in gone {
             let is_in_addition = has(&addition, address);
             if is_in_addition {
@@ -85,7 +87,8 @@ impl Replacement {
             }
         };
 
-        // An unfinished removal explains some errors of the addition. They count only once it is done.
+        // An unfinished removal explains some errors of the addition. They count only once it is
+        // done.
         let deferred_error = match addition_progress {
             Ok(_) => None,
             Err(error) if awaits_removal(&error, &removal) => Some(error),
@@ -117,8 +120,8 @@ fn awaits_removal(error: &NodeSetError, removal: &NodeSetChange) -> bool {
     }
 }
 
-/// Fails if the new node cannot be reached, or serves another fleet. The library validates this only when it opens
-/// the addition, after the removal.
+/// Fails if the new node cannot be reached, or serves another fleet. The library validates this
+/// only when it opens the addition, after the removal.
 async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
     // A node that is not in the given list comes last.
     let Some((new, members)) = addition.nodes().split_last() else { return Ok(()) };

@@ -166,7 +166,8 @@ impl Position {
     }
 }
 
-/// Lets the clients of the new set work beside those of the old one, after the operator's confirmation.
+/// Lets the clients of the new set work beside those of the old one, after the operator's
+/// confirmation.
 async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
     let number = change.number();
     let before = number - 1;
@@ -214,7 +215,8 @@ fn removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &Arc<dyn Node>>
     change.nodes().iter().filter(|node| change.new_nodes().all(|new| new.address() != node.address()))
 }
 
-/// The removed node, if the plan excludes other changes only because that node is assumed to be gone.
+/// The removed node, if the plan excludes other changes only because that node is assumed to be
+/// gone.
 fn needed_as_gone(change: &NodeSetChange) -> Option<&str> {
     let removed = removed_nodes(change).find(|node| node.standing() == MemoryStatus::Unknown)?;
 
@@ -235,8 +237,8 @@ fn print_in_force(change: &NodeSetChange) {
     output::line(format_args!("Node set {} is in force.", change.number()));
 }
 
-/// Prints the configuration that clients need before the step `next`. The list is no TOML on purpose: an address
-/// has no scheme, so a pasted list could turn TLS off.
+/// Prints the configuration that clients need before the step `next`. The list is no TOML on
+/// purpose: an address has no scheme, so a pasted list could turn TLS off.
 fn print_new_configuration(change: &NodeSetChange, next: u8) {
     output::line("Restart the clients, one after the other, with this number:");
     output::line(format_args!("  nodeSet = {}", change.number()));

@@ -12,8 +12,8 @@ use crate::log;
 use crate::self_deadlock::warn_of_self_deadlock;
 
 impl Args {
-    /// Acquires, and says why it takes long: with `--verbose` again and again, otherwise once. Without a
-    /// terminal it only reports a quarantine: a wait for another holder is normal.
+    /// Acquires, and says why it takes long: with `--verbose` again and again, otherwise once.
+    /// Without a terminal it only reports a quarantine: a wait for another holder is normal.
     pub(super) async fn acquire_and_explain_delays(
         &self,
         locks: &Locks,

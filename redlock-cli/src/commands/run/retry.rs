@@ -9,11 +9,11 @@ use crate::supervise::{EndReason, FrontLink, Outcome};
 pub(super) struct RetryArgs {
     /// Give the --once-per period back if the command fails, so that the next call runs it again
     ///
-    /// A command has failed if it cannot be started, dies of a signal, reaches --max-time, loses the lock,
-    /// has a process that needs SIGKILL, or exits with a code other than 0. One that handles your SIGTERM and
-    /// exits with 0 has succeeded. redlock gives the period back before it releases the lock, and does not
-    /// rerun the command itself. If too few nodes reply, it warns that the result is unknown. The exit code
-    /// stays the same.
+    /// A command has failed if it cannot be started, dies of a signal, reaches --max-time, loses
+    /// the lock, has a process that needs SIGKILL, or exits with a code other than 0. One that
+    /// handles your SIGTERM and exits with 0 has succeeded. redlock gives the period back before it
+    /// releases the lock, and does not rerun the command itself. If too few nodes reply, it warns
+    /// that the result is unknown. The exit code stays the same.
     #[arg(long, requires = "once_per")]
     retry_failed: bool,
 }
@@ -21,7 +21,8 @@ pub(super) struct RetryArgs {
 impl RetryArgs {
     /// Ends the period of a failed command, if `--retry-failed` is given.
     ///
-    /// Call it before the release. An error as the `outcome` means that the command was not started.
+    /// Call it before the release. An error as the `outcome` means that the command was not
+    /// started.
     pub(super) async fn give_back_if_failed(
         &self,
         held: &Held,
@@ -53,7 +54,8 @@ impl RetryArgs {
     }
 }
 
-/// Many commands exit with 0 when they are stopped because the lock is lost. Their work is not done.
+/// Many commands exit with 0 when they are stopped because the lock is lost. Their work is not
+/// done.
 fn has_succeeded(outcome: &Outcome) -> bool {
     outcome.exit_code == 0 && !matches!(outcome.reason, EndReason::LockLost(_))
 }

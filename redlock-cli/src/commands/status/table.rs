@@ -1,4 +1,5 @@
-//! The output for people: tables with aligned columns, and sentences for what does not fit into a column.
+//! The output for people: tables with aligned columns, and sentences for what does not fit into a
+//! column.
 
 use redlock::node::{Inspection, MemoryStatus, OwnerId, QueuePlace};
 use redlock::{FleetView, Holder, Holding, LockView, NodeState, ObstacleKind, Readable};
@@ -141,7 +142,8 @@ fn lock_section(lock: &LockView, view: &FleetView) -> String {
     text
 }
 
-/// The state of a lock according to all nodes together. `all` may have the permits of a semaphore with its name.
+/// The state of a lock according to all nodes together. `all` may have the permits of a semaphore
+/// with its name.
 fn summary(lock: &LockView, all: &[LockView]) -> String {
     let nodes = lock.quorum.nodes();
     let name = readable_name(&lock.name);

@@ -74,7 +74,8 @@ impl Drop for ProgressDisplay {
     }
 }
 
-/// A heading, and the reason of each node that is not ready. The text fits the terminal, or it could not be erased.
+/// A heading, and the reason of each node that is not ready. The text fits the terminal, or it
+/// could not be erased.
 fn frame(fleet: &FleetState, waited: Duration, limit: Duration) -> String {
     let (columns, rows) = terminal::size(&io::stderr()).unwrap_or((80, 24));
     let width = columns.saturating_sub(1);

@@ -1,6 +1,7 @@
 //! Runs a client beside the nodes, and checks them.
 //!
-//! The client's monitor starts and ends quarantines, as in any program. This module writes nothing itself.
+//! The client's monitor starts and ends quarantines, as in any program. This module writes nothing
+//! itself.
 
 use std::time::Duration;
 
@@ -35,10 +36,12 @@ impl Watcher {
         self.max_ttl
     }
 
-    /// Inspects every node. The result is only ready if both the running client and new connections find it so: the
-    /// client has watched the clocks, but may still have the marker of a process that has ended.
+    /// Inspects every node. The result is only ready if both the running client and new connections
+    /// find it so: the client has watched the clocks, but may still have the marker of a process
+    /// that has ended.
     pub(super) async fn check(&mut self) -> Result<FleetState, CliError> {
-        // Nodes that were down at the start may have come back with another maxExpiration. A new client reads it.
+        // Nodes that were down at the start may have come back with another maxExpiration. A new
+        // client reads it.
         if self.client.as_ref().is_some_and(|client| source::count_other_max_ttl(client) > 0) {
             self.client = None;
         }
@@ -80,7 +83,8 @@ impl Watcher {
         if fleet.is_ready() {
             fleet = self.check_anew().await?;
         } else if client.nodes().iter().any(|node| state::wrong_setting(&report, node.address()).is_some()) {
-            // A server has come back with other settings. Only a new client shows whether they prevent a start.
+            // A server has come back with other settings. Only a new client shows whether they
+            // prevent a start.
             fleet.refusal = self.check_anew().await?.refusal;
         } else if fleet.refusal.is_none() {
             fleet.refusal = self.refusal_of_list(&report.readiness()).await;
@@ -89,7 +93,8 @@ impl Watcher {
         Ok(self.defer_same_server(fleet))
     }
 
-    /// Leaves the verdict on two nodes with one server to the next start. It outlasts a stale name, or refuses the list.
+    /// Leaves the verdict on two nodes with one server to the next start. It outlasts a stale name,
+    /// or refuses the list.
     fn defer_same_server(&mut self, mut fleet: FleetState) -> FleetState {
         self.has_same_server = fleet.same_server.is_some();
         if !self.has_same_server {

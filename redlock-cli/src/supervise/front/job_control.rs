@@ -1,4 +1,5 @@
-//! Shows the caller what a terminal has done to the command: the front relays its keys, is suspended with it, and dies of its Ctrl-C.
+//! Shows the caller what a terminal has done to the command: the front relays its keys, is
+//! suspended with it, and dies of its Ctrl-C.
 
 use std::io;
 
@@ -65,7 +66,8 @@ impl Front {
         Target::CallerGroup
     }
 
-    /// Whether the group has got a signal that could end a command, and this process has yet to pass it on.
+    /// Whether the group has got a signal that could end a command, and this process has yet to
+    /// pass it on.
     fn has_pending_fatal_signal(&mut self) -> bool {
         let pending = self.witness.update().pending;
         signal_rule::HANDLED
@@ -88,7 +90,8 @@ impl Front {
             return;
         }
 
-        // The keeper must get an earlier key first. Otherwise it assumes that the job is meant to outlive the terminal.
+        // The keeper must get an earlier key first. Otherwise it assumes that the job is meant to
+        // outlive the terminal.
         if self.has_pending_fatal_signal() {
             return;
         }
@@ -119,11 +122,13 @@ impl Front {
         self.witness.claim(signal);
     }
 
-    /// Handles SIGTTIN or SIGTTOU: a process of the caller's group needs the terminal, and the kernel has stopped the others.
+    /// Handles SIGTTIN or SIGTTOU: a process of the caller's group needs the terminal, and the
+    /// kernel has stopped the others.
     pub(super) fn serve_caller(&mut self, signal: Signal) {
         self.channel.send(&ToKeeper::ShareTerminal);
 
-        // The shell has seen a calling script stop, and takes the terminal itself. In a plain pipeline it waits for this process.
+        // The shell has seen a calling script stop, and takes the terminal itself. In a plain
+        // pipeline it waits for this process.
         let group = tty::own_group();
         let is_in_script = tty::parent_group().is_ok_and(|parent| parent == group);
         if !is_in_script && without_signals(|| tty::pass_within_job(group, group)) {
@@ -134,10 +139,12 @@ impl Front {
         }
     }
 
-    /// Stops like the command, so that the caller notices. `resumes` tells whether SIGCONT has overtaken the report.
+    /// Stops like the command, so that the caller notices. `resumes` tells whether SIGCONT has
+    /// overtaken the report.
     pub(super) fn suspend(&mut self, cause: Signal, resumes: u64) {
         let is_outdated = resumes < self.resumes || self.suspended_at == Some(resumes);
-        // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
+        // A terminal would have stopped the whole group: a pipeline or a script. The check for
+        // SIGCONT must follow this one.
         let is_for_group =
             self.grouping == Grouping::Own && tty::has_terminal() && !self.witness.update().is_suspended;
         if is_outdated || self.witness.was_continued() {
@@ -162,7 +169,8 @@ impl Front {
     }
 
     fn undo_suspension(&mut self) {
-        // The kernel takes the keeper of such a service for a shell, and so has suspended the caller too.
+        // The kernel takes the keeper of such a service for a shell, and so has suspended the
+        // caller too.
         let keeper_counts_as_shell = self.grouping == Grouping::Caller && self.workload == Workload::Service;
         if keeper_counts_as_shell && self.witness.update().is_suspended && descendants::is_orphaned_group() {
             signal_own_group(Signal::CONT);
@@ -195,7 +203,8 @@ impl Front {
                 signal_self(signal);
             }
 
-            // The calling script may have been stopped and continued already. A later SIGCONT cancels the stop by itself.
+            // The calling script may have been stopped and continued already. A later SIGCONT
+            // cancels the stop by itself.
             if self.witness.was_continued() {
                 signal_self(Signal::CONT);
             }
@@ -211,7 +220,8 @@ impl Front {
         }
     }
 
-    /// The signal to the caller's whole group that has ended the run with this exit code. The front dies of it.
+    /// The signal to the caller's whole group that has ended the run with this exit code. The front
+    /// dies of it.
     pub(super) fn fatal_group_signal(&mut self, code: u8) -> Option<Signal> {
         if let Some(signal) = Signal::from_named_raw(i32::from(code) - 128)
             && signal_rule::is_fatal(signal)

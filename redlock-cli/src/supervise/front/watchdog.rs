@@ -1,7 +1,7 @@
 //! Decides when the front kills the command in place of a keeper that hangs. No I/O and no clock.
 //!
-//! The keeper reports a deadline within the lock's validity, and moves it after each renewal. The property tests of
-//! the keeper's lifecycle run both sides together.
+//! The keeper reports a deadline within the lock's validity, and moves it after each renewal. The
+//! property tests of the keeper's lifecycle run both sides together.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use redlock::Instant;
 
 /// The shortest pause between two checks of the keeper.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
-/// The longest such pause. Timers do not count the time that the machine sleeps, so the clock is read this often.
+/// The longest such pause. Timers do not count the time that the machine sleeps, so the clock is
+/// read this often.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long the keeper has to send what it could not send while the front was stopped.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
@@ -56,7 +57,8 @@ impl Watchdog {
         self.has_killed
     }
 
-    /// Records a turn of the front's loop. There is one in each [`MAX_PAUSE`], unless the front was stopped.
+    /// Records a turn of the front's loop. There is one in each [`MAX_PAUSE`], unless the front was
+    /// stopped.
     pub(crate) fn record_turn(&mut self, now: Instant) {
         let was_stopped = now.saturating_since(self.ran_at) > MAX_PAUSE + MAX_PAUSE / 2;
         if was_stopped {
@@ -65,7 +67,8 @@ impl Watchdog {
         self.ran_at = now;
     }
 
-    /// The time until the next check. A service manager may need the front to wake up in each `ping_interval`.
+    /// The time until the next check. A service manager may need the front to wake up in each
+    /// `ping_interval`.
     pub(crate) fn pause(&self, ping_interval: Option<Duration>, now: Instant) -> Duration {
         let mut pause = ping_interval.unwrap_or(MAX_PAUSE);
         if let Some(deadline) = self.deadline {
@@ -75,7 +78,8 @@ impl Watchdog {
         pause.clamp(MIN_PAUSE, MAX_PAUSE)
     }
 
-    /// Orders a kill if the keeper has not moved its deadline in time, because it is stopped or hangs.
+    /// Orders a kill if the keeper has not moved its deadline in time, because it is stopped or
+    /// hangs.
     pub(crate) fn check(&mut self, now: Instant) -> Verdict {
         let is_overdue = self.deadline.is_some_and(|deadline| now >= deadline);
         if !is_overdue || now < self.catching_up_until {

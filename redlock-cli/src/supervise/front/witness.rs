@@ -1,9 +1,11 @@
-//! Distinguishes signals to the front's whole process group, such as Ctrl-C or `kill %1`, from signals to the front alone.
+//! Distinguishes signals to the front's whole process group, such as Ctrl-C or `kill %1`, from
+//! signals to the front alone.
 //!
-//! The kernel does not say which it was. So a child in the same group records the signals that it gets. It runs only on a terminal,
-//! or with `--foreground`.
+//! The kernel does not say which it was. So a child in the same group records the signals that it
+//! gets. It runs only on a terminal, or with `--foreground`.
 //!
-//! Ctrl-Z does not suspend that child. So it also wakes a suspended front if the keeper dies, because workers may still run.
+//! Ctrl-Z does not suspend that child. So it also wakes a suspended front if the keeper dies,
+//! because workers may still run.
 
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -33,13 +35,15 @@ pub(super) struct Witness {
 
 #[derive(Debug, Default)]
 pub(super) struct GroupSignals {
-    /// Whether the group got SIGTSTP, and no SIGCONT since. The front receives the two in any order.
+    /// Whether the group got SIGTSTP, and no SIGCONT since. The front receives the two in any
+    /// order.
     pub(super) is_suspended: bool,
     /// All signals to the group so far.
     pub(super) seen: SignalSet,
     /// Those that the front has yet to handle.
     pub(super) pending: SignalSet,
-    /// Those that came since a command last started or was interrupted. No command was left to handle them.
+    /// Those that came since a command last started or was interrupted. No command was left to
+    /// handle them.
     pub(super) recent: SignalSet,
 }
 
@@ -81,7 +85,8 @@ impl Witness {
         self.update().pending.contains(Signal::CONT) && !self.signals.is_suspended
     }
 
-    /// Fetches the signals that the group has got since the last call. Ends a witness that does not reply.
+    /// Fetches the signals that the group has got since the last call. Ends a witness that does not
+    /// reply.
     pub(super) fn update(&mut self) -> &mut GroupSignals {
         let Some((_, socket)) = &mut self.process else { return &mut self.signals };
         let Ok(new) = request_signals(socket, self.keeper) else {
@@ -135,7 +140,8 @@ pub(crate) fn witness() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Replies to each request with the signals since the last reply. Their handlers have run before the read returns.
+/// Replies to each request with the signals since the last reply. Their handlers have run before
+/// the read returns.
 fn serve() -> io::Result<()> {
     signals::record_handled()?;
     let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
@@ -153,7 +159,8 @@ fn serve() -> io::Result<()> {
     }
 }
 
-/// Continues the front if the keeper was killed. A suspended front could not kill the command's workers.
+/// Continues the front if the keeper was killed. A suspended front could not kill the command's
+/// workers.
 fn wake_front_if_killed(keeper: i32) {
     if system::was_killed(keeper)
         && let Some(front) = getppid()

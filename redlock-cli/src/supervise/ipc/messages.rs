@@ -29,7 +29,8 @@ pub(crate) enum Target {
     CallerGroup,
     /// The whole process group of the command: by the terminal, or by anybody with `--foreground`.
     CommandGroup,
-    /// The processes of redlock, as by `pkill`. This corrects the latest report of [`Self::CommandGroup`].
+    /// The processes of redlock, as by `pkill`. This corrects the latest report of
+    /// [`Self::CommandGroup`].
     ByName,
 }
 
@@ -56,7 +57,8 @@ pub(crate) enum ToFront {
     Standby,
     /// The command was asked to stop, or has exited.
     Stopping,
-    /// This signal has suspended the command, after the keeper had got so many SIGCONT from the front.
+    /// This signal has suspended the command, after the keeper had got so many SIGCONT from the
+    /// front.
     Stopped(#[serde(with = "number")] Signal, u64),
     /// The terminal has sent this signal to the command's group, in the place of the caller's.
     Relay(#[serde(with = "number")] Signal),

@@ -1,7 +1,9 @@
-//! Recognises a signal to all processes of redlock, as from `pkill -f redlock`. No I/O and no clock.
+//! Recognises a signal to all processes of redlock, as from `pkill -f redlock`. No I/O and no
+//! clock.
 //!
-//! It reaches the witness, and so looks like a signal to the caller's group. A command in that group would never get it.
-//! But it also reaches the keeper, which is outside. The keeper's copy and the front's report arrive in any order.
+//! It reaches the witness, and so looks like a signal to the caller's group. A command in that
+//! group would never get it. But it also reaches the keeper, which is outside. The keeper's copy
+//! and the front's report arrive in any order.
 
 use std::time::Duration;
 

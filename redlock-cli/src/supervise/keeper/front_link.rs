@@ -39,13 +39,15 @@ pub(crate) struct FrontLink {
     until: Option<Instant>,
     /// The value of `until` that was last sent to the front.
     reported: Option<Instant>,
-    /// `killall redlock` signals the keeper as well as the front, which forwards the signal. So the keeper itself ignores it.
+    /// `killall redlock` signals the keeper as well as the front, which forwards the signal. So the
+    /// keeper itself ignores it.
     signals: Signals,
     by_name: ByName,
 }
 
 impl FrontLink {
-    /// Connects to the front that has started this process. Needs a runtime, and must come before any other thread is started.
+    /// Connects to the front that has started this process. Needs a runtime, and must come before
+    /// any other thread is started.
     pub(crate) fn connect(options: &SignalArgs, workload: Workload) -> Result<Self, CliError> {
         adopt_orphans();
         tty::sigttou().thread_block().map_err(io::Error::from)?;
@@ -82,8 +84,8 @@ impl FrontLink {
         ));
     }
 
-    /// Returns what `work` returns, unless the front dies or a signal ends the wait. While the front is stopped, the work is
-    /// dropped, and it begins again afterwards.
+    /// Returns what `work` returns, unless the front dies or a signal ends the wait. While the
+    /// front is stopped, the work is dropped, and it begins again afterwards.
     pub(crate) async fn unless_interrupted<T, W>(&mut self, work: impl FnMut() -> W) -> Result<T, CliError>
     where
         W: Future<Output = T>,
@@ -125,8 +127,8 @@ impl FrontLink {
         }
     }
 
-    /// Waits for a signal with this meaning. An error if the front is dead, or if a signal ends the wait. Other
-    /// signals are ignored here, so that a standby keeps its place in the queue.
+    /// Waits for a signal with this meaning. An error if the front is dead, or if a signal ends the
+    /// wait. Other signals are ignored here, so that a standby keeps its place in the queue.
     async fn wait_as_standby(&mut self, wanted: Meaning) -> Result<(), CliError> {
         loop {
             let message = self.next().await.ok_or(CliError::Interrupted(ExitCode::FAILURE))?;
@@ -148,7 +150,8 @@ impl FrontLink {
         self.rule.meaning(signal, Context { is_ignored, has_hung_up })
     }
 
-    /// Whether the signal was ignored at the start, as under `nohup`, and the command is not known to have changed that.
+    /// Whether the signal was ignored at the start, as under `nohup`, and the command is not known
+    /// to have changed that.
     fn is_ignored(&self, signal: Signal, command: Option<Pid>) -> bool {
         if !self.signals.ignored.contains(signal) {
             return false;
@@ -187,8 +190,8 @@ impl FrontLink {
         }
     }
 
-    /// Explains a SIGTERM that systemd has sent to every process of the unit. The front must still forward it: the
-    /// sender may be `killall redlock`, which does not reach the command.
+    /// Explains a SIGTERM that systemd has sent to every process of the unit. The front must still
+    /// forward it: the sender may be `killall redlock`, which does not reach the command.
     fn warn_of_kill_mode(&mut self, signal: Signal) {
         let is_unit = env::var_os("INVOCATION_ID").is_some() && systemd::is_main_process(self.pid);
         if signal == Signal::TERM && self.until.is_some() && is_unit {
@@ -196,8 +199,8 @@ impl FrontLink {
         }
     }
 
-    /// Notifies the service manager that this process has started, and waits for the lock. A script that calls
-    /// `redlock run` decides itself when its unit has started.
+    /// Notifies the service manager that this process has started, and waits for the lock. A script
+    /// that calls `redlock run` decides itself when its unit has started.
     pub(crate) fn report_standby(&mut self) {
         if self.rule.workload == Workload::Service || systemd::is_main_process(self.pid) {
             self.send(&ToFront::Standby);
@@ -263,7 +266,8 @@ impl FrontLink {
         self.channel.send(message);
     }
 
-    /// Whether the front is a job of its own, and neither a step of a script nor the command of an outer run.
+    /// Whether the front is a job of its own, and neither a step of a script nor the command of an
+    /// outer run.
     pub(super) fn is_a_job(&self) -> bool {
         let leads_its_group = u32::try_from(Pid::as_raw(self.group)) == Ok(self.pid);
         leads_its_group && env::var_os(LOCK_NAME).is_none()

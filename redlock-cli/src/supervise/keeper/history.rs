@@ -11,7 +11,8 @@ use crate::supervise::system::signals::SignalSet;
 
 /// How long processes may keep the lock after a key, until a line names them.
 const SILENT_WAIT: Duration = Duration::from_secs(3);
-/// A front that dies so soon after a key was killed by its caller. Python's `subprocess.run` does that after 0.25 s.
+/// A front that dies so soon after a key was killed by its caller. Python's `subprocess.run` does
+/// that after 0.25 s.
 const CALLER_REACTION_TIME: Duration = Duration::from_secs(2);
 
 /// A SIGTSTP to the job that no SIGCONT has followed.
@@ -33,7 +34,8 @@ pub(super) struct History {
     pub(super) interrupted_at: Option<Instant>,
     /// When to say which processes keep the lock after a key.
     pub(super) explain_at: Option<Instant>,
-    /// Whether the terminal or the front is gone, so that nobody would notice a stop that never ends.
+    /// Whether the terminal or the front is gone, so that nobody would notice a stop that never
+    /// ends.
     pub(super) is_unattended: bool,
     pub(super) suspension: Option<Suspension>,
 }

@@ -27,7 +27,8 @@ pub(crate) fn program_name(command_line: &[OsString]) -> String {
     name.to_string_lossy().into_owned()
 }
 
-/// Sets a variable of the command. Without a number it is removed, because it may be that of an outer lock.
+/// Sets a variable of the command. Without a number it is removed, because it may be that of an
+/// outer lock.
 fn set_or_remove(program: &mut Command, variable: &str, number: Option<u64>) {
     match number {
         Some(number) => program.env(variable, number.to_string()),
@@ -42,7 +43,8 @@ pub(crate) struct Job {
     lock_name: OsString,
     /// If the lock is a permit of a semaphore.
     slot: Option<u32>,
-    /// Whether processes that the command leaves behind run on without the lock, which is released at once.
+    /// Whether processes that the command leaves behind run on without the lock, which is released
+    /// at once.
     pub(crate) leaves_services: bool,
     /// The time after which the command is stopped.
     pub(crate) max_time: Option<Duration>,
@@ -59,7 +61,8 @@ impl Job {
         Self { command_line, lock_name, slot, leaves_services: false, max_time: None }
     }
 
-    /// Starts the process that becomes the command, in this group or else in the keeper's. With a socket, it waits there for its stdin.
+    /// Starts the process that becomes the command, in this group or else in the keeper's. With a
+    /// socket, it waits there for its stdin.
     pub(super) fn spawn(
         &self,
         token: Option<FencingToken>,

@@ -1,4 +1,5 @@
-//! Makes the command act as a part of the caller's job: keys, suspension, and requests for the terminal.
+//! Makes the command act as a part of the caller's job: keys, suspension, and requests for the
+//! terminal.
 
 mod caller_group;
 mod own_group;
@@ -24,7 +25,8 @@ const NEW_GROUP: i32 = 0;
 pub(super) enum JobControl {
     /// The command leads a process group, and only signals suspend it.
     NoTerminal,
-    /// It also borrows the terminal. Outside Linux it needs the listener of this state even without one.
+    /// It also borrows the terminal. Outside Linux it needs the listener of this state even without
+    /// one.
     OwnGroup(OwnGroup),
     /// It stays in the caller's group (`--foreground`).
     CallerGroup(CallerGroup),
@@ -42,7 +44,8 @@ impl JobControl {
             return Ok((Self::NoTerminal, Tree::new(command, Some(command))));
         }
 
-        // The new process waits for its stdin, so that the command begins after job control is set up.
+        // The new process waits for its stdin, so that the command begins after job control is set
+        // up.
         let (ours, theirs) = UnixStream::pair()?;
         let started = if front.grouping == Grouping::Own {
             let command = job.spawn(token, Some(NEW_GROUP), Some(theirs))?;
@@ -157,7 +160,8 @@ impl JobControl {
     pub(super) fn command_exited(&mut self, front: &mut FrontLink) {
         self.leave_terminal_to_caller();
         match self {
-            // The listener must not count as a process that the command has left. Later keys arrive through the front.
+            // The listener must not count as a process that the command has left. Later keys arrive
+            // through the front.
             Self::OwnGroup(OwnGroup { listener: Some(listener), .. }) => listener.dismiss(),
             Self::CallerGroup(shared) => shared.request_reports(front),
             _ => {}

@@ -1,7 +1,9 @@
-//! Decides when a command is stopped and killed, and when its lock may be released. No I/O and no clock.
+//! Decides when a command is stopped and killed, and when its lock may be released. No I/O and no
+//! clock.
 //!
 //! 1. The kill is ordered before the validity ends: see [`Lifecycle::step`].
-//! 2. A valid lock is kept while a process runs, even one that cannot be killed: see [`Lifecycle::may_release`].
+//! 2. A valid lock is kept while a process runs, even one that cannot be killed: see
+//!    [`Lifecycle::may_release`].
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +26,8 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) enum EndReason {
     /// By itself, or by a signal.
     Normal,
-    /// The lock was lost, for this reason. Without a reason, the command was ended shortly before the loss.
+    /// The lock was lost, for this reason. Without a reason, the command was ended shortly before
+    /// the loss.
     LockLost(Option<LostReason>),
     /// The front died.
     FrontDied,
@@ -98,7 +101,8 @@ pub(super) enum KillNotice {
     Limit(Limit),
 }
 
-/// The latest event of the lock. Each stays ready once it has happened, and must be handled only once.
+/// The latest event of the lock. Each stays ready once it has happened, and must be handled only
+/// once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum LockPhase {
     Held,
@@ -170,7 +174,8 @@ impl Lifecycle {
                 }
                 actions
             }
-            // Others stay out until the validity ends. The time limit of the stop kills before that.
+            // Others stay out until the validity ends. The time limit of the stop kills before
+            // that.
             Event::Lost(reason @ Some(LostReason::Revoked)) => {
                 self.lock = LockPhase::Lost;
                 self.set_reason(EndReason::LockLost(reason));
@@ -197,7 +202,8 @@ impl Lifecycle {
             Event::Tick(reporter) => self.tick(reporter, now),
             Event::Inspected(alive) => self.escalate(alive, now),
             Event::Killed { has_hit_any, refused } => {
-                // Waiting for processes that cannot be killed helps only while the lock keeps others out.
+                // Waiting for processes that cannot be killed helps only while the lock keeps
+                // others out.
                 self.is_given_up = !refused.is_empty() && !has_hit_any && !lock.is_held;
                 self.record_unkillable(refused)
             }
@@ -231,7 +237,8 @@ impl Lifecycle {
             (Stage::Killed, _) => actions.push(Action::Kill(None)),
             // No report may delay the kill. After a revocation, only this limit orders it.
             _ if self.stop.is_kill_due(now) => actions.push(Action::Inspect),
-            // If a signal has ended the command, the other processes are no orphans. So its report comes first.
+            // If a signal has ended the command, the other processes are no orphans. So its report
+            // comes first.
             (_, Some(Reporter::Listener)) | (Stage::Running, Some(Reporter::Front)) => {}
             _ => actions.push(Action::Inspect),
         }
@@ -257,7 +264,8 @@ impl Lifecycle {
             return Vec::new();
         }
 
-        // In both cases only left-over processes run, or all have got SIGTERM. They have a limit of their own.
+        // In both cases only left-over processes run, or all have got SIGTERM. They have a limit of
+        // their own.
         let has_exited_by_itself = self.exit_code.is_some() && self.stop_signal.is_none();
         if has_exited_by_itself || !self.stop.is_up_to_service() {
             self.max_time = MaxTime::Off;
@@ -311,7 +319,8 @@ impl Lifecycle {
         !self.stop.is_up_to_service() || self.reason != EndReason::Normal
     }
 
-    /// The time at which the front must kill everything, in case the keeper hangs. `None` leaves it as it is.
+    /// The time at which the front must kill everything, in case the keeper hangs. `None` leaves it
+    /// as it is.
     pub(super) fn front_deadline(&self, lock: Validity) -> Option<Instant> {
         let may_move = lock.is_held && self.unkillable.is_empty();
         may_move.then(|| lock.until.saturating_sub(self.margins.front_kill()))

@@ -1,7 +1,8 @@
 //! Decides which processes get a stop or reload signal. No I/O.
 //!
-//! A wrapper such as `sh -c` passes no signal on. The service is therefore the first process on each branch
-//! that handles the signal. Its workers get nothing, because a server stops them in its own order.
+//! A wrapper such as `sh -c` passes no signal on. The service is therefore the first process on
+//! each branch that handles the signal. Its workers get nothing, because a server stops them in its
+//! own order.
 
 use rustix::process::Signal;
 
@@ -11,7 +12,8 @@ use crate::supervise::system::process::Process;
 /// The processes that a signal is meant for.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Recipients<'a> {
-    /// The wrappers above the service, from the top. They get a stop signal, or they would start their next step.
+    /// The wrappers above the service, from the top. They get a stop signal, or they would start
+    /// their next step.
     pub(super) wrappers: Vec<&'a Process>,
     pub(super) service: Vec<&'a Process>,
 }
@@ -25,7 +27,8 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    /// The recipients among these processes and below them. None, if no process would react to the signal.
+    /// The recipients among these processes and below them. None, if no process would react to the
+    /// signal.
     pub(super) fn under(&self, roots: impl IntoIterator<Item = &'a Process>) -> Recipients<'a> {
         let mut all = Recipients::default();
         for found in roots.into_iter().map(|root| self.visit(root)) {
@@ -73,8 +76,8 @@ impl<'a> Search<'a> {
         is_ignored && self.meaning == Meaning::Reload && (self.is_shell)(process)
     }
 
-    /// Whether it is a shell that only waits for its command. Shells catch SIGINT by themselves, and bash ignores
-    /// SIGQUIT. A script that passes signals on has a trap for SIGTERM too.
+    /// Whether it is a shell that only waits for its command. Shells catch SIGINT by themselves,
+    /// and bash ignores SIGQUIT. A script that passes signals on has a trap for SIGTERM too.
     fn defers(&self, process: &Process) -> bool {
         let is_built_in = match self.signal {
             Signal::INT => process.caught.contains(Signal::INT),
@@ -95,7 +98,8 @@ impl<'a> Search<'a> {
             return true;
         }
 
-        // Shells and `nohup` make background processes ignore other stop signals. Waiting for these would never end.
+        // Shells and `nohup` make background processes ignore other stop signals. Waiting for these
+        // would never end.
         let is_own_choice = self.meaning == Meaning::Reload || self.signal == Signal::TERM;
         if process.ignored.contains(self.signal) && is_own_choice {
             return true;
@@ -114,8 +118,8 @@ pub(super) enum Reach {
     All,
 }
 
-/// The processes that the shell scripts among `service` run, parents first. The workers of a program that handles
-/// SIGTERM are left out.
+/// The processes that the shell scripts among `service` run, parents first. The workers of a
+/// program that handles SIGTERM are left out.
 pub(super) fn steps<'a>(
     tree: &'a [Process],
     service: &[&'a Process],
@@ -143,13 +147,15 @@ pub(super) fn steps<'a>(
     found
 }
 
-/// Whether a script waits for this child. A shell starts background jobs with SIGINT and SIGQUIT ignored.
+/// Whether a script waits for this child. A shell starts background jobs with SIGINT and SIGQUIT
+/// ignored.
 fn is_foreground(child: &Process, is_shell: fn(&Process) -> bool) -> bool {
     if child.ignored.contains(Signal::INT) {
         return false;
     }
 
-    // A handler hides that a signal was ignored. For a shell SIGQUIT proves nothing, because bash always ignores it.
+    // A handler hides that a signal was ignored. For a shell SIGQUIT proves nothing, because bash
+    // always ignores it.
     let has_set_quit = child.ignored.contains(Signal::QUIT) || child.caught.contains(Signal::QUIT);
     !has_set_quit || is_shell(child)
 }

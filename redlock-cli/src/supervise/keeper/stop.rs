@@ -1,11 +1,12 @@
 //! The state machine that stops a command, whatever the cause. No I/O and no clock.
 //!
-//! The service is asked first, because a server stops its workers in its own order. More processes get SIGTERM as the
-//! time limit runs out, and the rest is killed at its end. A later cause can shorten the limit, but never extends it.
+//! The service is asked first, because a server stops its workers in its own order. More processes
+//! get SIGTERM as the time limit runs out, and the rest is killed at its end. A later cause can
+//! shorten the limit, but never extends it.
 //!
-//! The children of a shell script get SIGTERM after half of the time. All other processes get it when the service has
-//! exited, or when a tenth of the time is left. With a limit below 10 s, they get the last second, but at most the
-//! last quarter.
+//! The children of a shell script get SIGTERM after half of the time. All other processes get it
+//! when the service has exited, or when a tenth of the time is left. With a limit below 10 s, they
+//! get the last second, but at most the last quarter.
 
 use std::time::Duration;
 
@@ -14,7 +15,8 @@ use redlock::Instant;
 /// The reason for a request to stop. It determines the time limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// A signal to redlock or its job. Only `--stop-timeout` or a hang-up limits the wait for the service.
+    /// A signal to redlock or its job. Only `--stop-timeout` or a hang-up limits the wait for the
+    /// service.
     Signal,
     /// `--max-time`, or a failed check.
     Failure,
@@ -42,7 +44,8 @@ pub(super) enum Stage {
     Orphans(Instant),
     /// The service was asked to stop.
     Requested,
-    /// The steps of scripts got SIGTERM. A shell runs its trap only when its current step has ended.
+    /// The steps of scripts got SIGTERM. A shell runs its trap only when its current step has
+    /// ended.
     StepsTerminated,
     /// Every process got SIGTERM.
     AllTerminated,
@@ -80,7 +83,8 @@ pub(super) struct Limit {
 }
 
 impl Limit {
-    /// The last part of the limit, in which every process has got SIGTERM. It is short, because it interrupts a drain.
+    /// The last part of the limit, in which every process has got SIGTERM. It is short, because it
+    /// interrupts a drain.
     fn last_part(&self) -> Duration {
         (self.length / 4).min(Duration::from_secs(1)).max(self.length / 10)
     }
@@ -112,7 +116,8 @@ impl Stop {
         matches!(self.stage, Stage::Running | Stage::Requested | Stage::StepsTerminated)
     }
 
-    /// Records a request to stop, and returns whether it begins the stop. The caller signals the service.
+    /// Records a request to stop, and returns whether it begins the stop. The caller signals the
+    /// service.
     pub(super) fn request(&mut self, cause: Cause, now: Instant) -> bool {
         if let Cause::LockEnds(end) = cause {
             // No option lets the command outlive its lock.
@@ -173,7 +178,8 @@ impl Stop {
             return scheduled;
         }
 
-        // A service that has exited stops no more workers, so waiting for the schedule would gain nothing.
+        // A service that has exited stops no more workers, so waiting for the schedule would gain
+        // nothing.
         let is_asked = matches!(self.stage, Stage::Requested | Stage::StepsTerminated);
         let is_due_for_all = matches!(scheduled, Some(Action::Terminate(Scope::All(_))));
         if alive == Alive::Others && (is_asked || is_due_for_all) {

@@ -18,8 +18,8 @@ use crate::supervise::system::{self, process::Process};
 /// How a command has ended. All its processes have exited, except those that cannot be killed.
 #[derive(Debug)]
 pub(crate) struct Outcome {
-    /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too long. It is
-    /// never 0 if a process had to be killed.
+    /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too
+    /// long. It is never 0 if a process had to be killed.
     pub(crate) exit_code: u8,
     pub(crate) reason: EndReason,
     /// Whether a signal has asked redlock to stop.
@@ -121,7 +121,8 @@ impl Supervisor<'_> {
 
     /// Notifies the front that the command has ended.
     pub(super) fn finish(self) -> Outcome {
-        // A loss counts even if the command has just exited with 0. Its last step may have overlapped with the next holder.
+        // A loss counts even if the command has just exited with 0. Its last step may have
+        // overlapped with the next holder.
         let reason = match (self.lifecycle.reason, self.lease.loss()) {
             (EndReason::Normal, loss @ Some(_)) => EndReason::LockLost(loss),
             (reason, _) => reason,
@@ -141,12 +142,14 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Whether the job may stay suspended. It needs a front that resumes it, and must not be due to end by force.
+    /// Whether the job may stay suspended. It needs a front that resumes it, and must not be due to
+    /// end by force.
     pub(super) fn may_be_suspended(&self) -> bool {
         self.front.is_alive && !self.lifecycle.is_forced()
     }
 
-    /// Kills the command, unless it has just begun to clean up after a key. It keeps the lock for that.
+    /// Kills the command, unless it has just begun to clean up after a key. It keeps the lock for
+    /// that.
     pub(super) fn front_died(&mut self) {
         if !self.history.follows_key(Instant::now()) {
             return self.handle(Event::FrontDied);
@@ -156,7 +159,8 @@ impl Supervisor<'_> {
         self.tree.resume_stopped();
     }
 
-    /// Passes on a signal that the front or the listener has received. A late one has followed the command's end.
+    /// Passes on a signal that the front or the listener has received. A late one has followed the
+    /// command's end.
     pub(super) fn forward(&mut self, received: Received, meaning: Meaning, is_late: bool) {
         let Received { signal, target, .. } = received;
         let undoes_own_signal =
@@ -174,7 +178,8 @@ impl Supervisor<'_> {
             self.handle(Event::StopSignal(signal));
         }
 
-        // In a pipeline, the command may have reached the end of its input before Ctrl-C is repeated for it.
+        // In a pipeline, the command may have reached the end of its input before Ctrl-C is
+        // repeated for it.
         let is_interrupt = is_for_group && signal == Signal::INT && !is_late;
         if is_interrupt && (target == Target::CommandGroup || descendants::find(self.tree.command).is_some())
         {
@@ -215,17 +220,20 @@ impl Supervisor<'_> {
         }
     }
 
-    /// Stops the processes of a command that died of a forwarded signal. It was probably their wrapper.
+    /// Stops the processes of a command that died of a forwarded signal. It was probably their
+    /// wrapper.
     pub(super) fn command_died_of(&mut self, signal: Signal) {
         self.explain_fatal_reload(signal);
 
-        // A signal such as SIGUSR1 becomes a request to stop only now. The other processes get the usual one.
+        // A signal such as SIGUSR1 becomes a request to stop only now. The other processes get the
+        // usual one.
         if self.lifecycle.stop.stage() == Stage::Running && self.history.fatal_signals.contains(signal) {
             self.history.was_stop_requested = true;
             return self.stop_service(Signal::TERM);
         }
 
-        // A shell with an exit trap catches the signal, and then dies of it. It was mistaken for the service.
+        // A shell with an exit trap catches the signal, and then dies of it. It was mistaken for
+        // the service.
         let was_only_recipient = self.lifecycle.stop_signal == Some(signal) && self.tree.service().is_empty();
         if was_only_recipient && self.lifecycle.stop.is_up_to_service() {
             self.stop_service(signal);

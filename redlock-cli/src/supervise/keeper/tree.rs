@@ -20,7 +20,8 @@ struct Asked {
 pub(super) struct Tree {
     pub(super) command: Pid,
     pub(super) has_exited: bool,
-    /// The process group in which the command has started. It may be the caller's, so never signal it as a whole.
+    /// The process group in which the command has started. It may be the caller's, so never signal
+    /// it as a whole.
     pub(super) group: Option<Pid>,
     /// A child of the keeper that is no part of the command.
     pub(super) listener: Option<Pid>,
@@ -50,7 +51,8 @@ impl Tree {
 
     /// Sends SIGKILL to every process.
     pub(super) fn kill(&mut self) -> Delivery {
-        // The search for orphans comes before the signal to their group, so that it finds their names.
+        // The search for orphans comes before the signal to their group, so that it finds their
+        // names.
         if !self.has_exited && system::adopts_orphans() {
             self.signal_led_group(Signal::KILL);
         }
@@ -92,7 +94,8 @@ impl Tree {
             self.group_signals = self.group_signals.with(signal);
         }
 
-        // A signal by name can first look like one to the group. The stop must not wait for members that never got it.
+        // A signal by name can first look like one to the group. The stop must not wait for members
+        // that never got it.
         match target {
             Target::CommandGroup => self.asked_before_group_signal = self.asked.clone(),
             Target::ByName => self.asked = self.asked_before_group_signal.clone(),
@@ -100,7 +103,8 @@ impl Tree {
         }
     }
 
-    /// Records the processes to wait for after a request to stop. Call it before the signal is sent.
+    /// Records the processes to wait for after a request to stop. Call it before the signal is
+    /// sent.
     pub(super) fn find_service(&mut self, signal: Signal, is_first: bool, leaves_services: bool) {
         let tree = self.processes();
         if !leaves_services {
@@ -155,7 +159,8 @@ impl Tree {
             }
         }
 
-        // A script that has got SIGTERM before may be cleaning up. Steps that it has started since are spared.
+        // A script that has got SIGTERM before may be cleaning up. Steps that it has started since
+        // are spared.
         let mut current_steps = steps(&tree, &service, Reach::Foreground, Process::is_shell);
         if service.iter().any(|process| self.was_terminated(process)) {
             current_steps.retain(|step| self.steps.iter().any(|known| known.is(step)));
@@ -166,14 +171,16 @@ impl Tree {
         self.resume_stopped();
     }
 
-    /// Interrupts the steps of scripts, so that their traps can run. The stop then waits for these steps too.
+    /// Interrupts the steps of scripts, so that their traps can run. The stop then waits for these
+    /// steps too.
     pub(super) fn terminate_steps(&mut self) {
         let steps = std::mem::take(&mut self.steps);
         self.terminate(&steps);
         self.asked.service.extend(steps);
     }
 
-    /// Sends SIGTERM to those that have not got it yet, and returns them. A second SIGTERM often aborts a clean-up.
+    /// Sends SIGTERM to those that have not got it yet, and returns them. A second SIGTERM often
+    /// aborts a clean-up.
     pub(super) fn terminate<'p>(&mut self, processes: impl IntoIterator<Item = &'p Process>) -> &[Process] {
         let earlier = self.asked.terminated.len();
         for process in processes {
@@ -228,18 +235,21 @@ impl Tree {
         }
     }
 
-    /// Whether a process has got the signal with the command's group. A second one often aborts a clean-up.
+    /// Whether a process has got the signal with the command's group. A second one often aborts a
+    /// clean-up.
     fn has_received(&self, process: &Process, signal: Signal) -> bool {
         self.group_signals.contains(signal) && self.is_member(process)
     }
 
-    /// Finds the service and its wrappers: from the command down, or after its exit among the processes that it has left.
+    /// Finds the service and its wrappers: from the command down, or after its exit among the
+    /// processes that it has left.
     fn recipients<'a>(&self, tree: &'a [Process], signal: Signal, meaning: Meaning) -> Recipients<'a> {
         let search = Search { tree, signal, meaning, is_shell: Process::is_shell };
         if self.has_exited { search.under(roots(tree)) } else { search.under(self.command_in(tree)) }
     }
 
-    /// The running command. It may survive a signal without a handler, if it uses `sigwait` or `signalfd`.
+    /// The running command. It may survive a signal without a handler, if it uses `sigwait` or
+    /// `signalfd`.
     fn command_in<'a>(&self, tree: &'a [Process]) -> Option<&'a Process> {
         let command = self.running_command()?;
         roots(tree).find(|process| process.local_pid() == Some(command))
@@ -260,7 +270,8 @@ impl Tree {
     /// Signals the command's process group, but no process of the caller.
     pub(super) fn signal_group(&self, signal: Signal) {
         if self.group != Some(self.command) {
-            // The group is the caller's. Children come first: the witness of a nested run must have the signal before its front asks.
+            // The group is the caller's. Children come first: the witness of a nested run must have
+            // the signal before its front asks.
             for process in self.processes().iter().rev().filter(|process| self.is_member(process)) {
                 let _ = process.send(signal);
             }

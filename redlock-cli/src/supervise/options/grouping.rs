@@ -14,8 +14,8 @@ const VARIABLE: &str = "REDLOCK_FOREGROUND";
 pub(crate) enum Grouping {
     /// The command leads a group of its own, and borrows the terminal.
     Own,
-    /// The command stays in the caller's group (`--foreground`). That group contains unrelated processes, so ours
-    /// are signalled one by one.
+    /// The command stays in the caller's group (`--foreground`). That group contains unrelated
+    /// processes, so ours are signalled one by one.
     Caller,
 }
 
@@ -34,13 +34,14 @@ impl Grouping {
         }
     }
 
-    /// Whether the group has no id in this PID namespace. The keeper must then stay in it until the command has started.
-    /// Call it in the front.
+    /// Whether the group has no id in this PID namespace. The keeper must then stay in it until the
+    /// command has started. Call it in the front.
     pub(crate) fn must_be_inherited(self) -> bool {
         self == Self::Caller && tty::own_group().is_none()
     }
 
-    /// Refuses the caller's group where the command could not join it, or could outlive the lock in it. Call it in the front.
+    /// Refuses the caller's group where the command could not join it, or could outlive the lock in
+    /// it. Call it in the front.
     pub(crate) fn validate(self, workload: Workload) -> Result<(), CliError> {
         if self == Self::Own {
             return Ok(());

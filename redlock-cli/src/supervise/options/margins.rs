@@ -19,8 +19,8 @@ pub(crate) struct Margins {
 }
 
 impl Margins {
-    /// The default grace is a quarter of the TTL. Both margins together leave at least half of the TTL to renewals. These come
-    /// every third of it, so some may fail.
+    /// The default grace is a quarter of the TTL. Both margins together leave at least half of the
+    /// TTL to renewals. These come every third of it, so some may fail.
     pub(crate) fn new(ttl: Duration, grace: Option<Duration>) -> Result<Self, String> {
         if ttl < MIN_TTL {
             return Err(format!(
@@ -44,7 +44,8 @@ impl Margins {
 
     /// A TTL that allows this grace.
     fn ttl_for(grace: Duration) -> Duration {
-        // Half of the TTL must hold the grace and the kill margin. That margin is its minimum, or up to a tenth of the TTL.
+        // Half of the TTL must hold the grace and the kill margin. That margin is its minimum, or
+        // up to a tenth of the TTL.
         let with_min_margin = grace.saturating_add(MIN_KILL_MARGIN).saturating_mul(2);
         let with_a_tenth = grace.saturating_mul(5) / 2;
         with_min_margin.max(with_a_tenth)
@@ -65,7 +66,8 @@ impl Margins {
         self.grace + self.kill
     }
 
-    /// The time between the end and the moment when the front kills everything, unless the keeper has done so.
+    /// The time between the end and the moment when the front kills everything, unless the keeper
+    /// has done so.
     pub(crate) fn front_kill(&self) -> Duration {
         self.kill * 3 / 4
     }

@@ -68,14 +68,16 @@ pub(crate) fn find(pid: Pid) -> Option<Process> {
 
 /// Sends SIGKILL to every process below this one.
 pub(crate) fn kill() -> Delivery {
-    // The work must end now, however long the search takes. Parents must live until it has found their children.
+    // The work must end now, however long the search takes. Parents must live until it has found
+    // their children.
     system::signal_tracked_groups(Signal::STOP);
 
     let mut delivery = Delivery::default();
     for process in system::find_descendants() {
         match process.send(Signal::KILL) {
             Ok(()) => {
-                // The workers of a hidden process would otherwise run until it has freed its memory.
+                // The workers of a hidden process would otherwise run until it has freed its
+                // memory.
                 if process.is_hidden
                     && let Some(group) = process.local_pid()
                 {
@@ -121,8 +123,8 @@ impl Killer {
     }
 }
 
-/// Kills and collects every process below this one. Returns those that may not be killed. The command's
-/// process group may have workers that `/proc` hides.
+/// Kills and collects every process below this one. Returns those that may not be killed. The
+/// command's process group may have workers that `/proc` hides.
 pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
     let mut killer = Killer::default();
     loop {

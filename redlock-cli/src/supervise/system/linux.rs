@@ -1,15 +1,17 @@
 //! The Linux side: `/proc` shows the processes, and orphans become our children.
 //!
-//! So no process drops out of the tree, which is empty exactly when we have no child. Only `wait` decides that, because
-//! `/proc` may hide processes. A hidden child of a hidden process is found once its parent has died.
+//! So no process drops out of the tree, which is empty exactly when we have no child. Only `wait`
+//! decides that, because `/proc` may hide processes. A hidden child of a hidden process is found
+//! once its parent has died.
 //!
 //! A sandbox may refuse the adoption. Orphans are then out of reach, and the keeper warns of that.
 //!
-//! `/proc` may belong to an outer PID namespace, as after `unshare --pid` without a new mount. Its ids then
-//! differ from those that system calls take. All fields have the ids of `/proc`; [`Process::local_pid`] translates.
+//! `/proc` may belong to an outer PID namespace, as after `unshare --pid` without a new mount. Its
+//! ids then differ from those that system calls take. All fields have the ids of `/proc`;
+//! [`Process::local_pid`] translates.
 //!
-//! With `hidepid`, `/proc` hides even a process of the same user that has switched core dumps off. The kernel still lists
-//! it among the children of its parent.
+//! With `hidepid`, `/proc` hides even a process of the same user that has switched core dumps off.
+//! The kernel still lists it among the children of its parent.
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -70,7 +72,8 @@ pub(crate) fn shows_handlers() -> bool {
     *SHOWS_HANDLERS
 }
 
-// Orphans are adopted, so no groups need tracking. The portable side documents these four functions.
+// Orphans are adopted, so no groups need tracking. The portable side documents these four
+// functions.
 pub(crate) fn track_group(_group: Option<Pid>) {}
 
 pub(crate) fn forget_empty_groups() {}
@@ -110,7 +113,8 @@ pub(crate) fn may_have_hidden_child() -> bool {
     has_child(WaitId::All)
 }
 
-/// Signals a process group that has a child of this process. That child keeps the group's id from being used again.
+/// Signals a process group that has a child of this process. That child keeps the group's id from
+/// being used again.
 pub(crate) fn signal_group(group: Pid, signal: Signal) {
     if has_child(WaitId::Pgid(Some(group))) {
         let _ = kill_process_group(group, signal);
@@ -165,7 +169,8 @@ impl Process {
             return now.is(self) && !now.is_zombie;
         }
 
-        // A hidden process is listed only among the children of its parent. An orphan moves from that list to ours.
+        // A hidden process is listed only among the children of its parent. An orphan moves from
+        // that list to ours.
         children(self.parent).contains(&self.pid) || children("self").contains(&self.pid)
     }
 
@@ -221,7 +226,8 @@ impl Process {
     }
 
     fn send_by_descriptor(&self, pid: Pid, signal: Signal) -> rustix::io::Result<()> {
-        // The descriptor names one process permanently, so the id cannot change hands between the check and the signal.
+        // The descriptor names one process permanently, so the id cannot change hands between the
+        // check and the signal.
         let file = rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty())?;
         if !self.is_alive() {
             return Err(Errno::SRCH);
@@ -231,7 +237,8 @@ impl Process {
     }
 }
 
-/// The ids of a process's children, hidden ones included. Empty on a kernel without `CONFIG_PROC_CHILDREN`.
+/// The ids of a process's children, hidden ones included. Empty on a kernel without
+/// `CONFIG_PROC_CHILDREN`.
 fn children(entry: impl fmt::Display) -> Vec<i32> {
     let Ok(threads) = fs::read_dir(format!("/proc/{entry}/task")) else { return Vec::new() };
 
@@ -266,7 +273,8 @@ fn read_as_shown(entry: impl fmt::Display) -> Option<Process> {
     parse(&String::from_utf8_lossy(&stat))
 }
 
-/// Parses a line in the format of proc(5). The program's name is in brackets, and may contain brackets itself.
+/// Parses a line in the format of proc(5). The program's name is in brackets, and may contain
+/// brackets itself.
 fn parse(line: &str) -> Option<Process> {
     let (start, rest) = line.rsplit_once(')')?;
     let (pid, program) = start.split_once(" (")?;

@@ -1,4 +1,5 @@
-//! The portable side: only POSIX and ps(1). The Linux side documents the functions that have no effect here.
+//! The portable side: only POSIX and ps(1). The Linux side documents the functions that have no
+//! effect here.
 
 mod groups;
 mod ps;
@@ -49,7 +50,8 @@ pub(crate) fn may_have_hidden_child() -> bool {
     false
 }
 
-/// ps does not show why a process has ended. The listener kills the workers of a suspended front instead.
+/// ps does not show why a process has ended. The listener kills the workers of a suspended front
+/// instead.
 pub(crate) fn was_killed(_pid: i32) -> bool {
     false
 }
@@ -96,7 +98,8 @@ impl Process {
         Pid::from_raw(self.pid)
     }
 
-    /// Signals this descendant. An unrelated process that has reused its id would be in another group.
+    /// Signals this descendant. An unrelated process that has reused its id would be in another
+    /// group.
     pub(crate) fn send(&self, signal: Signal) -> rustix::io::Result<()> {
         let pid = self.local_pid().ok_or(Errno::SRCH)?;
         let tracked = groups::groups();
@@ -107,7 +110,8 @@ impl Process {
         let group = group_of(pid).ok_or(Errno::SRCH)?;
         let has_stayed = group.as_raw_pid() == self.group;
 
-        // An unrelated process could lead a new group with the old id, but that group would not be tracked.
+        // An unrelated process could lead a new group with the old id, but that group would not be
+        // tracked.
         if tracked.contains(&group) || (has_stayed && group != pid) {
             return kill_process(pid, signal);
         }

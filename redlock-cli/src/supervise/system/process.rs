@@ -1,4 +1,5 @@
-//! A process, as far as the system shows it. [`system`](super) has the methods that read or signal it.
+//! A process, as far as the system shows it. [`system`](super) has the methods that read or signal
+//! it.
 
 use std::fmt;
 
@@ -50,7 +51,8 @@ impl Process {
 
     /// The signals that count as caught where the system shows no handlers.
     pub(crate) fn assumed_handlers() -> SignalSet {
-        // Each process may be the service. A wrapper dies of the signal, and the search then goes on below it.
+        // Each process may be the service. A wrapper dies of the signal, and the search then goes
+        // on below it.
         SignalSet::default().with(Signal::TERM)
     }
 
@@ -60,7 +62,8 @@ impl Process {
             return false;
         }
 
-        // An id can be used again. The start time would show that, but is unknown for a hidden process.
+        // An id can be used again. The start time would show that, but is unknown for a hidden
+        // process.
         self.start_time == other.start_time || self.is_hidden || other.is_hidden
     }
 
@@ -85,13 +88,15 @@ impl Process {
     }
 }
 
-/// The group of a process. `None` also if it lies outside of the PID namespace, where rustix would return an invalid id.
+/// The group of a process. `None` also if it lies outside of the PID namespace, where rustix would
+/// return an invalid id.
 pub(crate) fn group_of(pid: Pid) -> Option<Pid> {
     let group = nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(pid.as_raw_pid()))).ok()?;
     Pid::from_raw(group.as_raw())
 }
 
-/// The descendants of `root`, parents first. `unlisted` adds the children that are missing from `all`.
+/// The descendants of `root`, parents first. `unlisted` adds the children that are missing from
+/// `all`.
 pub(crate) fn below(root: i32, all: &[Process], unlisted: impl Fn(i32) -> Vec<Process>) -> Vec<Process> {
     let mut found: Vec<Process> = Vec::new();
     let mut parents = vec![root];

@@ -23,8 +23,8 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Catches these signals, except the ignored ones. `nohup` and shells have background commands ignore signals, and processes
-    /// that are started from here must inherit that.
+    /// Catches these signals, except the ignored ones. `nohup` and shells have background commands
+    /// ignore signals, and processes that are started from here must inherit that.
     pub(crate) fn catch(wanted: &[Signal]) -> io::Result<Self> {
         let ignored = ignored_signals();
         let mut signals = Self { wanted: wanted.to_vec(), streams: Vec::new(), ignored };
@@ -37,7 +37,8 @@ impl Signals {
         Self::catch(&HANDLED.map(|(_, signal)| signal))
     }
 
-    /// Catches the ignored ones too: the command may handle them all the same. Call it once everything that inherits them has started.
+    /// Catches the ignored ones too: the command may handle them all the same. Call it once
+    /// everything that inherits them has started.
     pub(crate) fn catch_ignored(&mut self) -> io::Result<()> {
         self.add(true)
     }
@@ -78,7 +79,8 @@ fn ignored_signals() -> SignalSet {
 
 #[allow(unsafe_code, reason = "no wrapper reads an action without changing it")]
 fn is_ignored(signal: Signal) -> bool {
-    // SAFETY: Zeroes are a valid action. Without a new action, the call only writes the present one to it.
+    // SAFETY: Zeroes are a valid action. Without a new action, the call only writes the present one
+    // to it.
     unsafe {
         let mut action: libc::sigaction = std::mem::zeroed();
         libc::sigaction(signal.as_raw(), std::ptr::null(), &raw mut action);
@@ -86,7 +88,8 @@ fn is_ignored(signal: Signal) -> bool {
     }
 }
 
-/// Runs `send`, which sends this signal. The signal then has its default action, although this process catches it.
+/// Runs `send`, which sends this signal. The signal then has its default action, although this
+/// process catches it.
 pub(crate) fn with_default_action(signal: Signal, send: impl FnOnce()) {
     with_handler(signal, SigHandler::SigDfl, || without_signals(send));
 }
@@ -134,13 +137,15 @@ fn install(signal: Signal, handler: SigHandler) -> io::Result<()> {
 /// The mask of the signals that have arrived since [`take_recorded`].
 static RECORDED: AtomicU64 = AtomicU64::new(0);
 
-/// Records the signals of the rule from now on, and unblocks them. Unlike [`Signals`], this has no delay.
+/// Records the signals of the rule from now on, and unblocks them. Unlike [`Signals`], this has no
+/// delay.
 pub(crate) fn record_handled() -> io::Result<()> {
     extern "C" fn record(number: i32) {
         let Some(signal) = Signal::from_named_raw(number) else { return };
         RECORDED.fetch_or(bit(signal), Ordering::SeqCst);
 
-        // A mask has no order. SIGSTOP cannot be caught, so its bit is free to show which of these two came last.
+        // A mask has no order. SIGSTOP cannot be caught, so its bit is free to show which of these
+        // two came last.
         if signal == Signal::TSTP {
             RECORDED.fetch_or(bit(Signal::STOP), Ordering::SeqCst);
         } else if signal == Signal::CONT {
@@ -154,7 +159,8 @@ pub(crate) fn record_handled() -> io::Result<()> {
     Ok(())
 }
 
-/// The mask of the signals that were recorded since the last call. It has SIGSTOP if no SIGCONT has followed a SIGTSTP.
+/// The mask of the signals that were recorded since the last call. It has SIGSTOP if no SIGCONT has
+/// followed a SIGTSTP.
 pub(crate) fn take_recorded() -> u64 {
     RECORDED.swap(0, Ordering::SeqCst)
 }
@@ -163,7 +169,8 @@ pub(crate) fn take_recorded() -> u64 {
 #[allow(unsafe_code, reason = "sigaction has no safe wrapper")]
 fn set_action(signal: Signal, action: &SigAction) -> nix::Result<SigAction> {
     let signal = system::Signal::try_from(signal.as_raw())?;
-    // SAFETY: The action has no handler, an async-signal-safe one of this file, or the one that was installed before.
+    // SAFETY: The action has no handler, an async-signal-safe one of this file, or the one that was
+    // installed before.
     unsafe { system::sigaction(signal, action) }
 }
 

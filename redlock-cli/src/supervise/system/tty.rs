@@ -10,12 +10,14 @@ use rustix::termios::{tcgetpgrp, tcsetpgrp};
 
 use super::process::Process;
 
-/// The mask that lets a thread change the foreground group from the background. Its later threads and children inherit it.
+/// The mask that lets a thread change the foreground group from the background. Its later threads
+/// and children inherit it.
 pub(crate) fn sigttou() -> SigSet {
     SigSet::from(Signal::SIGTTOU)
 }
 
-/// The group of this process. `None` if it lies outside of the PID namespace, where rustix would return an invalid id.
+/// The group of this process. `None` if it lies outside of the PID namespace, where rustix would
+/// return an invalid id.
 pub(crate) fn own_group() -> Option<Pid> {
     Pid::from_raw(getpgrp().as_raw())
 }
@@ -73,7 +75,8 @@ pub(crate) fn pass_within_job(job: Option<Pid>, to: Option<Pid>) -> bool {
     is_within_job && pass(Some(holder), to)
 }
 
-/// Whether the leader of this group was started from the group `job`, and not as another job of a shell there.
+/// Whether the leader of this group was started from the group `job`, and not as another job of a
+/// shell there.
 fn has_borrowed_from(group: Pid, job: Pid) -> bool {
     let all = Process::all();
     let Some(leader) = all.iter().find(|process| process.local_pid() == Some(group)) else { return false };
@@ -82,8 +85,9 @@ fn has_borrowed_from(group: Pid, job: Pid) -> bool {
     !lender.is_shell()
 }
 
-/// Moves this process out of the session, and returns whether that worked. Unless a shell is left, the command's group is
-/// orphaned then. The kernel fails its use of the terminal instead of suspending it.
+/// Moves this process out of the session, and returns whether that worked. Unless a shell is left,
+/// the command's group is orphaned then. The kernel fails its use of the terminal instead of
+/// suspending it.
 pub(crate) fn leave_session(command_group: Pid) -> bool {
     // The leader of a group cannot start a session.
     let _ = setpgid(None, Some(command_group));

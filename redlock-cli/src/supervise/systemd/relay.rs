@@ -14,11 +14,13 @@ use rustix::process::geteuid;
 use super::watchdog::Phase;
 use crate::supervise::system::descendants;
 
-/// The assignments that are not relayed. The front stays the main process, and goes on when its command stops
-/// after a lost leadership. The others come with file descriptors, which are closed on receipt.
+/// The assignments that are not relayed. The front stays the main process, and goes on when its
+/// command stops after a lost leadership. The others come with file descriptors, which are closed
+/// on receipt.
 const DROPPED_PREFIXES: [&str; 4] = ["MAINPID", "STOPPING=", "BARRIER=", "FD"];
 
-/// Relays messages to this queue from now on, and updates the phase if there is a watchdog. Returns the socket's name.
+/// Relays messages to this queue from now on, and updates the phase if there is a watchdog. Returns
+/// the socket's name.
 pub(super) fn start(queue: SyncSender<String>, phase: Option<Arc<Mutex<Phase>>>) -> io::Result<String> {
     // An abstract socket needs no writable directory, and leaves no file behind.
     let name = format!("@redlock/{}/{}", std::process::id(), Instant::now().as_nanos());
@@ -65,7 +67,8 @@ fn receive(socket: &UnixDatagram) -> Result<Option<String>, Errno> {
     Ok(Some(String::from_utf8_lossy(message).into_owned()))
 }
 
-/// Every user can write to an abstract socket. A sender of another user counts only as a process of the command.
+/// Every user can write to an abstract socket. A sender of another user counts only as a process of
+/// the command.
 fn is_trusted(sender: UCred) -> bool {
     sender.uid == geteuid() || descendants::find(sender.pid).is_some()
 }

@@ -1,7 +1,7 @@
 //! Decides when redlock pings the watchdog in the place of its command. No I/O and no clock.
 //!
-//! systemd watches a plain service only between its start and its stop. A standby has reported its start long before,
-//! and stays when its command stops, so the front covers these two phases.
+//! systemd watches a plain service only between its start and its stop. A standby has reported its
+//! start long before, and stays when its command stops, so the front covers these two phases.
 
 use std::time::Duration;
 

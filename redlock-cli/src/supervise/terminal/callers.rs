@@ -22,7 +22,8 @@ pub(crate) fn refuse_signals(group: Option<Pid>) -> bool {
     visible.chain(group).any(|pid| test_kill_process(pid) == Err(Errno::PERM))
 }
 
-/// Whether a caller handles this signal at once. A shell runs its trap only after its child has exited.
+/// Whether a caller handles this signal at once. A shell runs its trap only after its child has
+/// exited.
 pub(crate) fn handle(signal: Signal) -> bool {
     callers(&Process::all()).iter().any(|caller| caller.caught.contains(signal) && !caller.is_shell())
 }

@@ -1,9 +1,11 @@
 //! Reports the signals that a terminal sends to the command's process group.
 //!
-//! The command may handle or ignore them, so its status does not show them. The listener is a child of the keeper in that group.
-//! The keeper stays outside, because the command may stop or kill its whole group.
+//! The command may handle or ignore them, so its status does not show them. The listener is a child
+//! of the keeper in that group. The keeper stays outside, because the command may stop or kill its
+//! whole group.
 //!
-//! The listener also kills that group if the keeper dies. The portable side needs it for that even without a terminal.
+//! The listener also kills that group if the keeper dies. The portable side needs it for that even
+//! without a terminal.
 
 use std::io::{self, Read as _};
 use std::os::fd::OwnedFd;
@@ -34,7 +36,8 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Starts the process in this group. Signals wait for its handlers, so none is missed from now on.
+    /// Starts the process in this group. Signals wait for its handlers, so none is missed from now
+    /// on.
     pub(crate) fn start(group: Pid) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         let channel = Channel::new(ours)?;
@@ -74,7 +77,8 @@ impl Listener {
             }
 
             if self.channel.is_closed() {
-                // The socket closes during the exit. The process must be gone before anybody searches for orphans.
+                // The socket closes during the exit. The process must be gone before anybody
+                // searches for orphans.
                 let _ = waitpid(Some(self.pid), WaitOptions::empty());
                 return None;
             }
@@ -90,7 +94,8 @@ fn parse(line: &str) -> Option<(Signal, i32)> {
     Some((signal, sender.parse().ok()?))
 }
 
-/// Distinguishes the terminal's signals from others, such as the command's `kill -INT 0`. Those must not reach the caller.
+/// Distinguishes the terminal's signals from others, such as the command's `kill -INT 0`. Those
+/// must not reach the caller.
 #[derive(Debug, Default)]
 struct Filter {
     /// The front of a nested run, which relays the terminal's signals.
@@ -100,7 +105,8 @@ struct Filter {
 }
 
 impl Filter {
-    /// Returns the terminal's signal that this arrival shows: the signal itself, or one that came before its announcement.
+    /// Returns the terminal's signal that this arrival shows: the signal itself, or one that came
+    /// before its announcement.
     fn accept(&mut self, signal: Signal, sender: i32) -> Option<Signal> {
         if signal == ANNOUNCEMENT {
             self.relay = Some(sender);
@@ -118,7 +124,8 @@ impl Filter {
     }
 }
 
-/// Notifies the listener of an outer run that this process relays the terminal's signals to its group.
+/// Notifies the listener of an outer run that this process relays the terminal's signals to its
+/// group.
 pub(crate) fn announce_relay() {
     let _ = kill_current_process_group(ANNOUNCEMENT);
 }

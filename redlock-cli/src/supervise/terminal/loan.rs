@@ -1,7 +1,8 @@
 //! Lends the caller's terminal to the command's process group.
 //!
-//! Only one group can be in the foreground. A command that is the terminal's only user gets it at its start. Otherwise
-//! the command gets it on request: the kernel sends SIGTTIN or SIGTTOU when a process needs it.
+//! Only one group can be in the foreground. A command that is the terminal's only user gets it at
+//! its start. Otherwise the command gets it on request: the kernel sends SIGTTIN or SIGTTOU when a
+//! process needs it.
 
 use std::time::Duration;
 
@@ -43,9 +44,11 @@ struct Request {
 pub(crate) struct Loan {
     caller: Option<Pid>,
     command: Pid,
-    /// Whether the caller's group may need the terminal while the command runs. It is then lent only on request.
+    /// Whether the caller's group may need the terminal while the command runs. It is then lent
+    /// only on request.
     pub(crate) is_shared: bool,
-    /// Whether the command has got the terminal. The shell of a suspended caller may have taken it since.
+    /// Whether the command has got the terminal. The shell of a suspended caller may have taken it
+    /// since.
     is_lent: bool,
     /// Since when the caller has the terminal to handle a key.
     caller_turn: Option<Instant>,
@@ -67,7 +70,8 @@ impl Loan {
         self.is_lent = tty::is_foreground(Some(self.command));
     }
 
-    /// Records that the caller was suspended for using the terminal. Returns whether the command had it.
+    /// Records that the caller was suspended for using the terminal. Returns whether the command
+    /// had it.
     pub(crate) fn end_loan(&mut self) -> bool {
         std::mem::take(&mut self.is_lent)
     }
@@ -115,7 +119,8 @@ impl Loan {
         self.request.is_some()
     }
 
-    /// Forgets a request, and returns whether there was one. The command repeats it when it is continued.
+    /// Forgets a request, and returns whether there was one. The command repeats it when it is
+    /// continued.
     pub(crate) fn cancel_request(&mut self) -> bool {
         self.request.take().is_some()
     }
@@ -139,10 +144,10 @@ impl Loan {
         let request = self.request?;
         let all = Process::all();
 
-        // One request can be reported twice: as the stop of the command, and by the listener. A report
-        // that is read after the grant would look like a new request, and could take the terminal from
-        // a pager. Check this after listing the processes, because an idle listener has written all
-        // its reports.
+        // One request can be reported twice: as the stop of the command, and by the listener. A
+        // report that is read after the grant would look like a new request, and could take the
+        // terminal from a pager. Check this after listing the processes, because an idle listener
+        // has written all its reports.
         let has_unread_report = listener.is_some_and(Listener::has_unread_report);
         let is_ready = self.has_settled(&all) && !has_unread_report;
         if !is_ready && Instant::now() < request.deadline {
@@ -163,8 +168,8 @@ impl Loan {
 
     /// Whether the command's group and the readers of its output are all idle.
     ///
-    /// ssh and sudo catch the signal and then stop themselves, so an early SIGCONT would be lost. A reader may still be
-    /// printing the prompt.
+    /// ssh and sudo catch the signal and then stop themselves, so an early SIGCONT would be lost. A
+    /// reader may still be printing the prompt.
     fn has_settled(&self, all: &[Process]) -> bool {
         let is_command_busy = all.iter().any(|process| process.is_busy && process.is_in(self.command));
         !is_command_busy && !pipeline::readers(all).iter().any(|reader| reader.is_busy)

@@ -10,7 +10,8 @@ use rustix::termios::isatty;
 
 use crate::supervise::system::process::Process;
 
-/// The shells with job control that notice when another process continues their child. dash would report the job as stopped.
+/// The shells with job control that notice when another process continues their child. dash would
+/// report the job as stopped.
 const ATTENTIVE_SHELLS: [&str; 2] = ["bash", "zsh"];
 
 /// Programs that read a pipe without using the terminal. Any other may be a pager.
@@ -21,9 +22,11 @@ const FILTERS: [&str; 20] = [
 
 /// Whether other programs may need the terminal while the command runs.
 ///
-/// A needless "yes" has a price: a few programs, such as openssl, fail in the background instead of waiting for the terminal.
+/// A needless "yes" has a price: a few programs, such as openssl, fail in the background instead of
+/// waiting for the terminal.
 pub(crate) fn may_need_terminal() -> bool {
-    // The terminal is the input of an earlier program, or of a script that has started this one with `&`.
+    // The terminal is the input of an earlier program, or of a script that has started this one
+    // with `&`.
     if !isatty(io::stdin()) {
         return true;
     }
@@ -55,7 +58,8 @@ fn has_only_filters() -> bool {
         callers.push(caller.pid);
     }
 
-    // The first list may lack a process that a shell has started meanwhile. The front's child is its witness.
+    // The first list may lack a process that a shell has started meanwhile. The front's child is
+    // its witness.
     Process::all()
         .iter()
         .filter(|process| process.group == front.group && !process.is_zombie)
@@ -79,8 +83,9 @@ pub(crate) fn readers(all: &[Process]) -> Vec<&Process> {
 
 /// Readers that are paused until this value is dropped.
 ///
-/// A pager uses the terminal as soon as it gets output. If the command still had the terminal after a prompt, the kernel would
-/// suspend the caller's whole job. So readers that wait for output anyway are paused, until the terminal has been returned.
+/// A pager uses the terminal as soon as it gets output. If the command still had the terminal after
+/// a prompt, the kernel would suspend the caller's whole job. So readers that wait for output
+/// anyway are paused, until the terminal has been returned.
 pub(crate) struct Paused(Vec<Process>);
 
 impl Paused {
@@ -110,7 +115,8 @@ impl Drop for Paused {
     }
 }
 
-/// Whether the reader only waits for input, and its shell would not take a pause for the stop of the job.
+/// Whether the reader only waits for input, and its shell would not take a pause for the stop of
+/// the job.
 fn can_pause_unnoticed(reader: &Process, all: &[Process]) -> bool {
     let Some(parent) = reader.parent_in(all) else { return false };
     let has_job_control = parent.group != reader.group;

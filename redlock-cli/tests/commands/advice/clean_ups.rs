@@ -12,7 +12,8 @@ fn kill_in_an_outage_names_the_grace() {
     let mut job = Process::start(on(&fleet, &["run", "a", "sh", "-c", script]));
     let pids = [job.number(), keeper(job.pid())];
 
-    // On a busy machine the front may kill first, with another message. It gives the keeper at most 250 ms.
+    // On a busy machine the front may kill first, with another message. It gives the keeper at most
+    // 250 ms.
     job.signal(Signal::STOP);
     fleet.server(0).kill();
     until_gone(&pids);

@@ -66,7 +66,8 @@ fn holder_that_has_waited_is_not_called_a_waiter() {
         [(); 3].map(|()| block_on(client(&fleet.urls()).restart_guard(false).build()).unwrap());
 
     let guard = block_on(first.lock("a").acquire()).unwrap();
-    // Slow clocks keep its entry alive, but upset the order of arrival. The priority ranks it first anyway.
+    // Slow clocks keep its entry alive, but upset the order of arrival. The priority ranks it first
+    // anyway.
     let waiter = thread::spawn(move || block_on(second.election("a").priority(1).campaign()).unwrap());
     eventually("the second client waits", || block_on(first.look("a")).unwrap().waiters() == Some(1));
     drop(guard);

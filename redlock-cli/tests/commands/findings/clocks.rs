@@ -63,7 +63,8 @@ fn one_wrong_clock_is_blamed_alone() {
     assert_eq!(blamed(&fleet), [fleet.server(2).address()]);
 }
 
-/// The manual's advice for jobs that pass `--ttl`. Their file leaves `maxExpiration` to follow `expiration`.
+/// The manual's advice for jobs that pass `--ttl`. Their file leaves `maxExpiration` to follow
+/// `expiration`.
 #[test]
 fn check_with_the_ttl_of_short_jobs_applies_their_limit() {
     let fleet = fleet_ahead_by([0, 0, 6]);

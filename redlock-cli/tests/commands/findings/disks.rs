@@ -15,7 +15,8 @@ fn server_with_failing_aof(sandbox: &Sandbox) -> RedisServer {
     std::os::unix::fs::symlink(redis_program().unwrap(), sandbox.path("server")).unwrap();
     let script = "#!/bin/sh\ntrap '' XFSZ\nulimit -f 256\nexec \"${0%/*}/server\" \"$@\"\n";
 
-    // A shell writes the file, because it cannot be executed while any child of this process has it open.
+    // A shell writes the file, because it cannot be executed while any child of this process has it
+    // open.
     let program = sandbox.path("limited");
     let write = r#"printf %s "$1" >"$0" && chmod +x "$0""#;
     finish(Command::new("sh").args(["-c", write]).arg(&program).arg(script)).exits(0);

@@ -23,7 +23,8 @@ fn with_first_node_ahead(fleet: &RedisFleet, command: &mut Command) -> Finished 
     fleet.iter().skip(1).for_each(|server| server.pause().unwrap());
     let process = Process::start(command);
     eventually("the scripts are loaded", || stats().text().unwrap().contains("cmdstat_script"));
-    // The command has sent its probe when it is idle, and the server replies to that before this request.
+    // The command has sent its probe when it is idle, and the server replies to that before this
+    // request.
     process.wait_until_idle();
     stats();
     fleet.iter().skip(1).for_each(|server| server.resume().unwrap());

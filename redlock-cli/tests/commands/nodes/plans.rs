@@ -7,7 +7,8 @@ fn second_name(server: &RedisServer) -> String {
     server.url().replace("127.0.0.1", "localhost")
 }
 
-/// Kills a run while it waits for the quarantine of an added node. Its plan is stored, and no old node is open.
+/// Kills a run while it waits for the quarantine of an added node. Its plan is stored, and no old
+/// node is open.
 fn interrupt(command: Command, old: &RedisServer, number: u64) {
     let mut child = Process::start(command);
     eventually("the plan is stored", || {

@@ -7,7 +7,8 @@ use rustix::process::Signal;
 use crate::processes::{children, keeper, send};
 use crate::support::{Process, Sandbox, finish, wrapped};
 
-/// A worker that survives SIGTERM, and holds a lock on the file `alive` until it dies. Its arguments select its habits.
+/// A worker that survives SIGTERM, and holds a lock on the file `alive` until it dies. Its
+/// arguments select its habits.
 const WORKER: &str = "import ctypes, fcntl, os, signal, sys, threading, time
 libc, alive = ctypes.CDLL(None), open('alive', 'w')
 fcntl.flock(alive, fcntl.LOCK_EX)

@@ -1,4 +1,5 @@
-//! Types the same lines into bash and dash, with flock(1) and with `redlock run`, and compares the screens.
+//! Types the same lines into bash and dash, with flock(1) and with `redlock run`, and compares the
+//! screens.
 
 mod callers;
 #[cfg(linux_side)] // The portable side refuses the option.
@@ -23,7 +24,8 @@ const ASKS: Step = See("password:");
 const PASSWORD: Step = Type("secret\n");
 const PAGE: Step = See("More");
 
-/// A line, and what the user then does. `locked` is the wrapper; `session.rs` has the other programs.
+/// A line, and what the user then does. `locked` is the wrapper; `session.rs` has the other
+/// programs.
 type Row = (&'static str, &'static [Step]);
 
 /// These rows also hold for `elect`.
@@ -156,7 +158,8 @@ const OWN_GROUP: &[Row] = &[
     ("sh -c 'locked sh -c \"kill -INT 0\" | cat; echo went on'", WENT_ON),
 ];
 
-/// Another process kills the wrapper after Ctrl-C, or pauses the command. The order of the output depends on timing.
+/// Another process kills the wrapper after Ctrl-C, or pauses the command. The order of the output
+/// depends on timing.
 const THIRD_PARTIES: &[Row] = &[
     ("impatient locked rollback", ROLLED_BACK),
     ("impatient locked rollback </dev/null", ROLLED_BACK),

@@ -10,7 +10,8 @@ use rustix::process::{Pid, Signal, kill_process_group};
 use crate::processes::{children, hold, is_alive, is_suspended, keeper, send, until_gone};
 use crate::support::{Process, Sandbox, eventually, finish, fleet, on, wrapped};
 
-/// A command that prints the process ids of itself, of a child, and of a process in another session. All ignore what can be ignored.
+/// A command that prints the process ids of itself, of a child, and of a process in another
+/// session. All ignore what can be ignored.
 const FAMILY: &str = r#"
     trap '' TERM HUP INT
     sh -c 'trap "" TERM HUP INT; echo $$; while :; do sleep 1000; done' &
@@ -25,7 +26,8 @@ fn start_family(sandbox: &Sandbox, ttl: &str) -> (Process, [i32; 3]) {
     (command, pids)
 }
 
-/// Waits for the lock `a` with a `redlock run`, and fails if one of these processes still runs then.
+/// Waits for the lock `a` with a `redlock run`, and fails if one of these processes still runs
+/// then.
 pub(super) fn assert_none_runs(pids: &[i32], mut run: Command) {
     let pids: Vec<String> = pids.iter().map(i32::to_string).collect();
     let state = if cfg!(linux_side) { "cut -d')' -f2 /proc/$pid/stat" } else { "ps -o stat= -p $pid" };

@@ -10,7 +10,8 @@ use crate::terminal::Terminal;
 
 const CTRL_C: &str = "\u{3}";
 const CTRL_Z: &str = "\u{1a}";
-/// A shell with job control puts each command into a process group of its own. People use one, scripts do not.
+/// A shell with job control puts each command into a process group of its own. People use one,
+/// scripts do not.
 const JOB_CONTROL: &str = "-mc";
 const NO_JOB_CONTROL: &str = "-c";
 

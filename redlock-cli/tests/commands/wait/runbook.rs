@@ -10,7 +10,8 @@ use redlock_testkit::markdown;
 
 use crate::support::{Process, SHORT_TTL, Sandbox, client, config, path};
 
-/// The loop of the page. Its `ssh` prints the host, and waits until the test has restarted that server.
+/// The loop of the page. Its `ssh` prints the host, and waits until the test has restarted that
+/// server.
 fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Process {
     let page =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md")).unwrap();

@@ -20,7 +20,8 @@ pub(super) fn fleet_with_clocks() -> RedisFleet {
     RedisFleet::start_with(3, &RedisServer::options().clock_shim(clock_shim())).unwrap()
 }
 
-/// The scrapes are a third of their simulated time apart, so each quarantine has its default length for the rules.
+/// The scrapes are a third of their simulated time apart, so each quarantine has its default length
+/// for the rules.
 pub(super) fn servers_restart_in_turn(prometheus: &mut Prometheus) {
     let fleet = fleet(3);
     let leadership = block_on(candidate(prometheus, guarded(&fleet)).campaign()).unwrap();

@@ -8,8 +8,9 @@ use crate::id::Instant;
 use crate::{CampaignError, Leader, LeaderError, ProclaimError, StopReason, Term};
 
 /// A candidate for leadership, created by [`Locks::election`](super::Locks::election), or by
-/// [`Election::blocking`](crate::Election::blocking) if it needs its own settings. There is no `run` or
-/// `keep_running`, because a thread cannot be cancelled. Call [`campaign`](Election::campaign) in a loop.
+/// [`Election::blocking`](crate::Election::blocking) if it needs its own settings. There is no
+/// `run` or `keep_running`, because a thread cannot be cancelled. Call
+/// [`campaign`](Election::campaign) in a loop.
 #[derive(Debug, Clone)]
 pub struct Election {
     inner: crate::Election,
@@ -26,7 +27,8 @@ impl Election {
         Self::new(self.inner.priority(priority))
     }
 
-    /// As [`Election::campaign`](crate::Election::campaign); blocks until the election is won or a limit is reached.
+    /// As [`Election::campaign`](crate::Election::campaign); blocks until the election is won or a
+    /// limit is reached.
     ///
     /// # Errors
     /// As [`Election::campaign`](crate::Election::campaign).
@@ -57,8 +59,8 @@ impl Election {
     }
 }
 
-/// A leadership that is renewed until it is resigned or dropped. Methods of [`Term`] that do not wait can be
-/// called on it directly.
+/// A leadership that is renewed until it is resigned or dropped. Methods of [`Term`] that do not
+/// wait can be called on it directly.
 #[derive(Debug)]
 #[must_use = "a leadership ends as soon as it is dropped"]
 pub struct Leadership {

@@ -9,7 +9,8 @@ use super::thread::block_on;
 use crate::api::error::AcquireError;
 use crate::engine::hold::error::ReleaseError;
 
-/// A semaphore from which to acquire permits, created by [`Locks::semaphore`](super::Locks::semaphore).
+/// A semaphore from which to acquire permits, created by
+/// [`Locks::semaphore`](super::Locks::semaphore).
 #[derive(Debug, Clone)]
 #[must_use = "a semaphore does nothing until a permit is acquired"]
 pub struct Semaphore {
@@ -41,7 +42,8 @@ impl Semaphore {
         Self { inner: self.inner.description(text) }
     }
 
-    /// As [`Semaphore::acquire`](crate::Semaphore::acquire); blocks until a permit is held or a limit is reached.
+    /// As [`Semaphore::acquire`](crate::Semaphore::acquire); blocks until a permit is held or a
+    /// limit is reached.
     ///
     /// # Errors
     /// As [`Semaphore::acquire`](crate::Semaphore::acquire).
@@ -49,7 +51,8 @@ impl Semaphore {
         block_on(self.inner.acquire()).map(Permit::new)
     }
 
-    /// As [`Semaphore::try_acquire`](crate::Semaphore::try_acquire); blocks for a few rounds at most.
+    /// As [`Semaphore::try_acquire`](crate::Semaphore::try_acquire); blocks for a few rounds at
+    /// most.
     ///
     /// # Errors
     /// As [`Semaphore::try_acquire`](crate::Semaphore::try_acquire).

@@ -26,8 +26,8 @@ impl LocksBuilder {
         self
     }
 
-    /// The password for all servers that have none in their URL or configuration. Stores other than Redis get
-    /// it only if there is a user too.
+    /// The password for all servers that have none in their URL or configuration. Stores other than
+    /// Redis get it only if there is a user too.
     pub fn password(mut self, password: impl Into<String>) -> Self {
         self.access.login.password = Some(Password::Text(password.into()));
         self
@@ -51,20 +51,21 @@ impl LocksBuilder {
         self
     }
 
-    /// Fetches the credentials for each login, on all servers without a password of their own. This suits
-    /// short-lived tokens, such as those of AWS IAM or Microsoft Entra.
+    /// Fetches the credentials for each login, on all servers without a password of their own. This
+    /// suits short-lived tokens, such as those of AWS IAM or Microsoft Entra.
     ///
-    /// `provider` gets the server's address, `host:port`. If it states [how long](Credentials::valid_for) a
-    /// token is valid, connections to Redis log in again before that. Failures and panics are retried. The
-    /// provider's error message appears in errors and logs, so it must not contain a secret.
+    /// `provider` gets the server's address, `host:port`. If it states
+    /// [how long](Credentials::valid_for) a token is valid, connections to Redis log in again
+    /// before that. Failures and panics are retried. The provider's error message appears in errors
+    /// and logs, so it must not contain a secret.
     ///
     /// The provider runs on a helper thread, within the library's tokio runtime, so blocking in it
     /// only delays logins. However, any task that it spawns runs on the thread that renews the
     /// locks, and must not block.
     ///
-    /// Connections to Redis log in again when half of a token's lifetime has passed, and after `NOAUTH`. A
-    /// refused token leaves the earlier login in place. While the provider fails, a running ZooKeeper client
-    /// uses its last credentials without logging an error.
+    /// Connections to Redis log in again when half of a token's lifetime has passed, and after
+    /// `NOAUTH`. A refused token leaves the earlier login in place. While the provider fails, a
+    /// running ZooKeeper client uses its last credentials without logging an error.
     ///
     /// ```no_run
     /// # async fn sign_token(_: &str) -> std::io::Result<String> { Ok(String::new()) }
@@ -95,43 +96,46 @@ impl LocksBuilder {
         self
     }
 
-    /// Uses TLS with these files for all servers that have no files of their own, whatever the scheme of
-    /// their URL. Unix sockets are exempt. Needs the cargo feature `tls`, or [another TLS
-    /// feature](crate#tls).
+    /// Uses TLS with these files for all servers that have no files of their own, whatever the
+    /// scheme of their URL. Unix sockets are exempt. Needs the cargo feature `tls`, or
+    /// [another TLS feature](crate#tls).
     ///
-    /// While a file is missing, empty or invalid, a running client uses its last valid content. A client that
-    /// is starting rejects such a file.
+    /// While a file is missing, empty or invalid, a running client uses its last valid content. A
+    /// client that is starting rejects such a file.
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);
         self
     }
 
-    /// The timeout for each connection step (`connectTimeout`), for all servers: 2 s by default, 3 s for
-    /// ZooKeeper. The steps are the TCP connect, the TLS handshake, the login and each part of the set-up.
-    /// The DNS lookup and a [credentials provider](LocksBuilder::credentials_provider) get three times as
-    /// long.
+    /// The timeout for each connection step (`connectTimeout`), for all servers: 2 s by default,
+    /// 3 s for ZooKeeper. The steps are the TCP connect, the TLS handshake, the login and each part
+    /// of the set-up. The DNS lookup and a
+    /// [credentials provider](LocksBuilder::credentials_provider) get three times as long.
     ///
     /// If loading the scripts times out, later attempts at that step get up to 16 times as long.
     ///
     /// # While DNS is down
-    /// If a lookup takes more than 250 ms or fails temporarily, a running client tries the addresses from the last
-    /// answer, and keeps asking DNS meanwhile. It still has to wait for DNS in these cases:
-    /// - It has never resolved the name, as with a new master that Sentinel or a Cluster announces by name.
+    /// If a lookup takes more than 250 ms or fails temporarily, a running client tries the
+    /// addresses from the last answer, and keeps asking DNS meanwhile. It still has to wait for DNS
+    /// in these cases:
+    /// - It has never resolved the name, as with a new master that Sentinel or a Cluster announces
+    ///   by name.
     /// - It needs a new session on ZooKeeper with TLS.
     /// - The address may belong to another server by now. The client assumes so if the login or the
     ///   certificate is rejected, if Redis or memcached has restarted or reports no id, if a
     ///   sentinel names an unknown master, or if a Cluster, etcd or ZooKeeper is not the one that
     ///   the client knows.
-    /// - `myhostname` follows `dns` in the `hosts` line of `/etc/nsswitch.conf`, as on RHEL. glibc then reports a failed
-    ///   lookup as "no such name", which discards the addresses. Use the order `files myhostname dns` instead.
-    ///   The machine's own name then no longer comes from DNS, so put its full name into `/etc/hosts` if needed.
+    /// - `myhostname` follows `dns` in the `hosts` line of `/etc/nsswitch.conf`, as on RHEL. glibc
+    ///   then reports a failed lookup as "no such name", which discards the addresses. Use the
+    ///   order `files myhostname dns` instead. The machine's own name then no longer comes from
+    ///   DNS, so put its full name into `/etc/hosts` if needed.
     ///
     /// An attempt to connect to an old address can take this whole timeout even if DNS recovers
     /// meanwhile. That happens if the address accepts the connection and then stays silent, if a
     /// lookup hangs, or if lookups of the name have been failing for more than 10 s.
     ///
-    /// The client logs in before it can recognise a server. Without TLS, a server that has taken over one of these
-    /// addresses therefore receives the password.
+    /// The client logs in before it can recognise a server. Without TLS, a server that has taken
+    /// over one of these addresses therefore receives the password.
     pub fn connect_timeout(mut self, timeout: Duration) -> Self {
         self.access.connect_timeout = Some(timeout);
         self

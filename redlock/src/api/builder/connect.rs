@@ -48,9 +48,9 @@ impl LocksBuilder {
     /// is a list that mixes two fleets. It is also an error if [preflight](crate::preflight) finds
     /// that locks could be lost ([`BuildError::Preflight`]).
     ///
-    /// Nodes that have not replied by then are retried in the background. They are checked in the same way
-    /// before their votes count, and so is each restarted server. Problems are logged (ERROR, "node cannot be
-    /// used").
+    /// Nodes that have not replied by then are retried in the background. They are checked in the
+    /// same way before their votes count, and so is each restarted server. Problems are logged
+    /// (ERROR, "node cannot be used").
     ///
     /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
@@ -232,8 +232,8 @@ impl LocksBuilder {
         Ok(report)
     }
 
-    /// As [`build`](LocksBuilder::build), for code without an async runtime. It blocks its thread, so do not
-    /// call it on a worker thread of a runtime. See [`blocking`](crate::blocking).
+    /// As [`build`](LocksBuilder::build), for code without an async runtime. It blocks its thread,
+    /// so do not call it on a worker thread of a runtime. See [`blocking`](crate::blocking).
     ///
     /// # Errors
     /// As [`build`](LocksBuilder::build).

@@ -136,8 +136,8 @@ pub enum BuildError {
         /// The nodes that did not reply, each with its reason.
         nodes: Vec<NodeError>,
     },
-    /// [`init`](crate::LocksBuilder::init) did not reach every node, or could not change its marker. Repeat
-    /// it when all nodes can be reached.
+    /// [`init`](crate::LocksBuilder::init) did not reach every node, or could not change its
+    /// marker. Repeat it when all nodes can be reached.
     #[error(
         "not every node was initialised; run init again when all of them can be reached: {}",
         list(nodes)
@@ -146,8 +146,8 @@ pub enum BuildError {
         /// The nodes that were not initialised, each with its reason.
         nodes: Vec<NodeError>,
     },
-    /// Locks could be lost on these nodes. In [strict](crate::LocksBuilder::strict) mode, warnings also cause
-    /// this error.
+    /// Locks could be lost on these nodes. In [strict](crate::LocksBuilder::strict) mode, warnings
+    /// also cause this error.
     #[error("preflight: {}", preflight::OneLine(findings))]
     Preflight {
         /// The findings, each with its node and advice.

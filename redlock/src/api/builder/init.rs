@@ -13,22 +13,23 @@ use crate::protocol::safety::restart::MaxTtlSource;
 
 /// # Initialising nodes
 impl LocksBuilder {
-    /// As [`build`](LocksBuilder::build), for an operator who knows that **no client holds a lock** on these
-    /// nodes. The nodes form one fleet with these settings, and grant locks immediately, whatever they may
-    /// have forgotten.
+    /// As [`build`](LocksBuilder::build), for an operator who knows that **no client holds a lock**
+    /// on these nodes. The nodes form one fleet with these settings, and grant locks immediately,
+    /// whatever they may have forgotten.
     ///
-    /// Use it for new nodes, or to change `maxExpiration` or the list of nodes after all clients were
-    /// stopped. If somebody does hold a lock, another client may get it too. A warning names such locks, as far
-    /// as the nodes still know them.
+    /// Use it for new nodes, or to change `maxExpiration` or the list of nodes after all clients
+    /// were stopped. If somebody does hold a lock, another client may get it too. A warning names
+    /// such locks, as far as the nodes still know them.
     ///
-    /// Nodes that are already admitted with these settings stay unchanged, so the call can be repeated, and
-    /// tests that share servers can call it at the same time. Do not call it whenever a service starts: it
-    /// would end the quarantine of a node that has restarted.
+    /// Nodes that are already admitted with these settings stay unchanged, so the call can be
+    /// repeated, and tests that share servers can call it at the same time. Do not call it whenever
+    /// a service starts: it would end the quarantine of a node that has restarted.
     ///
     /// Not cancel safe: if the future is dropped, some nodes may be initialised and others not.
     ///
     /// # Errors
-    /// As [`build`](LocksBuilder::build), and [`BuildError::InitIncomplete`] unless every node has replied.
+    /// As [`build`](LocksBuilder::build), and [`BuildError::InitIncomplete`] unless every node has
+    /// replied.
     pub async fn init(mut self) -> Result<Locks, BuildError> {
         if self.settings.max_ttl_source == MaxTtlSource::Nodes {
             self.settings.max_ttl_source = MaxTtlSource::NodesIfLonger;

@@ -26,8 +26,9 @@ const MAX_CONCURRENT_QUERIES: usize = 256;
 
 /// # Inspecting nodes
 impl LocksBuilder {
-    /// Connects a read-only client. It rejects the same settings and nodes as [`build`](LocksBuilder::build),
-    /// but does not need a quorum: without one, its queries report that the result is unknown.
+    /// Connects a read-only client. It rejects the same settings and nodes as
+    /// [`build`](LocksBuilder::build), but does not need a quorum: without one, its queries report
+    /// that the result is unknown.
     ///
     /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///
@@ -110,11 +111,12 @@ impl LocksBuilder {
         Ok(nodes)
     }
 
-    /// Checks nodes from [`look`](LocksBuilder::look) as [`Locks::preflight`](crate::Locks::preflight) does.
-    /// It also works on nodes that [`build`](LocksBuilder::build) would refuse because their settings differ
-    /// from these, such as a different `maxExpiration` or node set. That is reported as a finding
-    /// ([`FindingKind::Unusable`]). It does not modify any key on the nodes. On etcd it creates one empty
-    /// lease, which expires.
+    /// Checks nodes from [`look`](LocksBuilder::look) as
+    /// [`Locks::preflight`](crate::Locks::preflight) does. It also works on nodes that
+    /// [`build`](LocksBuilder::build) would refuse because their settings differ from these, such
+    /// as a different `maxExpiration` or node set. That is reported as a finding
+    /// ([`FindingKind::Unusable`]). It does not modify any key on the nodes. On etcd it creates one
+    /// empty lease, which expires.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///
@@ -146,10 +148,10 @@ impl LocksBuilder {
         Ok(self.with_start_error(report, &env, nodes).await)
     }
 
-    /// Connects, and shows the state of all nodes and of these locks on them, for display and reporting.
-    /// Unlike [`build`](LocksBuilder::build) it changes nothing on the nodes, not even the markers of new
-    /// ones. Only the settings of this builder are checked. It waits for every node; a node that does not
-    /// reply is shown with the reason.
+    /// Connects, and shows the state of all nodes and of these locks on them, for display and
+    /// reporting. Unlike [`build`](LocksBuilder::build) it changes nothing on the nodes, not even
+    /// the markers of new ones. Only the settings of this builder are checked. It waits for every
+    /// node; a node that does not reply is shown with the reason.
     ///
     /// Cancel safe: dropping the future does not leave connections or threads behind.
     ///

@@ -1,5 +1,5 @@
-//! The settings of one node of any kind, and how the node is started from them. Only this module knows every
-//! backend.
+//! The settings of one node of any kind, and how the node is started from them. Only this module
+//! knows every backend.
 
 use std::sync::Arc;
 
@@ -67,8 +67,8 @@ const SCHEMES: &[(&str, &str)] = &[
     ("file", "file"),
 ];
 
-/// The cargo feature of the backend that a URL needs; `None` for an unknown scheme. A URL without a scheme
-/// means Redis.
+/// The cargo feature of the backend that a URL needs; `None` for an unknown scheme. A URL without a
+/// scheme means Redis.
 pub(crate) fn backend_of(url: &str) -> Option<&'static str> {
     match typos::trim(url).split_once("://") {
         None => Some("redis"),
@@ -228,8 +228,8 @@ impl NodeConfig {
         }
     }
 
-    /// Takes the prefix from another configuration. If both are for Redis, also takes the TLS settings and
-    /// missing credentials.
+    /// Takes the prefix from another configuration. If both are for Redis, also takes the TLS
+    /// settings and missing credentials.
     pub(crate) fn completed_by(self, other: &Self) -> Self {
         match (self, other) {
             #[cfg(feature = "redis")]

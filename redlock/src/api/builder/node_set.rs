@@ -19,8 +19,8 @@ impl LocksBuilder {
     /// from after the change.
     ///
     /// Connects to the nodes without changing anything yet. All nodes must keep markers
-    /// ([`restart_guard`](LocksBuilder::restart_guard)), and the quorum must be a majority. To replace a
-    /// node, remove it first, and add the other one when that is finished.
+    /// ([`restart_guard`](LocksBuilder::restart_guard)), and the quorum must be a majority. To
+    /// replace a node, remove it first, and add the other one when that is finished.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///

@@ -19,8 +19,8 @@ pub enum ProclaimError {
         /// The length of the value.
         bytes: usize,
     },
-    /// The candidate does not lead, or no quorum of nodes has stored the value in time. The replies of the
-    /// nodes are in the [source](std::error::Error::source), and in `{error:#}`.
+    /// The candidate does not lead, or no quorum of nodes has stored the value in time. The replies
+    /// of the nodes are in the [source](std::error::Error::source), and in `{error:#}`.
     #[error(fmt = not_proclaimed)]
     Extend(#[from] ExtendError),
 }
@@ -31,12 +31,13 @@ debug_as_message!(ProclaimError);
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum CampaignError {
-    /// The election's lock was not acquired: somebody else held it until a limit was reached, no quorum
-    /// replies, or the request was invalid. The replies of the nodes are in the
+    /// The election's lock was not acquired: somebody else held it until a limit was reached, no
+    /// quorum replies, or the request was invalid. The replies of the nodes are in the
     /// [source](std::error::Error::source), and in `{error:#}`.
     #[error(fmt = not_elected)]
     Acquire(#[from] AcquireError),
-    /// Fencing is disabled ([`LocksBuilder::fencing`](crate::LocksBuilder::fencing)), so there would be no epochs.
+    /// Fencing is disabled ([`LocksBuilder::fencing`](crate::LocksBuilder::fencing)), so there
+    /// would be no epochs.
     #[error("an election needs fencing tokens for its epochs, but fencing is off; set fencing = true")]
     NoFencing,
     /// [`Election::retire`](crate::Election::retire) was called.

@@ -1,4 +1,5 @@
-//! Lets many observers of one name share their queries, so that the nodes' load does not grow with their number.
+//! Lets many observers of one name share their queries, so that the nodes' load does not grow with
+//! their number.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};

@@ -9,9 +9,9 @@ use crate::{Held, Instant, LockState};
 
 /// The health of a candidate, from [`Election::health`](crate::Election::health).
 ///
-/// The value is intended for a liveness probe, which restarts the process: [`is_ok`](Health::is_ok) is false
-/// only if a restart can help. A standby is healthy. So is a leader that cannot reach its nodes while its
-/// validity lasts, because it stops by itself. Do not use it as a readiness probe.
+/// The value is intended for a liveness probe, which restarts the process: [`is_ok`](Health::is_ok)
+/// is false only if a restart can help. A standby is healthy. So is a leader that cannot reach its
+/// nodes while its validity lasts, because it stops by itself. Do not use it as a readiness probe.
 ///
 /// Configure the probe to restart the process only after several failures, about a second apart. A
 /// single failure may come from work that is just stopping as its validity ends.
@@ -55,12 +55,12 @@ pub enum Health {
     /// Unhealthy: the work of the leader has panicked, and the candidate has not campaigned since.
     /// [`Election::why_cannot_win`](crate::Election::why_cannot_win) has the message.
     ///
-    /// This is also returned if a background task of the client has panicked, or was dropped by its executor.
-    /// That is permanent.
+    /// This is also returned if a background task of the client has panicked, or was dropped by its
+    /// executor. That is permanent.
     Panicked,
-    /// Unhealthy: the future of [`Election::run`](crate::Election::run) was dropped, for example with its task
-    /// or runtime, and the candidate has not campaigned since. A candidate that has retired, is not eligible
-    /// or was shut down is a standby instead.
+    /// Unhealthy: the future of [`Election::run`](crate::Election::run) was dropped, for example
+    /// with its task or runtime, and the candidate has not campaigned since. A candidate that has
+    /// retired, is not eligible or was shut down is a standby instead.
     Cancelled,
 }
 
@@ -90,10 +90,11 @@ impl Health {
 }
 
 impl Election {
-    /// Whether this process is healthy, for a liveness probe. This only reads the clock, and does not contact any node.
+    /// Whether this process is healthy, for a liveness probe. This only reads the clock, and does
+    /// not contact any node.
     ///
-    /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
-    /// back. See [`Health`].
+    /// Nodes that are down do not make it unhealthy, because restarting this program does not bring
+    /// them back. See [`Health`].
     ///
     /// The candidate is unhealthy after [`keep_running`](Election::keep_running) or
     /// [`run`](Election::run) has panicked, failed or been dropped, until the election runs again.
@@ -130,7 +131,8 @@ impl Election {
         health
     }
 
-    /// Whether the program has taken this candidate out of the election, so that it need not campaign.
+    /// Whether the program has taken this candidate out of the election, so that it need not
+    /// campaign.
     fn has_withdrawn(&self) -> bool {
         !self.is_eligible() || self.is_shut_down()
     }
@@ -158,14 +160,16 @@ impl Election {
 
     /// Why this candidate cannot win until someone intervenes. This does not contact any node.
     ///
-    /// * Too many nodes refuse its login or have different settings, or its own settings are invalid.
-    ///   [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they
-    ///   accept it again.
-    /// * Its work has panicked, or the future of `run` was dropped. This becomes `None` with the next campaign.
-    /// * `run` has ended with `Break`, and the candidate has neither retired nor campaigned since. It stays
-    ///   [healthy](Election::health), because a program may want to lead only once.
+    /// * Too many nodes refuse its login or have different settings, or its own settings are
+    ///   invalid. [`run`](Election::run) continues to campaign while nodes refuse it. This becomes
+    ///   `None` when they accept it again.
+    /// * Its work has panicked, or the future of `run` was dropped. This becomes `None` with the
+    ///   next campaign.
+    /// * `run` has ended with `Break`, and the candidate has neither retired nor campaigned since.
+    ///   It stays [healthy](Election::health), because a program may want to lead only once.
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
-    /// * A [work token](crate::Term::working) has outlived its leadership, or [is stuck](Health::Stalled).
+    /// * A [work token](crate::Term::working) has outlived its leadership, or
+    ///   [is stuck](Health::Stalled).
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
         if let Err(error) = self.refuse_if_forked() {

@@ -115,7 +115,8 @@ impl Heartbeat {
         }
     }
 
-    /// The time of the latest stall, if two terms in a row have stalled and the work has not recovered.
+    /// The time of the latest stall, if two terms in a row have stalled and the work has not
+    /// recovered.
     pub(super) fn repeated_stall(&self) -> Option<Instant> {
         let is_young =
             self.env.now().saturating_since(self.started) < self.timeout.saturating_mul(RECOVERY_TIMEOUTS);

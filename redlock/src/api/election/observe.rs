@@ -43,8 +43,8 @@ pub enum Observation {
     Leader(Leader),
     /// Nobody leads: no owner has a majority of the nodes, or the owner is not a candidate.
     NoLeader,
-    /// The leader is unknown, because no majority of nodes confirms either a leader or a vacancy. The last
-    /// known leader may still lead.
+    /// The leader is unknown, because no majority of nodes confirms either a leader or a vacancy.
+    /// The last known leader may still lead.
     Disconnected(Disconnected),
 }
 
@@ -64,8 +64,8 @@ impl Observation {
 /// A stream of changes in who leads an election, created by [`Election::observe`]. It never ends.
 /// [`next`](Observer::next) can be used without importing a `Stream` trait.
 ///
-/// An observer contacts the nodes only while it is polled. It holds nothing on them, so dropping it leaves nothing
-/// behind.
+/// An observer contacts the nodes only while it is polled. It holds nothing on them, so dropping it
+/// leaves nothing behind.
 #[must_use = "an observer does nothing until it is polled"]
 pub struct Observer(BoxStream<'static, Observation>);
 
@@ -157,17 +157,18 @@ impl Election {
         })
     }
 
-    /// Observes who leads, whether this candidate campaigns or not. The stream begins with the current state.
-    /// After that it reports every change of the leader or of its [value](crate::Term::proclaim).
+    /// Observes who leads, whether this candidate campaigns or not. The stream begins with the
+    /// current state. After that it reports every change of the leader or of its
+    /// [value](crate::Term::proclaim).
     ///
-    /// Within one stream, neither epochs nor the values of one leader go backwards. A leadership that is
-    /// shorter than a query of the nodes may be missed.
+    /// Within one stream, neither epochs nor the values of one leader go backwards. A leadership
+    /// that is shorter than a query of the nodes may be missed.
     ///
     /// ZooKeeper does not notify observers, so they see its changes only when they poll.
     ///
     /// The observer queries the nodes when a node reports that the leader's lock is free, and every
-    /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8 observers of one
-    /// election, the later ones share their queries.
+    /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8
+    /// observers of one election, the later ones share their queries.
     ///
     /// **Expect a new leader to be reported up to one poll interval late.** On Redis, a standby
     /// often takes the lock before the observer has seen that it was free.
@@ -285,7 +286,8 @@ impl ObserverState {
         }
     }
 
-    /// The next state of the lock: from the feed if this observer follows one, and otherwise from the nodes.
+    /// The next state of the lock: from the feed if this observer follows one, and otherwise from
+    /// the nodes.
     async fn next_view(&mut self) -> Arc<LockView> {
         if let Some(view) = self.next_view_from_feed().await {
             return view;

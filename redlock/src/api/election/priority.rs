@@ -5,12 +5,12 @@ use crate::Lock;
 use crate::telemetry::events;
 
 impl Election {
-    /// Gives this candidate precedence over all waiting candidates with a lower priority. Ties are served in
-    /// order of arrival. Every `u64` is valid, so a build number or a timestamp works. The default is 0,
-    /// which is also the priority of earlier versions of this library.
+    /// Gives this candidate precedence over all waiting candidates with a lower priority. Ties are
+    /// served in order of arrival. Every `u64` is valid, so a build number or a timestamp works.
+    /// The default is 0, which is also the priority of earlier versions of this library.
     ///
-    /// With the program's version as the priority, a rollout changes the leader once, provided that the first new
-    /// replica campaigns before the leader stops:
+    /// With the program's version as the priority, a rollout changes the leader once, provided that
+    /// the first new replica campaigns before the leader stops:
     ///
     /// ```
     /// # fn example(locks: redlock::Locks) {
@@ -19,10 +19,10 @@ impl Election {
     /// # }
     /// ```
     ///
-    /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a leader,
-    /// and [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and campaigns again
-    /// immediately may win again. [`run`](Election::run) pauses first, so that the next candidate gets its
-    /// turn.
+    /// A priority only orders the [wait queue](crate::LocksBuilder::wait_queue). It never deposes a
+    /// leader, and [`try_campaign`](Election::try_campaign) ignores it. A leader that resigns and
+    /// campaigns again immediately may win again. [`run`](Election::run) pauses first, so that the
+    /// next candidate gets its turn.
     ///
     /// **A leader that has failed goes behind the waiting candidates,** so that a healthy one gets
     /// its turn. It campaigns with priority 0 after a term that was lost, at risk, revoked or

@@ -17,8 +17,8 @@ use crate::FencingToken;
 pub(super) struct Record {
     pub(super) candidate: Candidate,
     pub(super) epoch: FencingToken,
-    /// How many values the leader has proclaimed. Of two records by one leader, the later one has the greater
-    /// revision.
+    /// How many values the leader has proclaimed. Of two records by one leader, the later one has
+    /// the greater revision.
     pub(super) revision: u64,
     /// The human-readable description of the candidate.
     pub(super) description: CandidateText,

@@ -32,14 +32,14 @@ impl Election {
     ///   is 0.5 to 1 s, and it doubles with each error until it reaches 5 to 10 s. The pause is
     ///   reset when the work returns `Ok`, or after a term that lasted a minute. The candidate
     ///   stays [healthy](Election::health).
-    /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s. The work
-    ///   is therefore usually an endless loop.
+    /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s.
+    ///   The work is therefore usually an endless loop.
     /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
-    ///   [`grace`](Election::grace) is 1 s by default. To stop gracefully, await [`Term::stop_requested`].
-    ///   That default does not limit a [work token](Term::working).
+    ///   [`grace`](Election::grace) is 1 s by default. To stop gracefully, await
+    ///   [`Term::stop_requested`]. That default does not limit a [work token](Term::working).
     ///
-    /// Returns after [`retire`](Election::retire) or a shutdown. A panic of the work and a dropped future have the
-    /// same effects as with `run`.
+    /// Returns after [`retire`](Election::retire) or a shutdown. A panic of the work and a dropped
+    /// future have the same effects as with `run`.
     ///
     /// # Errors
     /// As [`run`](Election::run): only if no further campaign can succeed.
@@ -61,34 +61,36 @@ impl Election {
     /// ends the loop. For work that can fail, use [`keep_running`](Election::keep_running), because
     /// this candidate stops campaigning after a `Break`.
     ///
-    /// The work returns [`ControlFlow::Continue`] to resign and campaign again, or [`ControlFlow::Break`] to
-    /// end the loop with a value. It should also return when [`Term::stop_requested`] completes. How long it
-    /// has then depends on the reason:
+    /// The work returns [`ControlFlow::Continue`] to resign and campaign again, or
+    /// [`ControlFlow::Break`] to end the loop with a value. It should also return when
+    /// [`Term::stop_requested`] completes. How long it has then depends on the reason:
     ///
     /// * **The candidate must step down** ([`set_eligible(false)`](Election::set_eligible),
-    ///   [`retire`](Election::retire), [`Locks::shutdown`](crate::Locks::shutdown)): the leadership is
-    ///   renewed until the work has returned, or until [`grace`](Election::grace) has passed. Then it is
-    ///   resigned.
-    /// * **Renewals fail**, and less than [`stop_margin`](Election::stop_margin) is left: the work has until
-    ///   a quarter of this margin is left. Then its future is dropped, so that it ends before the validity
-    ///   does.
+    ///   [`retire`](Election::retire), [`Locks::shutdown`](crate::Locks::shutdown)): the leadership
+    ///   is renewed until the work has returned, or until [`grace`](Election::grace) has passed.
+    ///   Then it is resigned.
+    /// * **Renewals fail**, and less than [`stop_margin`](Election::stop_margin) is left: the work
+    ///   has until a quarter of this margin is left. Then its future is dropped, so that it ends
+    ///   before the validity does.
     /// * **A [heartbeat](Election::heartbeat_timeout) is overdue**: the leadership is no longer
     ///   renewed. The work gets the same deadline as when renewals fail, but no more than the
     ///   [`grace`](Election::grace).
     /// * **The leadership is lost**: the future of the work is dropped immediately.
     ///
-    /// Dropping the future cancels the work at its current `await`. It does not stop work that blocks its thread, or
-    /// threads and tasks that the work has spawned. Give each of those a token from [`Term::working`], and
-    /// have loops check [`Term::stop_requested`]. Only [`abort_on_overrun`](Election::abort_on_overrun) can
-    /// stop such work after a loss. Check [`Term::remaining`] before a side effect, and pass [`Term::epoch`]
-    /// to resources that can refuse an older one.
+    /// Dropping the future cancels the work at its current `await`. It does not stop work that
+    /// blocks its thread, or threads and tasks that the work has spawned. Give each of those a
+    /// token from [`Term::working`], and have loops check [`Term::stop_requested`]. Only
+    /// [`abort_on_overrun`](Election::abort_on_overrun) can stop such work after a loss. Check
+    /// [`Term::remaining`] before a side effect, and pass [`Term::epoch`] to resources that can
+    /// refuse an older one.
     ///
-    /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown. While no
-    /// quorum of nodes replies, it continues to campaign. It also keeps campaigning while the nodes refuse
-    /// this candidate, but [`health`](Election::health) then reports that.
+    /// Returns the value of `Break`, or `None` after [`retire`](Election::retire) or a shutdown.
+    /// While no quorum of nodes replies, it continues to campaign. It also keeps campaigning while
+    /// the nodes refuse this candidate, but [`health`](Election::health) then reports that.
     ///
     /// If the work panics, the leadership is resigned, and the panic propagates to the caller.
-    /// [`health`](Election::health) is unhealthy after a panic or an error, until the election runs again.
+    /// [`health`](Election::health) is unhealthy after a panic or an error, until the election runs
+    /// again.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -117,8 +119,8 @@ impl Election {
     /// unless it [retires](Election::retire) or is not eligible.
     ///
     /// # Errors
-    /// [`CampaignError`] if another campaign cannot succeed either: an invalid name or TTL, no fencing, or a
-    /// [default](crate::set_default) that was replaced.
+    /// [`CampaignError`] if another campaign cannot succeed either: an invalid name or TTL, no
+    /// fencing, or a [default](crate::set_default) that was replaced.
     pub fn run<T, F, W>(
         &self,
         work: F,

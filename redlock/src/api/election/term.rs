@@ -31,8 +31,9 @@ pub enum LeadershipState {
     },
     /// The candidate no longer leads, and somebody else may.
     Lost(LostReason),
-    /// The term was resigned, or its [`Leadership`](crate::Leadership) was dropped. A leader that has stopped
-    /// in time after [`StopReason::AtRisk`] has this state too, but the log and the metrics report a loss.
+    /// The term was resigned, or its [`Leadership`](crate::Leadership) was dropped. A leader that
+    /// has stopped in time after [`StopReason::AtRisk`] has this state too, but the log and the
+    /// metrics report a loss.
     Resigned,
 }
 
@@ -73,10 +74,12 @@ pub enum StopReason {
     AtRisk,
     /// The leadership was lost.
     Lost(LostReason),
-    /// The leadership was resigned, or will be when its last [work token](Term::working) is dropped.
+    /// The leadership was resigned, or will be when its last [work token](Term::working) is
+    /// dropped.
     Resigned,
-    /// No heartbeat came within [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). The
-    /// leadership is not renewed any more.
+    /// No heartbeat came within
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). The leadership is not
+    /// renewed any more.
     Stalled,
 }
 
@@ -99,8 +102,8 @@ impl fmt::Display for StopReason {
 /// dropped, or when the work in [`Election::run`](crate::Election::run) ends. Holding a `Term` does
 /// not prolong the leadership either. Use a [work token](Term::working) for that.
 ///
-/// There is no `is_leader()`, because its result could be outdated when it is returned. Use what fits the
-/// purpose:
+/// There is no `is_leader()`, because its result could be outdated when it is returned. Use what
+/// fits the purpose:
 ///
 /// * [`is_valid`](Term::is_valid) right before a side effect
 /// * [`remaining`](Term::remaining) to see how long a step may take
@@ -138,9 +141,9 @@ impl Term {
         self.held.name()
     }
 
-    /// The number of this term, which is strictly greater for every later leader of this name. It is the
-    /// [fencing token](Held::fencing_token) of the lock. Send it with every read and write of the protected
-    /// resource, as [`FencingToken`] explains.
+    /// The number of this term, which is strictly greater for every later leader of this name. It
+    /// is the [fencing token](Held::fencing_token) of the lock. Send it with every read and write
+    /// of the protected resource, as [`FencingToken`] explains.
     pub fn epoch(&self) -> FencingToken {
         self.epoch
     }
@@ -155,13 +158,14 @@ impl Term {
         self.held.acquired_at()
     }
 
-    /// The time until which the leader may act. Each renewal moves this time forward; see [`Held::valid_until`].
+    /// The time until which the leader may act. Each renewal moves this time forward; see
+    /// [`Held::valid_until`].
     pub fn valid_until(&self) -> Instant {
         self.held.valid_until()
     }
 
-    /// Whether the leader may act now; see [`Held::is_valid`]. Check it right before a side effect, because
-    /// the result can be outdated soon.
+    /// Whether the leader may act now; see [`Held::is_valid`]. Check it right before a side effect,
+    /// because the result can be outdated soon.
     pub fn is_valid(&self) -> bool {
         self.held.is_valid()
     }
@@ -171,21 +175,23 @@ impl Term {
         self.held.remaining()
     }
 
-    /// The current state. It is exact, because it comes from the clock and not from a background task.
+    /// The current state. It is exact, because it comes from the clock and not from a background
+    /// task.
     pub fn state(&self) -> LeadershipState {
         self.held.state().into()
     }
 
-    /// Completes with the next state that differs from `state`. Never completes if `state` is the final one.
+    /// Completes with the next state that differs from `state`. Never completes if `state` is the
+    /// final one.
     ///
     /// Cancel safe and level-triggered.
     pub async fn state_changed_from(&self, state: LeadershipState) -> LeadershipState {
         self.held.state_changed_from(state.into()).await.into()
     }
 
-    /// Completes when the leadership has ended: with the reason if it was lost, with `None` if it was
-    /// resigned or dropped. It completes no later than [`Term::valid_until`], with the caveats that
-    /// [`Held::lost`] describes.
+    /// Completes when the leadership has ended: with the reason if it was lost, with `None` if it
+    /// was resigned or dropped. It completes no later than [`Term::valid_until`], with the caveats
+    /// that [`Held::lost`] describes.
     ///
     /// Cancel safe and level-triggered.
     pub async fn lost(&self) -> Option<LostReason> {
@@ -197,19 +203,20 @@ impl Term {
         self.held.renewal_error()
     }
 
-    /// Completes when less than `margin` of the validity is left, or when the leadership has ended. A later
-    /// renewal can still succeed and end the risk. Cancel safe and level-triggered.
+    /// Completes when less than `margin` of the validity is left, or when the leadership has ended.
+    /// A later renewal can still succeed and end the risk. Cancel safe and level-triggered.
     pub async fn at_risk(&self, margin: Duration) {
         self.held.at_risk(margin).await;
         self.record_risk();
     }
 
     /// Reports that the work is making progress; see
-    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). It does nothing without that
-    /// setting. It only reads the clock, so any thread can call it, as often as it likes.
+    /// [`Election::heartbeat_timeout`](crate::Election::heartbeat_timeout). It does nothing without
+    /// that setting. It only reads the clock, so any thread can call it, as often as it likes.
     ///
-    /// Call it from the loop that does the work, even while it is idle. A separate timer would keep firing
-    /// when the work hangs. A late heartbeat does not save the term, but lets the candidate campaign again.
+    /// Call it from the loop that does the work, even while it is idle. A separate timer would keep
+    /// firing when the work hangs. A late heartbeat does not save the term, but lets the candidate
+    /// campaign again.
     pub fn heartbeat(&self) {
         if let Some(heartbeat) = &self.heartbeat
             && !self.is_forked()
@@ -282,16 +289,17 @@ impl Term {
 
     /// Completes with the reason when the leader must stop working:
     ///
-    /// * The leadership was lost, resigned or dropped, or the future of its work has returned, panicked or been
-    ///   cancelled. This also applies while a [work token](Term::working) defers the resignation.
+    /// * The leadership was lost, resigned or dropped, or the future of its work has returned,
+    ///   panicked or been cancelled. This also applies while a [work token](Term::working) defers
+    ///   the resignation.
     /// * Renewals are failing, and less validity is left than
     ///   [`Election::stop_margin`](crate::Election::stop_margin).
     /// * A [heartbeat](Term::heartbeat) is overdue.
     /// * The candidate is [no longer eligible](crate::Election::set_eligible).
     /// * Its locks are [shut down](crate::Locks::shutdown).
     ///
-    /// After it has completed once, another call may wait again, because a late renewal can succeed. Cancel
-    /// safe and level-triggered.
+    /// After it has completed once, another call may wait again, because a late renewal can
+    /// succeed. Cancel safe and level-triggered.
     pub async fn stop_requested(&self) -> StopReason {
         self.ending.expect_clean_up();
         self.must_stop().await
@@ -351,12 +359,12 @@ impl Term {
         }
     }
 
-    /// Publishes a value, usually an address, to anyone who asks for the leader or observes the election.
-    /// This takes one round to the nodes. The value is stored there unencrypted until it is replaced or the
-    /// leadership ends.
+    /// Publishes a value, usually an address, to anyone who asks for the leader or observes the
+    /// election. This takes one round to the nodes. The value is stored there unencrypted until it
+    /// is replaced or the leadership ends.
     ///
-    /// Cancel safe: if the future is dropped, some nodes may show the new value; all of them do after the
-    /// next renewal. Concurrent calls are carried out one after the other.
+    /// Cancel safe: if the future is dropped, some nodes may show the new value; all of them do
+    /// after the next renewal. Concurrent calls are carried out one after the other.
     ///
     /// # Errors
     /// * [`ProclaimError::TooLong`] if the value exceeds [`Term::MAX_VALUE_BYTES`]. Nothing has

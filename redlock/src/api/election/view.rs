@@ -67,7 +67,8 @@ impl fmt::Display for Failures<'_> {
 }
 
 impl LockView {
-    /// The leader, if this is the lock of an election and its [holder](LockView::holder) has announced itself.
+    /// The leader, if this is the lock of an election and its [holder](LockView::holder) has
+    /// announced itself.
     pub fn leader(&self) -> Option<Leader> {
         match LeaderStatus::of(self) {
             LeaderStatus::Leader { leader, .. } => Some(*leader),

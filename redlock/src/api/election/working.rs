@@ -7,16 +7,17 @@ use crate::Working;
 use crate::telemetry::events;
 
 impl Term {
-    /// Returns a token that keeps the leadership while work runs in another thread or task: see [`Working`].
-    /// Returns `None` once the leadership has ended or stalled, or once the grace has passed, even
-    /// if it is the default grace. The work must not start in that case.
+    /// Returns a token that keeps the leadership while work runs in another thread or task: see
+    /// [`Working`]. Returns `None` once the leadership has ended or stalled, or once the grace has
+    /// passed, even if it is the default grace. The work must not start in that case.
     ///
-    /// A token can outlast the future of the work, or the [`Leadership`](crate::Leadership). Until it is dropped:
+    /// A token can outlast the future of the work, or the [`Leadership`](crate::Leadership). Until
+    /// it is dropped:
     ///
     /// * The leadership is not resigned, and this `Election` and its clones do not campaign again.
-    /// * [`stop_requested`](Term::stop_requested) completes immediately. A loop must end on that signal, because its
-    ///   own token keeps [`is_valid`](Term::is_valid) true, and lets [`verify`](Term::verify) succeed.
-    ///   [Heartbeats](Term::heartbeat) are still due.
+    /// * [`stop_requested`](Term::stop_requested) completes immediately. A loop must end on that
+    ///   signal, because its own token keeps [`is_valid`](Term::is_valid) true, and lets
+    ///   [`verify`](Term::verify) succeed. [Heartbeats](Term::heartbeat) are still due.
     /// * The leadership is renewed until a limit that you have set is reached. If you have set a
     ///   [`grace`](crate::Election::grace) and it passes after a request to step down, the
     ///   leadership is left to expire, and is lost as [`Stalled`](crate::LostReason::Stalled). The
@@ -25,8 +26,8 @@ impl Term {
     ///   [`Stalled`](crate::Health::Stalled). However, the candidate stays healthy while a
     ///   [shutdown](crate::Locks::shutdown) is waiting, or while a grace that you have set is
     ///   running after a request to step down.
-    /// * After a loss, [`health`](crate::Election::health) is [`Overdue`](crate::Health::Overdue), and the
-    ///   [overrun hook](crate::Election::on_overrun) is called.
+    /// * After a loss, [`health`](crate::Election::health) is [`Overdue`](crate::Health::Overdue),
+    ///   and the [overrun hook](crate::Election::on_overrun) is called.
     #[must_use = "the work counts as ended as soon as its token is dropped"]
     #[track_caller]
     pub fn working(&self) -> Option<Working> {

@@ -9,9 +9,9 @@ use crate::id::LockName;
 use crate::node::RefusalReason;
 
 impl AcquireError {
-    /// Whether the lock was not available in time, although the nodes are healthy: [`AcquireError::Busy`], or
-    /// [`AcquireError::NoPermit`] for a semaphore.
-    /// A job that is [not due](AcquireError::NotDue) counts too.
+    /// Whether the lock was not available in time, although the nodes are healthy:
+    /// [`AcquireError::Busy`], or [`AcquireError::NoPermit`] for a semaphore. A job that is
+    /// [not due](AcquireError::NotDue) counts too.
     pub fn is_busy(&self) -> bool {
         matches!(self, Self::Busy { .. } | Self::NotDue(_) | Self::NoPermit { .. })
     }
@@ -31,8 +31,8 @@ impl AcquireError {
     /// error is also [unavailable](AcquireError::is_unavailable).
     ///
     /// `try_acquire` waits for capacity for up to a second, or two node timeouts if that is longer.
-    /// `retries(n)` waits that long for each attempt. Queries wait without a limit. Identical calls to
-    /// `look`, `leader` or `readiness` share requests, as do the observers of an election.
+    /// `retries(n)` waits that long for each attempt. Queries wait without a limit. Identical calls
+    /// to `look`, `leader` or `readiness` share requests, as do the observers of an election.
     pub fn is_overloaded(&self) -> bool {
         matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
     }
@@ -64,8 +64,8 @@ impl AcquireError {
         }
     }
 
-    /// A short text for untrusted callers, for example in an HTTP response. It does not contain any address,
-    /// holder or name. For logs use `Display`.
+    /// A short text for untrusted callers, for example in an HTTP response. It does not contain any
+    /// address, holder or name. For logs use `Display`.
     pub fn public_text(&self) -> &'static str {
         match self {
             Self::Busy { .. } | Self::NoPermit { .. } => "the lock is busy",
@@ -121,8 +121,8 @@ impl RunError {
         self.not_acquired().is_some_and(AcquireError::is_overloaded)
     }
 
-    /// As [`AcquireError::retry_after`]. `None` if the lock was lost, because the work has begun and may not
-    /// be safe to repeat.
+    /// As [`AcquireError::retry_after`]. `None` if the lock was lost, because the work has begun
+    /// and may not be safe to repeat.
     pub fn retry_after(&self) -> Option<Duration> {
         self.not_acquired()?.retry_after()
     }

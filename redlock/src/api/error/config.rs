@@ -6,8 +6,8 @@ use crate::id::debug_as_message;
 
 /// A configuration cannot be used.
 ///
-/// The text names the file and line, the table, the key, the value that was found (never a secret) and what
-/// was expected:
+/// The text names the file and line, the table, the key, the value that was found (never a secret)
+/// and what was expected:
 ///
 /// ```text
 /// etc.toml:14: [lock.redis] expiration = "3 parsecs": expected a duration such as "3s" or "500ms" (units ...)

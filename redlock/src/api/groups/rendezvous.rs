@@ -1,4 +1,5 @@
-//! Assigns names to groups by rendezvous hashing (highest random weight; Thaler and Ravishankar, 1998).
+//! Assigns names to groups by rendezvous hashing (highest random weight; Thaler and Ravishankar,
+//! 1998).
 //!
 //! The hash is fixed, because clients of every version and in every language must always agree on
 //! it. It is 64-bit FNV-1a (offset basis `cbf29ce484222325`, prime `100000001b3`) over the bytes,
@@ -91,7 +92,8 @@ mod tests {
                     let owner = owner_of(groups, name.as_bytes());
                     counts[groups.iter().position(|group| *group == owner).unwrap()] += 1;
                 }
-                // Chi squared exceeds 25 once in 10,000 runs for 5 degrees of freedom, and less often for 2.
+                // Chi squared exceeds 25 once in 10,000 runs for 5 degrees of freedom, and less
+                // often for 2.
                 let expected = f64::from(NAMES) / groups.len() as f64;
                 let chi: f64 =
                     counts.iter().map(|count| (f64::from(*count) - expected).powi(2) / expected).sum();

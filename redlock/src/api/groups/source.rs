@@ -4,8 +4,8 @@ use super::LockGroups;
 use crate::api::lock::Lock;
 use crate::api::locks::Locks;
 
-/// Either [`Locks`] or [`LockGroups`], for generic functions. Both also have [`lock`](LockSource::lock) as an
-/// inherent method, so only generic code needs this trait.
+/// Either [`Locks`] or [`LockGroups`], for generic functions. Both also have
+/// [`lock`](LockSource::lock) as an inherent method, so only generic code needs this trait.
 ///
 /// ```
 /// use redlock::{AcquireError, LockSource};
@@ -18,8 +18,8 @@ use crate::api::locks::Locks;
 /// }
 /// ```
 ///
-/// For a struct field that should hold either without being generic, use a [`LockGroups`] with a single
-/// group.
+/// For a struct field that should hold either without being generic, use a [`LockGroups`] with a
+/// single group.
 pub trait LockSource: Send + Sync {
     /// The lock with this name; see [`Locks::lock`].
     fn lock(&self, name: impl AsRef<[u8]>) -> Lock;

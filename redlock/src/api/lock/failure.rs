@@ -1,4 +1,5 @@
-//! Turns a failed acquisition into an error that says who holds the lock, or which nodes are at fault.
+//! Turns a failed acquisition into an error that says who holds the lock, or which nodes are at
+//! fault.
 
 use std::sync::Mutex;
 use std::time::Duration;

@@ -19,15 +19,15 @@ use crate::id::{Instant, LockName, Ttl};
 use crate::protections::Protections;
 
 impl Lock {
-    /// Ends the period of [`once_per`](Lock::once_per), so that a failed job can run again. Returns the period,
-    /// or `None` if the job was due anyway. A quorum of nodes is enough.
+    /// Ends the period of [`once_per`](Lock::once_per), so that a failed job can run again. Returns
+    /// the period, or `None` if the job was due anyway. A quorum of nodes is enough.
     ///
-    /// Takes the lock, and waits for it as [`acquire`](Lock::acquire) does, so release your own guard first,
-    /// or use [`give_back_period`](crate::Held::give_back_period).
+    /// Takes the lock, and waits for it as [`acquire`](Lock::acquire) does, so release your own
+    /// guard first, or use [`give_back_period`](crate::Held::give_back_period).
     ///
     /// # Errors
-    /// As [`acquire`](Lock::acquire). After [`AcquireError::Unavailable`] or a dropped future, the reset may
-    /// still take effect.
+    /// As [`acquire`](Lock::acquire). After [`AcquireError::Unavailable`] or a dropped future, the
+    /// reset may still take effect.
     pub fn reset_period(&self) -> impl Future<Output = Result<Option<Period>, AcquireError>> + Send + use<> {
         // The length of the period does not matter here. Setting one checks that the nodes support
         // periods, and requests a fencing token.

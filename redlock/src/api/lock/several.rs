@@ -19,8 +19,8 @@ mod sealed {
     impl<T> Sealed for Vec<T> {}
 }
 
-/// The argument of [`Lock::acquire_each`]: an array or a `Vec` of locks. The guards come back in the same
-/// kind of collection.
+/// The argument of [`Lock::acquire_each`]: an array or a `Vec` of locks. The guards come back in
+/// the same kind of collection.
 pub trait Several: IntoIterator + sealed::Sealed {
     /// The same kind of collection, with as many elements of type `T`.
     type Of<T>: TryFrom<Vec<T>>;
@@ -44,10 +44,10 @@ impl Lock {
     /// | a lock that is given twice | is merged, and has one guard | is an error |
     /// | [`wait_at_most`](Lock::wait_at_most) | limits each lock separately | the shortest limits the whole call |
     ///
-    /// A name that is given twice for one [`Locks`](crate::Locks) is acquired once: exclusively, unless both are
-    /// [shared](Lock::shared). It gets the longer TTL, takeover delay, minimum hold time and period of the two, and
-    /// the tighter limits. Equal names on different `Locks` are different locks, as in
-    /// [`acquire_each`](Lock::acquire_each).
+    /// A name that is given twice for one [`Locks`](crate::Locks) is acquired once: exclusively,
+    /// unless both are [shared](Lock::shared). It gets the longer TTL, takeover delay, minimum hold
+    /// time and period of the two, and the tighter limits. Equal names on different `Locks` are
+    /// different locks, as in [`acquire_each`](Lock::acquire_each).
     ///
     /// The call waits for busy locks in the order of their names, regardless of the order of the
     /// arguments, so two callers cannot deadlock. Free locks are acquired together, unless one has
@@ -65,8 +65,8 @@ impl Lock {
         acquire_all(locks.into_iter().collect()).await
     }
 
-    /// Acquires several locks, all or nothing. Returns the guards in the order of the arguments: an array for
-    /// an array, a `Vec` for a `Vec`.
+    /// Acquires several locks, all or nothing. Returns the guards in the order of the arguments: an
+    /// array for an array, a `Vec` for a `Vec`.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -90,9 +90,9 @@ impl Lock {
     /// hold any later one. If a lock has [`retries`](Lock::retries) or a wait limit of zero, the
     /// call acquires the locks one at a time, to avoid additional attempts.
     ///
-    /// Equal names on different [`Locks`](crate::Locks) are different locks. They are acquired in the order
-    /// of their nodes' addresses, so all clients must write these addresses identically. `Locks` whose nodes
-    /// have the same addresses count as one here, even with different prefixes.
+    /// Equal names on different [`Locks`](crate::Locks) are different locks. They are acquired in
+    /// the order of their nodes' addresses, so all clients must write these addresses identically.
+    /// `Locks` whose nodes have the same addresses count as one here, even with different prefixes.
     ///
     /// The shortest [`wait_at_most`](Lock::wait_at_most) of the locks limits the whole call,
     /// whereas [`retries`](Lock::retries) apply to each lock separately. Locks that are already

@@ -6,8 +6,8 @@ use crate::id::{Members, debug_as_message};
 use crate::node::NodeError;
 use crate::protocol::safety::membership::change::{Refusal, Role};
 
-/// The node set was not changed, or not completely. Completed steps stay completed; they do not block clients
-/// or endanger locks. Fix the problem, and repeat the call.
+/// The node set was not changed, or not completely. Completed steps stay completed; they do not
+/// block clients or endanger locks. Fix the problem, and repeat the call.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeSetError {
@@ -65,7 +65,8 @@ pub enum NodeSetError {
         /// The value in this configuration.
         ours: std::time::Duration,
     },
-    /// No node has a marker, so no client has used these nodes yet, or they have all lost their data.
+    /// No node has a marker, so no client has used these nodes yet, or they have all lost their
+    /// data.
     #[error(
         "no client has used these nodes yet, or they have restarted empty; stop all clients first, whichever list they \
          have, and then change the list of nodes in the configuration"

@@ -8,7 +8,8 @@ use super::tls_files::TlsFiles;
 use super::typos::is_ensemble;
 use crate::protections::Protections;
 
-/// The default timeout of one step of connecting. It allows for one lost SYN, which TCP repeats after a second.
+/// The default timeout of one step of connecting. It allows for one lost SYN, which TCP repeats
+/// after a second.
 pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Limits the rate of DNS lookups if `maxExpiration` is short.
 const MIN_RESOLVE_INTERVAL: Duration = Duration::from_millis(100);
@@ -22,7 +23,8 @@ pub(crate) struct Access {
     pub(crate) tls: Option<TlsFiles>,
     /// The timeout of each step of connecting.
     pub(crate) connect_timeout: Duration,
-    /// The longest node timeout of the client. `None` for a node that was started without a builder.
+    /// The longest node timeout of the client. `None` for a node that was started without a
+    /// builder.
     pub(crate) node_timeout: Option<Duration>,
     /// How often the host name of an open connection is resolved again.
     pub(crate) resolve_interval: Duration,

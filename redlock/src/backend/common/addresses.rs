@@ -83,8 +83,8 @@ impl StrayLog {
     }
 }
 
-/// Opens a new connection to one resolved address of a server, and reads the identity of its store. The result is
-/// `None` if that fails or times out.
+/// Opens a new connection to one resolved address of a server, and reads the identity of its store.
+/// The result is `None` if that fails or times out.
 pub(crate) type Identify<'a, T> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Sync + 'a;
 
 /// Checks that all addresses lead to the same store, by opening several connections to each. Runs

@@ -16,8 +16,8 @@ use crate::env::{Env, catch_panic, spawn_callback};
 /// block the next.
 pub(crate) type ProviderThreads = HelperThreads<2>;
 
-/// The result of a [credentials provider](crate::LocksBuilder::credentials_provider). `Debug` does not show
-/// the password.
+/// The result of a [credentials provider](crate::LocksBuilder::credentials_provider). `Debug` does
+/// not show the password.
 #[derive(Clone)]
 pub struct Credentials {
     pub(crate) username: Option<String>,
@@ -72,7 +72,8 @@ impl fmt::Debug for Credentials {
 
 type Fetch = dyn Fn(String) -> BoxFuture<'static, Result<Credentials, String>> + Send + Sync;
 
-/// The application's callback. Its panics are caught, so configurations that contain it stay unwind safe.
+/// The application's callback. Its panics are caught, so configurations that contain it stay unwind
+/// safe.
 #[derive(Clone)]
 pub(crate) struct Provider(Arc<AssertUnwindSafe<Box<Fetch>>>);
 

@@ -206,7 +206,8 @@ impl Dialer {
         })
     }
 
-    /// Starts the next attempt after `delay`, or as soon as one fails. Returns the first connection.
+    /// Starts the next attempt after `delay`, or as soon as one fails. Returns the first
+    /// connection.
     async fn race(
         &self,
         addresses: Vec<SocketAddr>,

@@ -1,5 +1,5 @@
-//! Runs a backend's requests on the library's own executor, for client libraries that need their own kind of
-//! runtime.
+//! Runs a backend's requests on the library's own executor, for client libraries that need their
+//! own kind of runtime.
 //!
 //! This module upholds the guarantees of [`Node`](crate::node::Node) that do not depend on the
 //! store:

@@ -29,7 +29,8 @@ pub(crate) enum ListError {
 pub(crate) const MISSING_HOST: &str = "the host is missing";
 
 impl Endpoint {
-    /// Reads `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. The host becomes lower case, so that one server has one spelling.
+    /// Reads `host`, `host:port`, `[IPv6]` or `[IPv6]:port`. The host becomes lower case, so that
+    /// one server has one spelling.
     ///
     /// The error never quotes the input, which may contain a password.
     pub(crate) fn parse(text: &str, default_port: u16) -> Result<Self, &'static str> {

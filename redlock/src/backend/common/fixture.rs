@@ -37,7 +37,8 @@ pub(crate) fn node_set() -> NodeSetConfig {
     NodeSetConfig::new(1, 0, 3, 2, MAX_TTL)
 }
 
-/// Runs on the test's own Tokio runtime. Short pauses take real time, but only the test moves the clock.
+/// Runs on the test's own Tokio runtime. Short pauses take real time, but only the test moves the
+/// clock.
 #[derive(Debug, Default)]
 pub(crate) struct ManualEnv {
     elapsed: Mutex<Duration>,

@@ -3,8 +3,9 @@
 //! A marker is one line of fields, separated by single spaces:
 //! * `1`, the version of this format
 //! * the incarnation and the fleet
-//! * the number `e` of the node set: just `e` once the change is settled, `e-n-q` while the set is open to clients of the previous
-//!   set (with `n` nodes and quorum `q`), and `e-` once it is closed to them
+//! * the number `e` of the node set: just `e` once the change is settled, `e-n-q` while the set is
+//!   open to clients of the previous set (with `n` nodes and quorum `q`), and `e-` once it is
+//!   closed to them
 //! * the number of nodes, the quorum, and maxExpiration in milliseconds
 //! * the start and end of the quarantine, in microseconds on the server's clock
 //! * the floor, or `-` during the quarantine

@@ -1,4 +1,5 @@
-//! Applies the [rule for a replaced store](crate::protocol::safety::replacement::QuarantineTimer) to the replies of one node.
+//! Applies the [rule for a replaced store](crate::protocol::safety::replacement::QuarantineTimer)
+//! to the replies of one node.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;

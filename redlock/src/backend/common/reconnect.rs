@@ -234,7 +234,8 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
         let allows_early_attempt = may_be_restarting(&failure);
         state.set(ConnectionState::Disconnected(failure));
 
-        // A slow attempt that failed must not reset the backoff, because the server may be overloaded.
+        // A slow attempt that failed must not reset the backoff, because the server may be
+        // overloaded.
         if was_connected && lasted > MAX_PAUSE + dialer.access.connect_timeout {
             failures = 0;
             early_attempts = 0;
@@ -244,7 +245,8 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
         // delay is not a sign of overload.
         let waited_for_server = lasted.min(ended.saturating_since(dialer.fallback_failed_at()));
 
-        // The next attempt follows the regular pause, or a shorter one if a caller needs the server.
+        // The next attempt follows the regular pause, or a shorter one if a caller needs the
+        // server.
         let random = env.jitter();
         let early = async {
             if !allows_early_attempt {

@@ -222,7 +222,8 @@ impl Rules {
         Record { owner: Some(owner), ends, written: self.now, ..record.clone() }
     }
 
-    /// The counter's value. A new or forgotten counter starts at the floor, so that no token repeats.
+    /// The counter's value. A new or forgotten counter starts at the floor, so that no token
+    /// repeats.
     fn counter(&self, record: &Record) -> u64 {
         record.counter.max(self.floor)
     }

@@ -28,7 +28,8 @@ use crate::env::{Env, lock};
 use crate::id::{Instant, Ttl, millis_up};
 use crate::node::{Cause, NodeErrorKind};
 
-/// A connection with waiting requests is closed after this time without a reply, or after a longer node timeout.
+/// A connection with waiting requests is closed after this time without a reply, or after a longer
+/// node timeout.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 /// The longest silence that a long TTL can excuse.
 const MAX_SILENCE: Duration = Duration::from_secs(10);

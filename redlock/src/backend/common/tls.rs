@@ -296,7 +296,8 @@ impl TlsPems {
             }
         }
 
-        // Unparsable roots are common, and are skipped. Without any root, no server could be trusted.
+        // Unparsable roots are common, and are skipped. Without any root, no server could be
+        // trusted.
         roots.add_parsable_certificates(found.certs);
         if roots.is_empty() {
             let why = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TlsFiles {
-    /// Certificates of the authorities that may have signed the server's certificate. `None` uses the platform's roots.
+    /// Certificates of the authorities that may have signed the server's certificate. `None` uses
+    /// the platform's roots.
     pub ca: Option<PathBuf>,
     /// The client's certificate, with its chain. Needs `key`.
     pub cert: Option<PathBuf>,
@@ -23,8 +24,8 @@ impl TlsFiles {
         Self::default()
     }
 
-    /// Trusts the authorities in this file, and no others. A server whose own certificate is in the file is
-    /// trusted too, under any name (except for ZooKeeper).
+    /// Trusts the authorities in this file, and no others. A server whose own certificate is in the
+    /// file is trusted too, under any name (except for ZooKeeper).
     #[must_use]
     pub fn ca(self, path: impl Into<PathBuf>) -> Self {
         Self { ca: Some(path.into()), ..self }

@@ -4,7 +4,8 @@
 pub(crate) const SEVERAL: &str =
     "it looks like several addresses; separate them by commas, and in a program pass `list.split(',')`";
 
-/// Removes spaces, line breaks and a byte order mark around a value. Never use it on a secret, or on a part of a key.
+/// Removes spaces, line breaks and a byte order mark around a value. Never use it on a secret, or
+/// on a part of a key.
 pub(crate) fn trim(text: &str) -> &str {
     text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\u{feff}')
 }

@@ -2,7 +2,8 @@
 
 use percent_encoding::percent_decode_str;
 
-/// The parts of `scheme://[user[:password]@]host[:port][,host[:port]...][/path]`, still percent-encoded.
+/// The parts of `scheme://[user[:password]@]host[:port][,host[:port]...][/path]`, still
+/// percent-encoded.
 pub(crate) struct ServerUrl<'a> {
     /// The scheme, in lower case.
     pub(crate) scheme: String,
@@ -94,7 +95,8 @@ pub(crate) fn decode_strictly(text: &str) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Decodes a user or a password. A stray `%` stays as it is. Returns `None` if the result is not UTF-8.
+/// Decodes a user or a password. A stray `%` stays as it is. Returns `None` if the result is not
+/// UTF-8.
 pub(crate) fn decode(text: &str) -> Option<String> {
     percent_decode_str(text).decode_utf8().ok().map(String::from)
 }

@@ -265,7 +265,8 @@ impl Admission {
         let earlier = addresses[index].reply.as_ref();
         let is_unchanged = earlier.is_some_and(|earlier| earlier.membership.has_same_members(&membership));
         self.update(|survey| {
-            // The other addresses may have changed too, as when a whole cluster is started or restored.
+            // The other addresses may have changed too, as when a whole cluster is started or
+            // restored.
             if !is_unchanged {
                 self.await_outdated(survey, started);
             }

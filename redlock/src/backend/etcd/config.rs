@@ -42,8 +42,9 @@ impl EtcdConfig {
     /// The default timeout for each connection step.
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = DEFAULT_CONNECT_TIMEOUT;
 
-    /// Configures an ensemble from its members, each `host[:port]`, with defaults for everything else. List
-    /// all members: one that is not listed is not tried when the others fail. This does not use the network.
+    /// Configures an ensemble from its members, each `host[:port]`, with defaults for everything
+    /// else. List all members: one that is not listed is not tried when the others fail. This does
+    /// not use the network.
     ///
     /// # Errors
     /// [`EtcdConfigError`] if the list is empty, or contains a duplicate or invalid address.
@@ -102,7 +103,8 @@ impl EtcdConfig {
         self.username(user).password(password)
     }
 
-    /// Enables TLS with these files. Needs the cargo feature `tls`, or [another TLS feature](crate#tls).
+    /// Enables TLS with these files. Needs the cargo feature `tls`, or
+    /// [another TLS feature](crate#tls).
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);

@@ -89,8 +89,8 @@ impl Ensemble {
         &self.members
     }
 
-    /// Waits for the first connection to any member. Connecting has its own timeouts, and may take longer
-    /// than a request.
+    /// Waits for the first connection to any member. Connecting has its own timeouts, and may take
+    /// longer than a request.
     pub(super) async fn first_connection(&self) -> Result<()> {
         if *self.health.borrow() != Health::Unknown {
             return Ok(());

@@ -77,7 +77,8 @@ impl EtcdState {
     async fn read_position_after(&self, pause: Duration) {
         sleep(&*self.env, pause).await;
 
-        // The read must be linearizable, because a lagging member would look as if it had lost data.
+        // The read must be linearizable, because a lagging member would look as if it had lost
+        // data.
         let at_request = self.timeline();
         let read = self.ensemble.call(self.env.now().saturating_add(self.timeout), read_top);
         if let Some(Ok(top)) = within(&*self.env, LOSS_CHECK_INTERVAL, read).await {
@@ -85,7 +86,8 @@ impl EtcdState {
         }
     }
 
-    /// Returns `None` if the user may not read the status. Many versions require the root role for it.
+    /// Returns `None` if the user may not read the status. Many versions require the root role for
+    /// it.
     async fn status(&self, until: Instant) -> Result<Option<StatusResponse>> {
         self.ensemble.call(until, read_status).await.map_err(Failure::harmless)
     }

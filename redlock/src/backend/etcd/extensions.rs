@@ -1,8 +1,8 @@
 //! Tells the pending extensions of a lock when its owner releases it.
 //!
-//! An extension may wait for a third of the TTL, and later requests for the name wait behind it. One
-//! that was sent just as the leader failed can hang for that long. Once the owner wants to release
-//! the lock, waiting for it only keeps the next holder out.
+//! An extension may wait for a third of the TTL, and later requests for the name wait behind it.
+//! One that was sent just as the leader failed can hang for that long. Once the owner wants to
+//! release the lock, waiting for it only keeps the next holder out.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};

@@ -14,7 +14,8 @@ use etcd_client::Error;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName, OwnerToken};
 
-/// This bit is set only in the ids of leases that carry no lock, such as those of counters and period records.
+/// This bit is set only in the ids of leases that carry no lock, such as those of counters and
+/// period records.
 pub(super) const NO_LOCK_BIT: i64 = 1 << 62;
 
 /// Generates a random lease id. It has enough bits to make collisions negligible.

@@ -212,7 +212,8 @@ impl Member {
             state.failures = 0;
             state.backoff_until = Instant::from_nanos(0);
 
-            // Keep a login failure until a connection is ready, because other callers may still need it.
+            // Keep a login failure until a connection is ready, because other callers may still
+            // need it.
             if matches!(state.connection, Connection::Ready(..)) {
                 state.latest = None;
             }

@@ -392,7 +392,8 @@ impl LockRequest {
                 return self.confirm(new_lease, counter.map(|counter| counter.value));
             }
 
-            // The lock was not where this client expected it, so the next try reads it from the store.
+            // The lock was not where this client expected it, so the next try reads it from the
+            // store.
             new_lease.keep = false;
             shared.leases.unset_current(holder);
 

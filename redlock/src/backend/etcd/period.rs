@@ -13,7 +13,8 @@ use crate::id::Instant;
 use crate::node::{PeriodRecord, PeriodRequest};
 
 impl EtcdState {
-    /// Stores the request's record unless the same or a newer version is there. Returns the stored record.
+    /// Stores the request's record unless the same or a newer version is there. Returns the stored
+    /// record.
     pub(super) async fn period(
         self: Arc<Self>,
         request: PeriodRequest,

@@ -357,8 +357,8 @@ impl EtcdState {
         }
     }
 
-    /// Revokes an owner's leases in the background, for up to half a minute. A lease that cannot be revoked
-    /// ends with its TTL.
+    /// Revokes an owner's leases in the background, for up to half a minute. A lease that cannot be
+    /// revoked ends with its TTL.
     pub(super) fn revoke_later(self: &Arc<Self>, holder: &Holder, ids: Vec<i64>) {
         self.revoke_in_background(Some(holder.clone()), ids);
     }

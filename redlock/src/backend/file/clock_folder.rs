@@ -71,8 +71,8 @@ impl Folders {
     }
 }
 
-/// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The caller must have
-/// locked the whole directory.
+/// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The
+/// caller must have locked the whole directory.
 pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
     let mut used = Vec::new();
     let mut unused = Vec::new();

@@ -68,8 +68,8 @@ impl FileConfig {
     /// for the current user only. A relative path is resolved against the working directory when
     /// the node starts.
     ///
-    /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are refused, and a
-    /// user's files in `/dev/shm` are removed when they log out.
+    /// Choose one on a disk of this machine, or below `/run/lock`: network file systems are
+    /// refused, and a user's files in `/dev/shm` are removed when they log out.
     pub fn new(directory: impl Into<PathBuf>) -> Self {
         Self {
             directory: directory.into(),

@@ -33,7 +33,8 @@ impl Cursor {
         self.position == START
     }
 
-    /// Returns up to `count` names. The cursor returns to the start after the last name, and after an error.
+    /// Returns up to `count` names. The cursor returns to the start after the last name, and after
+    /// an error.
     pub(super) fn advance(&mut self, locks: &Folder, count: usize) -> Vec<String> {
         let (names, next) = read_names(locks, self.position, count).unwrap_or((Vec::new(), START));
         self.position = next;

@@ -294,7 +294,8 @@ fn boot_id_advice() -> &'static str {
     "; allow access to /proc/sys/kernel/random/boot_id. Under systemd, set ProcSubset=all"
 }
 
-/// Opens the folder of this clock for a reader. `None`: no client has finished setting it up during this boot.
+/// Opens the folder of this clock for a reader. `None`: no client has finished setting it up during
+/// this boot.
 fn complete_folder(root: &Folder, folders: &Folders) -> Result<Option<Folder>> {
     if folders.stamp == Stamp::Outdated {
         return Ok(None);

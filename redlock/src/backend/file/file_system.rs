@@ -142,10 +142,12 @@ fn cleared_at_logout(path: &Path, user: u32, has_logind: bool) -> Option<&'stati
 #[cfg(any(target_os = "macos", test))]
 const MNT_LOCAL: u32 = 0x1000;
 
-/// The name of a file system of macOS, if other machines may share it. The arguments are from statfs(2).
+/// The name of a file system of macOS, if other machines may share it. The arguments are from
+/// statfs(2).
 #[cfg(any(target_os = "macos", test))]
 fn macos_network_name(type_name: &[u8], flags: u32) -> Option<String> {
-    /// Parts of the names of file systems that may claim to be local: FUSE, shared folders of virtual machines, Xsan.
+    /// Parts of the names of file systems that may claim to be local: FUSE, shared folders of
+    /// virtual machines, Xsan.
     const SHARED: [&str; 6] = ["fuse", "virtiofs", "vmhgfs", "prl_fs", "vboxsf", "acfs"];
 
     let name = String::from_utf8_lossy(type_name.split(|byte| *byte == 0).next().unwrap_or_default());

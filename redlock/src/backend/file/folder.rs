@@ -163,11 +163,13 @@ impl Folder {
         }
     }
 
-    /// Gives a lock file the permissions of the directory, which may have changed since its creation.
+    /// Gives a lock file the permissions of the directory, which may have changed since its
+    /// creation.
     fn update_permissions(&self, file: &File) {
         let Ok(stat) = fstat(file) else { return };
 
-        // A file that we created for flock(2) is empty and has one link. Leave any other file alone.
+        // A file that we created for flock(2) is empty and has one link. Leave any other file
+        // alone.
         if stat.st_size != 0 || stat.st_nlink != 1 {
             return;
         }
@@ -198,8 +200,8 @@ impl Folder {
         Ok(Some(bytes))
     }
 
-    /// Replaces a file. A kill leaves either the old or the new file. With `sync` this also holds for a power
-    /// failure. The caller must exclude other writers of this file.
+    /// Replaces a file. A kill leaves either the old or the new file. With `sync` this also holds
+    /// for a power failure. The caller must exclude other writers of this file.
     pub(super) fn replace(&self, name: &str, content: &[u8], sync: bool) -> Result<()> {
         let new = Path::new(name).with_extension("new");
         let path = self.path.join(&new);

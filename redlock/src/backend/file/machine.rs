@@ -60,7 +60,8 @@ impl Machine {
         let mut id = [0_u8; 64];
         let mut length = id.len();
 
-        // SAFETY: The name ends with a zero byte. The call writes at most `length` bytes to `id`, and sets nothing.
+        // SAFETY: The name ends with a zero byte. The call writes at most `length` bytes to `id`,
+        // and sets nothing.
         let status = unsafe {
             libc::sysctlbyname(
                 name.as_ptr(),

@@ -1,4 +1,5 @@
-//! Opens the directory and reserves fencing counters. Both may wait for a disk, and so run on another thread.
+//! Opens the directory and reserves fencing counters. Both may wait for a disk, and so run on
+//! another thread.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};

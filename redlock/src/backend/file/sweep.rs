@@ -1,4 +1,5 @@
-//! Removes the files of unused locks: a few for each new one, and more when the file system is full.
+//! Removes the files of unused locks: a few for each new one, and more when the file system is
+//! full.
 //!
 //! The floor is raised before a file is removed, so a counter that starts over issues higher tokens
 //! than the removed one did.

@@ -64,8 +64,8 @@ impl Pipeline {
         self.push("add", key, format_args!(" 0 {ends} {}\r\n{value}\r\n", value.len()))
     }
 
-    /// Stores an item in place of the one with this CAS value: [`Response::Stored`], [`Response::Changed`] or
-    /// [`Response::Missing`].
+    /// Stores an item in place of the one with this CAS value: [`Response::Stored`],
+    /// [`Response::Changed`] or [`Response::Missing`].
     pub(super) fn swap(self, key: &[u8], value: &str, ends: u64, cas: u64) -> Self {
         self.push("cas", key, format_args!(" 0 {ends} {} {cas}\r\n{value}\r\n", value.len()))
     }
@@ -88,7 +88,8 @@ impl Pipeline {
         self.push_meta("mg", key, format_args!(" v c t u"))
     }
 
-    /// Deletes the item with this CAS value: [`Response::Deleted`], [`Response::Changed`] or [`Response::Missing`].
+    /// Deletes the item with this CAS value: [`Response::Deleted`], [`Response::Changed`] or
+    /// [`Response::Missing`].
     pub(super) fn delete(self, key: &[u8], cas: u64) -> Self {
         self.push_meta("md", key, format_args!(" C{cas}"))
     }

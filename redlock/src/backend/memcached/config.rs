@@ -16,8 +16,8 @@ use crate::backend::common::typos;
 use crate::env::Env;
 use crate::id::debug_as_message;
 
-/// How to reach one memcached, or several across which locks are sharded as in the Go framework *due*.
-/// Neither errors nor `Debug` show a password.
+/// How to reach one memcached, or several across which locks are sharded as in the Go framework
+/// *due*. Neither errors nor `Debug` show a password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct MemcachedConfig {
     /// The servers. This is never empty.
@@ -52,8 +52,8 @@ impl MemcachedConfig {
         }
     }
 
-    /// Parses `memcached://[user:password@]host[:port]`, or `memcacheds://` for TLS. User and password are
-    /// percent-encoded, and an IPv6 host is enclosed in brackets.
+    /// Parses `memcached://[user:password@]host[:port]`, or `memcacheds://` for TLS. User and
+    /// password are percent-encoded, and an IPv6 host is enclosed in brackets.
     ///
     /// # Errors
     /// [`MemcachedConfigError`] if the URL is invalid. The error never quotes the URL, which may
@@ -73,7 +73,8 @@ impl MemcachedConfig {
     /// Several servers have no restart guard: see [`MemcachedNode`](super::MemcachedNode).
     ///
     /// # Errors
-    /// [`MemcachedConfigError`] if there is no address, one cannot be parsed, or one is given twice.
+    /// [`MemcachedConfigError`] if there is no address, one cannot be parsed, or one is given
+    /// twice.
     pub fn sharded<I: IntoIterator<Item: AsRef<str>>>(addresses: I) -> Result<Self, MemcachedConfigError> {
         // Reject even a blank last address. Skipping it would change the number of servers, and so
         // move locks to different ones.

@@ -256,7 +256,8 @@ impl Inbox {
         if self.has_seen_id { Failure::reply_mismatch() } else { Failure::unmatched(failure::protocol_error) }
     }
 
-    /// Returns whether a reply with this id can belong to the command. Also learns whether misses have ids.
+    /// Returns whether a reply with this id can belong to the command. Also learns whether misses
+    /// have ids.
     fn match_reply(&self, reply: &Response, id: Option<u32>, command: &Command) -> bool {
         let is_miss = command.name == "mg" && matches!(reply, Response::Missing);
         if is_miss {

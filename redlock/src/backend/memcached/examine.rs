@@ -17,7 +17,8 @@ type Stats = [(String, String)];
 /// and these fall into the classes of typical locks and counters.
 const ITEM_SIZES: [usize; 3] = [16, 40, 70];
 
-/// Roughly how many descriptors a server needs besides its `reserved_fds`, for example to listen and to log.
+/// Roughly how many descriptors a server needs besides its `reserved_fds`, for example to listen
+/// and to log.
 const OTHER_DESCRIPTORS: u64 = 5;
 
 impl Shard {
@@ -204,8 +205,8 @@ fn memory_usage(stats: &Stats, settings: &Stats) -> Option<Forecast> {
     let used = number(stats, "bytes")?;
     let limit = number(settings, "maxbytes")?;
 
-    // `bytes` omits the padding of items to their size class. By default each class is a quarter larger than the
-    // previous one, so the server can refuse writes at 80 %.
+    // `bytes` omits the padding of items to their size class. By default each class is a quarter
+    // larger than the previous one, so the server can refuse writes at 80 %.
     let usable = if field(settings, "evictions") == Some("off") { limit / 5 * 4 } else { limit };
     let finding = warning(
         format!("its memory is nearly full ({used} of {limit} bytes, not counting the padding of items)"),

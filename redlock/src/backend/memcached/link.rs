@@ -1,4 +1,5 @@
-//! Keeps a server connected. One task per server connects, watches the connection, and connects again.
+//! Keeps a server connected. One task per server connects, watches the connection, and connects
+//! again.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -141,8 +142,8 @@ async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: At
     End::Failed(failure)
 }
 
-/// Whether the addresses lead to this process. Two containers can have the same pid and start time, so the
-/// random id is compared too if the server has one.
+/// Whether the addresses lead to this process. Two containers can have the same pid and start time,
+/// so the random id is compared too if the server has one.
 async fn is_same_server(
     shard: &Shard,
     addresses: Vec<SocketAddr>,

@@ -85,7 +85,8 @@ impl Shard {
             Marker::Marked { stored, text } => (stored, Some(text)),
         };
 
-        // The server's uptime must not count towards a quarantine, because a flush can lose locks at any time.
+        // The server's uptime must not count towards a quarantine, because a flush can lose locks
+        // at any time.
         let past = if self.protections.quarantine_from_marker() {
             Duration::ZERO
         } else {
@@ -171,13 +172,15 @@ impl Shard {
             return (born, born);
         }
 
-        // The end counts from the upper bound of the server's time, so that the quarantine is never too short.
+        // The end counts from the upper bound of the server's time, so that the quarantine is never
+        // too short.
         let latest = clock.max_seconds(now).saturating_mul(1_000_000);
         (born, latest.saturating_add(lasts))
     }
 }
 
-/// Whether the marker is still the `known` one, and its canary exists. `canary` is empty if none is needed.
+/// Whether the marker is still the `known` one, and its canary exists. `canary` is empty if none is
+/// needed.
 fn is_unchanged(known: &Option<Vec<u8>>, marker: &Response, canary: &[Response]) -> bool {
     marker.stored() == *known && canary.iter().all(|reply| reply.item().is_some())
 }

@@ -167,7 +167,8 @@ impl Shard {
                 // TTL too.
                 match vote.prolong(snapshot, end).await? {
                     Ok(snapshot) => return vote.finish(snapshot).await,
-                    // The request is late, or the tombstone has expired. The next attempt tells which.
+                    // The request is late, or the tombstone has expired. The next attempt tells
+                    // which.
                     Err(_) => continue,
                 }
             };
@@ -261,7 +262,8 @@ impl Shard {
         }
     }
 
-    /// Fails if a guarded server has no valid marker. It may have lost locks, so it grants nothing at all.
+    /// Fails if a guarded server has no valid marker. It may have lost locks, so it grants nothing
+    /// at all.
     fn require_marker(&self, session: &Session) -> Result<(), NodeError> {
         if matches!(session.marker, Marker::Unmarked { .. }) && self.protections.marker_check() {
             return Err(self.unmarked(session, Effect::None));

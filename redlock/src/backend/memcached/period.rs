@@ -33,7 +33,8 @@ impl Shard {
                 return Ok(stored);
             }
 
-            // The write fails if the item has changed since the read. The next attempt then compares again.
+            // The write fails if the item has changed since the read. The next attempt then
+            // compares again.
             let end = self.clock().end(self.env.now(), write.retention()).min(MAX_END);
             let pipeline = Pipeline::default().replace(found.item(), &key, &write.record.to_text(), end);
             match self.run(&session, pipeline).await?.replies.pop() {

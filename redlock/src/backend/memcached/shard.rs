@@ -1,4 +1,5 @@
-//! One server and what is known of it: its connection, its clock, its marker, and its pending requests.
+//! One server and what is known of it: its connection, its clock, its marker, and its pending
+//! requests.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};

@@ -282,8 +282,8 @@ impl Vote {
         })
     }
 
-    /// Makes the lock last at least until `end`. The inner `Err` is a refusal: the owner does not have the lock,
-    /// or the deadline has passed.
+    /// Makes the lock last at least until `end`. The inner `Err` is a refusal: the owner does not
+    /// have the lock, or the deadline has passed.
     pub(super) async fn prolong(
         &mut self,
         mut snapshot: Snapshot,

@@ -205,7 +205,8 @@ impl MemoryNode {
                     return None;
                 }
 
-                // A marked node has kept its data, so its incarnation stays and its floor must not fall.
+                // A marked node has kept its data, so its incarnation stays and its floor must not
+                // fall.
                 let incarnation = server.incarnation().unwrap_or(incarnation);
                 let floor = floor.max(server.floor());
                 Some(Marker::new(incarnation, config, now.as_micros(), Some(floor)))

@@ -49,7 +49,8 @@ impl MemoryNode {
     }
 }
 
-/// Removes the entry of `owner`, or its tombstone, from `readers`. Returns `record` with that entry as its only holder.
+/// Removes the entry of `owner`, or its tombstone, from `readers`. Returns `record` with that entry
+/// as its only holder.
 fn take_own_record(readers: &mut Vec<Reader>, owner: OwnerToken, record: &Record) -> Record {
     let own_tokens = [owner, owner.tombstone()];
     let Some(index) = readers.iter().position(|reader| own_tokens.contains(&reader.owner)) else {

@@ -22,8 +22,8 @@ use crate::env::Env;
 use crate::protocol::safety::replacement::QuarantineTimer;
 pub use error::RedisConfigError;
 
-/// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as a whole
-/// [Cluster](RedisConfig::cluster). The last two offer weaker guarantees.
+/// How to reach one Redis master: by its address, through [sentinels](RedisConfig::sentinel), or as
+/// a whole [Cluster](RedisConfig::cluster). The last two offer weaker guarantees.
 ///
 /// ```
 /// # use redlock::backend::redis::RedisConfig;
@@ -63,7 +63,8 @@ impl RedisConfig {
     /// The default timeout for each connection step.
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = DEFAULT_CONNECT_TIMEOUT;
 
-    /// A Redis on `host` (a name or an IP address, IPv6 without brackets), with defaults for everything else.
+    /// A Redis on `host` (a name or an IP address, IPv6 without brackets), with defaults for
+    /// everything else.
     pub fn new(host: impl Into<String>) -> Self {
         Self {
             host: typos::trim(&host.into()).to_owned(),
@@ -88,13 +89,13 @@ impl RedisConfig {
 
     /// A master that Redis Sentinel monitors under the name `master_name`. `sentinels` are
     /// `host[:port]`, with 26379 as the default port; list all of them. [`tls`](RedisConfig::tls)
-    /// applies to the sentinels and the master.
-    /// [`username`](RedisConfig::username) and [`password`](RedisConfig::password) apply to the master.
-    /// [`port`](RedisConfig::port) has no effect.
+    /// applies to the sentinels and the master. [`username`](RedisConfig::username) and
+    /// [`password`](RedisConfig::password) apply to the master. [`port`](RedisConfig::port) has no
+    /// effect.
     ///
-    /// All sentinels are asked at every connection attempt, and periodically while connected. The node
-    /// connects to the master that most of them name, and uses it only if the server confirms that it is a
-    /// master.
+    /// All sentinels are asked at every connection attempt, and periodically while connected. The
+    /// node connects to the master that most of them name, and uses it only if the server confirms
+    /// that it is a master.
     ///
     /// A grant only counts if none of the master's replicas has been promoted. Checking that costs
     /// one more round trip. A renewal also waits for the replicas to acknowledge it, which needs a
@@ -124,8 +125,8 @@ impl RedisConfig {
     /// ```
     ///
     /// # Errors
-    /// [`RedisConfigError`] if the name has characters that Sentinel does not allow, or if the list is empty
-    /// or contains a duplicate or invalid address.
+    /// [`RedisConfigError`] if the name has characters that Sentinel does not allow, or if the list
+    /// is empty or contains a duplicate or invalid address.
     pub fn sentinel(
         master_name: impl Into<String>,
         sentinels: impl IntoIterator<Item = impl AsRef<str>>,
@@ -213,14 +214,16 @@ impl RedisConfig {
         self.username(user).password(password)
     }
 
-    /// Sets the ACL user for the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
+    /// Sets the ACL user for the sentinels, for a node given by
+    /// [`sentinel`](RedisConfig::sentinel).
     #[must_use]
     pub fn sentinel_username(mut self, username: impl Into<String>) -> Self {
         self.sentinel_login.username = Some(username.into());
         self
     }
 
-    /// Sets the password for the sentinels, for a node given by [`sentinel`](RedisConfig::sentinel).
+    /// Sets the password for the sentinels, for a node given by
+    /// [`sentinel`](RedisConfig::sentinel).
     #[must_use]
     pub fn sentinel_password(mut self, password: impl Into<String>) -> Self {
         self.sentinel_login.password = Some(Password::Text(password.into()));
@@ -235,14 +238,15 @@ impl RedisConfig {
     }
 
     /// Sets the prefix that precedes `:name` in a key (`redlock` by default), up to
-    /// [`RedisConfig::MAX_PREFIX`] bytes. With an empty prefix the key is the name itself. Prefix `a` with
-    /// name `b:c` is the same key as prefix `a:b` with name `c`.
+    /// [`RedisConfig::MAX_PREFIX`] bytes. With an empty prefix the key is the name itself. Prefix
+    /// `a` with name `b:c` is the same key as prefix `a:b` with name `c`.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
     }
 
-    /// Enables TLS with these files. Needs the cargo feature `tls`, or [another TLS feature](crate#tls).
+    /// Enables TLS with these files. Needs the cargo feature `tls`, or
+    /// [another TLS feature](crate#tls).
     #[must_use]
     pub fn tls(mut self, files: TlsFiles) -> Self {
         self.access.tls = Some(files);
@@ -273,8 +277,8 @@ impl RedisConfig {
         Self { trust_aof, ..self }
     }
 
-    /// The permissions that the ACL user needs on this node, as arguments for `ACL SETUSER`. They work on
-    /// every version from Redis 6.0 onwards. See [`RedisNode`](super::RedisNode#rights).
+    /// The permissions that the ACL user needs on this node, as arguments for `ACL SETUSER`. They
+    /// work on every version from Redis 6.0 onwards. See [`RedisNode`](super::RedisNode#rights).
     ///
     /// ```
     /// # use redlock::backend::redis::RedisConfig;

@@ -1,7 +1,7 @@
 //! The operations of a node that is a single Redis master.
 //!
-//! [`reconnect`] keeps a session open. A [`request`] is sent on that session, and its [`callback`] turns the
-//! [`outcome`] into the node's reply.
+//! [`reconnect`] keeps a session open. A [`request`] is sent on that session, and its [`callback`]
+//! turns the [`outcome`] into the node's reply.
 
 pub(super) mod address_check;
 mod blockers;

@@ -1,4 +1,5 @@
-//! Turns a connection into a session: its server is identified, its marker is read, and its scripts are loaded.
+//! Turns a connection into a session: its server is identified, its marker is read, and its scripts
+//! are loaded.
 //!
 //! [`handshake`] runs the steps in order, and [`state`] holds the result. [`preflight`] examines
 //! the server's settings.

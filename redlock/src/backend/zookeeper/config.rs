@@ -18,7 +18,8 @@ const MIN_DURATION: Duration = Duration::from_millis(10);
 /// The upper limit of the connect timeout and of the touch delay.
 const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
 
-/// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` does not show the password.
+/// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` does not show the
+/// password.
 #[derive(Clone, PartialEq)]
 pub struct ZooKeeperConfig {
     pub(super) members: Vec<Endpoint>,
@@ -137,12 +138,12 @@ impl ZooKeeperConfig {
     pub const DEFAULT_PREFIX: &'static str = "redlock";
     /// The longest prefix, and the longest path in a URL, in bytes.
     pub const MAX_PREFIX: usize = 1_024;
-    /// The default of [`touch_delay`](Self::touch_delay). It fits `tickTime` 2 s and `syncLimit` 5, as in
-    /// ZooKeeper's own example.
+    /// The default of [`touch_delay`](Self::touch_delay). It fits `tickTime` 2 s and `syncLimit` 5,
+    /// as in ZooKeeper's own example.
     pub const DEFAULT_TOUCH_DELAY: Duration = Duration::from_secs(12);
 
-    /// Configures an ensemble from its members, each `host[:port]`. List all of them, because the node does
-    /// not discover others.
+    /// Configures an ensemble from its members, each `host[:port]`. List all of them, because the
+    /// node does not discover others.
     ///
     /// # Errors
     /// [`ZooKeeperConfigError::MissingHost`] and [`ZooKeeperConfigError::Member`].
@@ -176,8 +177,9 @@ impl ZooKeeperConfig {
         url::parse(url)
     }
 
-    /// The znodes of locks are `/prefix/name`, or `/name` if the prefix is empty. Slashes in the prefix
-    /// create nested znodes. The default is `redlock`. At most [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
+    /// The znodes of locks are `/prefix/name`, or `/name` if the prefix is empty. Slashes in the
+    /// prefix create nested znodes. The default is `redlock`. At most
+    /// [`MAX_PREFIX`](Self::MAX_PREFIX) bytes.
     #[must_use]
     pub fn prefix(self, prefix: impl Into<String>) -> Self {
         Self { prefix: prefix.into(), ..self }
@@ -194,16 +196,17 @@ impl ZooKeeperConfig {
     /// Connects with TLS, and trusts the certificate authorities in this PEM file. TLS requires
     /// this file, because there are no default authorities.
     ///
-    /// ZooKeeper's client library can only use the process's default crypto provider. If the program has not
-    /// installed one in rustls by the time the node starts, the cargo feature's provider becomes that
-    /// default, and a later `install_default()` fails.
+    /// ZooKeeper's client library can only use the process's default crypto provider. If the
+    /// program has not installed one in rustls by the time the node starts, the cargo feature's
+    /// provider becomes that default, and a later `install_default()` fails.
     #[must_use]
     pub fn ca_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.access.tls.get_or_insert_default().ca = Some(path.into());
         self
     }
 
-    /// Connects with TLS, and presents this client certificate: PEM files of the certificate and its private key.
+    /// Connects with TLS, and presents this client certificate: PEM files of the certificate and
+    /// its private key.
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let tls = self.access.tls.get_or_insert_default();
@@ -213,8 +216,8 @@ impl ZooKeeperConfig {
     }
 
     /// The session timeout to request. It defaults to the longest TTL plus twice
-    /// [`touch_delay`](Self::touch_delay). The servers clamp it between their `minSessionTimeout` and
-    /// `maxSessionTimeout` (by default 2 and 20 ticks, that is 4 s and 40 s).
+    /// [`touch_delay`](Self::touch_delay). The servers clamp it between their `minSessionTimeout`
+    /// and `maxSessionTimeout` (by default 2 and 20 ticks, that is 4 s and 40 s).
     ///
     /// A shorter timeout frees the locks of a crashed client sooner. The longest possible TTL is
     /// the timeout minus 1.5 x `touch_delay`.
@@ -223,11 +226,12 @@ impl ZooKeeperConfig {
         Self { session_timeout: Some(timeout), ..self }
     }
 
-    /// How long a heartbeat may take, at most, to travel from the connected member to the leader. It must be
-    /// more than `tickTime` x (`syncLimit` + 1/2) of the servers' configuration. The default is 12 s.
+    /// How long a heartbeat may take, at most, to travel from the connected member to the leader.
+    /// It must be more than `tickTime` x (`syncLimit` + 1/2) of the servers' configuration. The
+    /// default is 12 s.
     ///
-    /// A smaller value is unsafe. A leader that stalls for a while may then end the session sooner than this
-    /// client expects ([`ZooKeeperNode`](super::ZooKeeperNode), "Sessions").
+    /// A smaller value is unsafe. A leader that stalls for a while may then end the session sooner
+    /// than this client expects ([`ZooKeeperNode`](super::ZooKeeperNode), "Sessions").
     #[must_use]
     pub fn touch_delay(self, delay: Duration) -> Self {
         Self { touch_delay: delay, ..self }

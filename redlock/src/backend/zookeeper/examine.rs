@@ -1,4 +1,5 @@
-//! Reads the settings of an ensemble, for preflight. Settings that it does not report count as unknown.
+//! Reads the settings of an ensemble, for preflight. Settings that it does not report count as
+//! unknown.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -153,7 +153,8 @@ pub(super) async fn lacks_leader(shared: &ZooKeeperState, member: usize) -> bool
 
 /// Whether the server at this address says that it belongs to no ensemble.
 pub(super) async fn is_standalone(shared: &ZooKeeperState, address: SocketAddr) -> bool {
-    // With TLS the client library chooses the address, so the caller's session may be at another server.
+    // With TLS the client library chooses the address, so the caller's session may be at another
+    // server.
     if shared.config.access.tls.is_some() {
         return false;
     }

@@ -12,8 +12,9 @@
 //!   shorter time sends no pings in the meantime, and may then expire sessions based on what it
 //!   knew before the stall.
 //! * A successful write was ordered by the leader, so the session was alive at that moment.
-//! * So after a successful write that was sent at `t`, take the latest heartbeat that was sent before `t` minus
-//!   the touch delay. The session lives at least for the session timeout after that heartbeat.
+//! * So after a successful write that was sent at `t`, take the latest heartbeat that was sent
+//!   before `t` minus the touch delay. The session lives at least for the session timeout after
+//!   that heartbeat.
 //!
 //! Moving the connection or electing a new leader renews sessions, which only makes them live
 //! longer. Opening a session is itself a write, so it counts as a heartbeat from the moment it is

@@ -57,8 +57,8 @@ pub(super) async fn keep(shared: Arc<ZooKeeperState>) {
     keep_connected(&shared.dialer, &link, &shared.state, || run_session(&shared, &link, &broken)).await;
 }
 
-/// Closes the session when the node is dropped. Dropping the last handle of a session closes it, which
-/// removes all its znodes.
+/// Closes the session when the node is dropped. Dropping the last handle of a session closes it,
+/// which removes all its znodes.
 struct CloseOnDrop(Arc<ZooKeeperState>);
 
 impl Drop for CloseOnDrop {

@@ -35,7 +35,8 @@ impl ZooKeeperState {
         self.apply_period(&session, request).await.map_err(|failure| failure.to_error(&self.address))
     }
 
-    /// Stores the request's record if it replaces the stored one. Returns the record that is stored afterwards.
+    /// Stores the request's record if it replaces the stored one. Returns the record that is stored
+    /// afterwards.
     async fn apply_period(
         self: &Arc<Self>,
         session: &Arc<Session>,

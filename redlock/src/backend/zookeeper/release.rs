@@ -130,8 +130,8 @@ impl ZooKeeperState {
     }
 }
 
-/// Removes locks that were neither extended nor released in time, until the node is dropped. Without this
-/// they would live as long as the session.
+/// Removes locks that were neither extended nor released in time, until the node is dropped.
+/// Without this they would live as long as the session.
 ///
 /// This is safe because the holder's validity counts from before its request was sent, on the same
 /// clock, and so has already ended.

@@ -29,8 +29,8 @@ pub(super) struct Session {
     pub(super) member: usize,
     pub(super) target: Target,
     env: Arc<dyn Env>,
-    /// The path of the session's marker, an ephemeral znode. Every write checks its version. Once that has
-    /// changed, earlier requests of the session can no longer take effect.
+    /// The path of the session's marker, an ephemeral znode. Every write checks its version. Once
+    /// that has changed, earlier requests of the session can no longer take effect.
     pub(super) marker: String,
     /// The session id in hex, which is also the name of the marker znode.
     pub(super) id: String,
@@ -243,7 +243,8 @@ impl Session {
         }
     }
 
-    /// Sends a heartbeat. Fails if the session can never write again, because its marker was deleted.
+    /// Sends a heartbeat. Fails if the session can never write again, because its marker was
+    /// deleted.
     pub(super) async fn send_heartbeat(&self) -> Result<(), Error> {
         let sent = self.env.now();
         let had_marker = self.registered.initialized();

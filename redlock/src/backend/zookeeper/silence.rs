@@ -100,7 +100,8 @@ pub(super) async fn until_silent(
     }
 }
 
-/// Completes when another member has served a later write, while the session's own member is still stalled.
+/// Completes when another member has served a later write, while the session's own member is still
+/// stalled.
 async fn until_cut_off(
     shared: &ZooKeeperState,
     session: &Session,

@@ -13,7 +13,8 @@ use crate::backend::common::tls_files::TlsFiles;
 use crate::config::{Config, ConfigError, Reader};
 use crate::telemetry::events;
 
-/// Gives the reader a password if it has none. Also returns the file of that password, which was not read yet.
+/// Gives the reader a password if it has none. Also returns the file of that password, which was
+/// not read yet.
 pub(super) fn with_password(
     lookup: impl Fn(&str) -> Option<OsString>,
     reader: &Reader,
@@ -60,7 +61,8 @@ pub(super) fn set_username(
     }
 }
 
-/// Whether the variable shows that the user expects TLS, even if it has no effect on the given nodes.
+/// Whether the variable shows that the user expects TLS, even if it has no effect on the given
+/// nodes.
 pub(in crate::config) fn expects_tls() -> bool {
     non_empty(std::env::var_os(CA_FILE)).is_some()
 }

@@ -36,8 +36,8 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
     })
 }
 
-/// Reads a list of nodes, which must all be different. Settings in a URL take precedence over those in
-/// `common`. `password` applies to every URL that has a user but no password.
+/// Reads a list of nodes, which must all be different. Settings in a URL take precedence over those
+/// in `common`. `password` applies to every URL that has a user but no password.
 pub(in crate::config) fn parse<'a>(
     texts: impl Iterator<Item = &'a str>,
     common: &RedisConfig,
@@ -91,8 +91,8 @@ impl InvalidNodes {
     }
 }
 
-/// Reads a URL of any backend, or `host:port` of a Redis. Of the common settings, only the prefix applies to
-/// other backends.
+/// Reads a URL of any backend, or `host:port` of a Redis. Of the common settings, only the prefix
+/// applies to other backends.
 fn parse_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> Result<NodeConfig, String> {
     RedisConfig::refuse_foreign_format(text).map_err(|error| error.to_string())?;
     read_node(text, common, password).map_err(|problem| typos::mistake_in_url(text).unwrap_or(problem))

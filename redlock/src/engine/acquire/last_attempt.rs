@@ -1,7 +1,7 @@
 //! Lets a caller's last attempt bypass the wait queue if the waiters ahead are not using the lock.
 //!
-//! A dead waiter must not make the call fail. However, the lock is also briefly free before each live waiter takes it,
-//! and grabbing it at those moments would starve the queue.
+//! A dead waiter must not make the call fail. However, the lock is also briefly free before each
+//! live waiter takes it, and grabbing it at those moments would starve the queue.
 
 use std::future::pending;
 use std::pin::pin;
@@ -17,8 +17,8 @@ use crate::protocol::{Step, Turn, spare};
 
 /// The result of observing the wait queue.
 enum Finding {
-    /// The caller may request this slot out of turn. Either no earlier waiter needs it, or none has used it within
-    /// the grace time.
+    /// The caller may request this slot out of turn. Either no earlier waiter needs it, or none has
+    /// used it within the grace time.
     MayPass(usize),
     /// The caller's own turn has come, and the inspection found no holder on this slot.
     OwnTurn(usize),
@@ -44,7 +44,8 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Inspects the slots up to twice, `grace` apart, to find out whether the waiters ahead use the lock.
+    /// Inspects the slots up to twice, `grace` apart, to find out whether the waiters ahead use the
+    /// lock.
     async fn observe_queue(&mut self, grace: Duration) -> Finding {
         // Keep watching for our own turn, because the lock would stay idle if we missed it.
         let mut turn = pin!(until_ready(self.next_turn(self.waiter.has_turns_left())));
@@ -70,7 +71,8 @@ impl Acquisition<'_> {
             return Finding::MayPass(guess);
         }
 
-        // Wait for the grace time, and inspect again. A live waiter would have taken the free lock by then.
+        // Wait for the grace time, and inspect again. A live waiter would have taken the free lock
+        // by then.
         let pause = self.env().sleep_until(self.env().now().saturating_add(grace));
         let inspection = self.inspect_slots();
         let later = tokio::select! {
@@ -86,8 +88,8 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Chooses one of `slots` at random. Slots that this attempt has already found held are skipped, so that the
-    /// attempt cannot go on forever.
+    /// Chooses one of `slots` at random. Slots that this attempt has already found held are
+    /// skipped, so that the attempt cannot go on forever.
     fn choose_untried(&self, mut slots: Vec<usize>) -> Option<usize> {
         slots.retain(|&slot| !self.waiter.has_met_holder_on(slot));
         spare::choose(slots, 1, self.env().jitter()).pop()
@@ -108,8 +110,8 @@ fn has_stayed_unused(earlier: &SlotView, later: &SlotView) -> bool {
         return false;
     }
 
-    // A hold between the inspections would have advanced the fencing counters. Without fencing, such a hold goes
-    // unnoticed. The caller may then pass live waiters.
+    // A hold between the inspections would have advanced the fencing counters. Without fencing,
+    // such a hold goes unnoticed. The caller may then pass live waiters.
     let mut nodes = earlier.view.nodes.iter().zip(&later.view.nodes);
     nodes.all(|(before, after)| match (&before.answer, &after.answer) {
         (Ok(before), Ok(after)) => before.counter == after.counter,

@@ -1,4 +1,5 @@
-//! Waits until the nodes have capacity for a round, and decides when an acquisition has failed for lack of it.
+//! Waits until the nodes have capacity for a round, and decides when an acquisition has failed for
+//! lack of it.
 //!
 //! The gate is the dispatcher's queue of calls that wait for capacity.
 
@@ -13,8 +14,8 @@ use crate::engine::hold::lease::RoundError;
 use crate::id::Instant;
 use crate::protocol::{Budget, MIN_WAITERS_TO_SHED, RoundFailure};
 
-/// How long a caller with a retry limit waits for capacity, per remaining attempt. Twice the node timeout is used if
-/// that is longer.
+/// How long a caller with a retry limit waits for capacity, per remaining attempt. Twice the node
+/// timeout is used if that is longer.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tracks how long a call has waited for capacity on the nodes.
@@ -26,7 +27,8 @@ pub(super) struct Throttled {
 }
 
 impl<'a> Acquisition<'a> {
-    /// Whether this caller would only delay others: its local queue is long, and it has too little time for a round.
+    /// Whether this caller would only delay others: its local queue is long, and it has too little
+    /// time for a round.
     pub(super) fn should_leave_queue(&self) -> bool {
         let Some(budget) = self.request.budget() else { return false };
         let Some(place) = self.place.blocking_others() else { return false };
@@ -37,15 +39,17 @@ impl<'a> Acquisition<'a> {
         let round = self.client.driver.dispatcher.typical_round();
         let now = self.env().now();
 
-        // A successor is a caller that was picked to go next because it still had enough time. Shed it only if it has
-        // no time for even one round. Otherwise the delay in waking up could disqualify one successor after another.
+        // A successor is a caller that was picked to go next because it still had enough time. Shed
+        // it only if it has no time for even one round. Otherwise the delay in waking up could
+        // disqualify one successor after another.
         if place.is_successor() {
             return budget.deadline.saturating_since(now) <= round;
         }
         budget.is_too_late(round, Duration::ZERO, now)
     }
 
-    /// Passes the turn to the first local caller that has enough time, and then sleeps until the wait limit.
+    /// Passes the turn to the first local caller that has enough time, and then sleeps until the
+    /// wait limit.
     pub(super) fn shed(&mut self) -> BoxFuture<'_, NotAcquired> {
         if let Some(place) = self.place.blocking_others() {
             place.choose_successor(self.client.driver.dispatcher.typical_round(), self.env().now());
@@ -53,8 +57,8 @@ impl<'a> Acquisition<'a> {
         self.leave_and_time_out()
     }
 
-    /// Leaves all queues, and sleeps until the wait limit. The call must have a wait limit. Otherwise only the closing
-    /// of the client would end this wait.
+    /// Leaves all queues, and sleeps until the wait limit. The call must have a wait limit.
+    /// Otherwise only the closing of the client would end this wait.
     fn leave_and_time_out(&mut self) -> BoxFuture<'_, NotAcquired> {
         Box::pin(async move {
             self.leave_queues();
@@ -90,23 +94,25 @@ impl<'a> Acquisition<'a> {
                 {
                     Err(NotAcquired::Overloaded)
                 }
-                // The gate shed this caller, but it spent most of its time waiting for the lock. Let it time out rather
-                // than report an overload.
+                // The gate shed this caller, but it spent most of its time waiting for the lock.
+                // Let it time out rather than report an overload.
                 Ok(None) => Err(self.leave_and_time_out().await),
                 Err(reason) => Err(reason),
             }
         })
     }
 
-    /// The caller's priority while it waits for capacity. Also returns its time budget if it may be turned away early.
+    /// The caller's priority while it waits for capacity. Also returns its time budget if it may be
+    /// turned away early.
     fn rank_at_gate(&self) -> (Rank, Option<Budget>) {
-        // Waiters that are retrying after a refusal have a rank of their own. The gate alternates between them and
-        // new calls, so that neither kind starves.
+        // Waiters that are retrying after a refusal have a rank of their own. The gate alternates
+        // between them and new calls, so that neither kind starves.
         if self.has_met_others && self.failure.is_some() {
             return (Rank::Refused, self.request.budget());
         }
 
-        // Never turn away a call that already holds some of its locks, because that would waste them.
+        // Never turn away a call that already holds some of its locks, because that would waste
+        // them.
         if self.request.position.earlier > 0 {
             return (Rank::Begun, None);
         }
@@ -114,8 +120,8 @@ impl<'a> Acquisition<'a> {
         (Rank::New, self.request.budget())
     }
 
-    /// Returns when to stop waiting for capacity. Records `since` as the start of the wait, unless this attempt has
-    /// waited before.
+    /// Returns when to stop waiting for capacity. Records `since` as the start of the wait, unless
+    /// this attempt has waited before.
     fn give_up_at(&mut self, since: Instant) -> Option<Instant> {
         let since = *self.throttled.since.get_or_insert(since);
         let Some(later_attempts) = self.waiter.attempts_left() else { return self.request.deadline };
@@ -131,8 +137,9 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Whether to repeat a failed round because flow control dropped some of its requests before they were sent. Such
-    /// a round does not count as an attempt. Fails if overload has used up the caller's time.
+    /// Whether to repeat a failed round because flow control dropped some of its requests before
+    /// they were sent. Such a round does not count as an attempt. Fails if overload has used up the
+    /// caller's time.
     pub(super) fn must_repeat(&mut self, failure: &RoundError) -> Result<bool, NotAcquired> {
         // Overload can explain a failure only if the silent nodes could have completed a quorum.
         if failure.cause != RoundFailure::Unreachable || !had_no_time(&failure.nodes) {
@@ -160,8 +167,8 @@ impl<'a> Acquisition<'a> {
         Ok(false)
     }
 
-    /// Whether a lack of capacity explains a failure: nothing else has delayed the caller, or waiting for capacity took
-    /// most of the time.
+    /// Whether a lack of capacity explains a failure: nothing else has delayed the caller, or
+    /// waiting for capacity took most of the time.
     fn is_overload_the_cause(&self) -> bool {
         let has_other_cause = self.failure.is_some() || self.has_met_others;
         !has_other_cause || self.throttled.total > self.waited() / 2

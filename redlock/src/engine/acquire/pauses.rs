@@ -1,4 +1,5 @@
-//! The waits between rounds. Each method carries out the [`Step`] that it is named after, and returns the next one.
+//! The waits between rounds. Each method carries out the [`Step`] that it is named after, and
+//! returns the next one.
 
 use std::future::poll_fn;
 use std::task::Poll;
@@ -36,14 +37,15 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Sleeps until the next attempt. A release in this process, or nodes that become usable, end the sleep early.
+    /// Sleeps until the next attempt. A release in this process, or nodes that become usable, end
+    /// the sleep early.
     pub(super) fn sleep(&mut self, mut until: Instant) -> BoxFuture<'_, Step> {
         Box::pin(async move {
             // The waiter is sleeping instead of waiting for notifications, so drop its watches.
             self.watching.clear();
 
-            // Sleep longer if many local callers poll this name, so that they do not use up the CPU that its holder
-            // needs.
+            // Sleep longer if many local callers poll this name, so that they do not use up the CPU
+            // that its holder needs.
             if let Some(retrier) = self.place.retrier() {
                 // Subtract one, because the count includes this caller.
                 let delay = self.waiter.slow_down_among(retrier.waiting() - 1);
@@ -56,7 +58,8 @@ impl Acquisition<'_> {
                 until = self.within_limit(until);
             }
 
-            // Sleep longer while too few nodes are connected for a quorum. A reconnect ends the sleep early.
+            // Sleep longer while too few nodes are connected for a quorum. A reconnect ends the
+            // sleep early.
             let disconnected = lacks_nodes.then(|| self.client.driver.disconnected());
             if let Some(nodes) = &disconnected
                 && nodes.block_quorum()
@@ -85,13 +88,14 @@ impl Acquisition<'_> {
     pub(super) fn within_limit(&self, poll_at: Instant) -> Instant {
         let Some(deadline) = self.request.deadline else { return poll_at };
 
-        // Also consider the client's typical round, because a reader may have to pause before it has timed a round of
-        // its own.
+        // Also consider the client's typical round, because a reader may have to pause before it
+        // has timed a round of its own.
         let round_trip = self.waiter.last_round().max(self.client.driver.dispatcher.typical_round());
         yielding::last_poll(poll_at, deadline, round_trip, self.env().now())
     }
 
-    /// Waits until the nodes report a free slot, this process releases one, or it is time to poll or to rejoin the queue.
+    /// Waits until the nodes report a free slot, this process releases one, or it is time to poll
+    /// or to rejoin the queue.
     pub(super) fn watch(&mut self, poll_at: Instant) -> BoxFuture<'_, Step> {
         Box::pin(async move {
             self.prepare_watches();
@@ -112,8 +116,8 @@ impl Acquisition<'_> {
             match end {
                 WatchEnd::Free(slot) => self.waiter.on_notified(slot, env.now(), env.jitter()),
                 WatchEnd::MayRejoin => self.waiter.rejoin(env.now(), env.jitter()),
-                // Poll with a round rather than an inspection. The watches work again, and only a round can show
-                // whether the waiter may rejoin the queue.
+                // Poll with a round rather than an inspection. The watches work again, and only a
+                // round can show whether the waiter may rejoin the queue.
                 WatchEnd::PollDue
                     if has_left_queue && self.watching.iter().all(Watching::can_quorum_notify) =>
                 {
@@ -135,8 +139,8 @@ impl Acquisition<'_> {
         self.watching = names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
     }
 
-    /// Polls with a read-only inspection while the holder stays the same. A round could put our key on a node that
-    /// lacks the holder's key, which would keep the holder from restoring it there.
+    /// Polls with a read-only inspection while the holder stays the same. A round could put our key
+    /// on a node that lacks the holder's key, which would keep the holder from restoring it there.
     pub(super) fn check_holder(&mut self) -> BoxFuture<'_, Step> {
         Box::pin(async move {
             // If the node set has been replaced, start an attempt, which reports that.
@@ -151,8 +155,8 @@ impl Acquisition<'_> {
             }
 
             let inspection = self.inspect_slots().await;
-            // Check that all slots are still held. The owner can only be compared for the slot that the latest round
-            // requested.
+            // Check that all slots are still held. The owner can only be compared for the slot that
+            // the latest round requested.
             let is_full = inspection.iter().all(|slot| slot.holder().is_some());
             let is_same_holder = self.latest_votes().iter().any(|vote| match *vote {
                 AcquireVote::Held { owner: Some(owner), .. } => {
@@ -182,8 +186,8 @@ enum WatchEnd {
     PollDue,
 }
 
-/// Waits until a slot may be free, a poll is due, or the waiter may rejoin the queue. The check starts at a random
-/// slot, so that waiters choose different ones.
+/// Waits until a slot may be free, a poll is due, or the waiter may rejoin the queue. The check
+/// starts at a random slot, so that waiters choose different ones.
 async fn watch_slots(
     watching: &mut [Watching],
     mut rejoin: Option<RejoinCheck<'_>>,

@@ -2,10 +2,11 @@
 
 use crate::engine::hold::local_queue::Place;
 
-/// The place that a caller keeps between its rounds. Its [kind](crate::protocol::CallerKind) decides the queue.
+/// The place that a caller keeps between its rounds. Its [kind](crate::protocol::CallerKind)
+/// decides the queue.
 pub(super) enum LocalPlace<'a> {
-    /// The caller does not use a local queue, or has left it. This is also the state of a writer that is still
-    /// waiting for other local callers.
+    /// The caller does not use a local queue, or has left it. This is also the state of a writer
+    /// that is still waiting for other local callers.
     None,
     /// The caller is first in the local queue of writers.
     Head(Place<'a>),
@@ -28,7 +29,8 @@ impl<'a> LocalPlace<'a> {
         if let Self::Retrier(place) = self { Some(place) } else { None }
     }
 
-    /// Returns the place of a head or a reader. Later callers may have to wait until such a place is given up.
+    /// Returns the place of a head or a reader. Later callers may have to wait until such a place
+    /// is given up.
     pub(super) fn blocking_others(&self) -> Option<&Place<'a>> {
         match self {
             Self::Head(place) | Self::Reader(place) => Some(place),
@@ -36,8 +38,8 @@ impl<'a> LocalPlace<'a> {
         }
     }
 
-    /// Removes and returns the place if it may be [blocking others](Self::blocking_others). A retrier's place is left
-    /// as it is.
+    /// Removes and returns the place if it may be [blocking others](Self::blocking_others). A
+    /// retrier's place is left as it is.
     pub(super) fn take_blocking(&mut self) -> Option<Place<'a>> {
         match std::mem::replace(self, Self::None) {
             Self::Head(place) | Self::Reader(place) => Some(place),
@@ -48,8 +50,8 @@ impl<'a> LocalPlace<'a> {
         }
     }
 
-    /// Completes when this process releases or hands off the lock. Never completes unless the caller is first in the
-    /// writers' queue.
+    /// Completes when this process releases or hands off the lock. Never completes unless the
+    /// caller is first in the writers' queue.
     pub(super) async fn released_here(&self) {
         match self.head() {
             Some(head) => head.changed().await,

@@ -1,8 +1,9 @@
 //! Brings a waiter back into the wait queue after it left because too few nodes could notify it.
 //!
-//! The waiter keeps watching its lock, and rejoins once a quorum has accepted both those watches and its latest round.
-//! Watches alone are not enough. For example, a full server accepts them but fails each round, so the waiter would
-//! rejoin and leave in a loop. In that case the waiter's next poll, at most 12 s later, shows whether the fault is over.
+//! The waiter keeps watching its lock, and rejoins once a quorum has accepted both those watches
+//! and its latest round. Watches alone are not enough. For example, a full server accepts them but
+//! fails each round, so the waiter would rejoin and leave in a loop. In that case the waiter's next
+//! poll, at most 12 s later, shows whether the fault is over.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -32,11 +33,11 @@ impl<'a> RejoinCheck<'a> {
         Self { quorum, votes }
     }
 
-    /// Whether a quorum of nodes has accepted both the waiter's watches and its latest round. If not, the task is
-    /// woken when a missing vote arrives.
+    /// Whether a quorum of nodes has accepted both the waiter's watches and its latest round. If
+    /// not, the task is woken when a missing vote arrives.
     ///
-    /// `watches_all_slots` tells whether a node has accepted the watches for all slots. Checking one slot is not
-    /// enough, because a Cluster spreads the slots of a semaphore over its masters.
+    /// `watches_all_slots` tells whether a node has accepted the watches for all slots. Checking
+    /// one slot is not enough, because a Cluster spreads the slots of a semaphore over its masters.
     pub(super) fn is_met(
         &mut self,
         context: &mut Context<'_>,
@@ -71,8 +72,8 @@ impl Acquisition<'_> {
             let Some(round) = self.failure.clone() else { return self.sleep(until).await };
             let check = RejoinCheck::new(&round, self.client.driver.quorum);
 
-            // Keep the watches alive across `sleep`, which would drop them. Setting them up can take longer than one
-            // pause.
+            // Keep the watches alive across `sleep`, which would drop them. Setting them up can
+            // take longer than one pause.
             self.prepare_watches();
             let mut watching = std::mem::take(&mut self.watching);
             tokio::select! {
@@ -90,8 +91,8 @@ impl Acquisition<'_> {
         })
     }
 
-    /// Replaces the shared ticket with one based on this caller's arrival time. A later caller may have drawn the
-    /// existing ticket, which would put this caller too far back in the queue.
+    /// Replaces the shared ticket with one based on this caller's arrival time. A later caller may
+    /// have drawn the existing ticket, which would put this caller too far back in the queue.
     fn restore_shared_rank(&mut self) {
         self.leave_wait_queue();
         self.ticket_for_round(self.client.driver.hint());

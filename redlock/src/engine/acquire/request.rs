@@ -43,8 +43,9 @@ impl Request {
         CallerKind::of(self.attempts, self.key.kind == LockKind::Shared, self.priority)
     }
 
-    /// The name of the wait queue on the nodes. Semaphores with different numbers of permits have different queues, so
-    /// that a waiter that can only use 2 slots cannot block one that could use any of 8.
+    /// The name of the wait queue on the nodes. Semaphores with different numbers of permits have
+    /// different queues, so that a waiter that can only use 2 slots cannot block one that could use
+    /// any of 8.
     pub(super) fn queue_name(&self) -> &LockName {
         self.permits.last().unwrap_or(&self.key.name)
     }

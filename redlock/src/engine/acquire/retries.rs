@@ -1,5 +1,5 @@
-//! Lets local callers with a limited number of attempts share one ticket, and reuse the result when another caller's
-//! round is refused.
+//! Lets local callers with a limited number of attempts share one ticket, and reuse the result when
+//! another caller's round is refused.
 //!
 //! A *try* is a single round sent by one of these callers.
 
@@ -17,8 +17,8 @@ use crate::engine::hold::wait_queue::QueueEntries;
 use crate::id::Instant;
 
 impl<'a> Acquisition<'a> {
-    /// Adds this caller to the local callers with a retry limit, which share one ticket. It remains one of them until
-    /// its call ends.
+    /// Adds this caller to the local callers with a retry limit, which share one ticket. It remains
+    /// one of them until its call ends.
     pub(super) fn join_retriers(&mut self) {
         if self.place.retrier().is_some() {
             return;
@@ -29,11 +29,13 @@ impl<'a> Acquisition<'a> {
         self.place = LocalPlace::Retrier(place);
     }
 
-    /// The queue entries of the shared ticket. If there is no ticket yet, creates one from `hint`, the nodes' time.
+    /// The queue entries of the shared ticket. If there is no ticket yet, creates one from `hint`,
+    /// the nodes' time.
     pub(super) fn shared_ticket(&self, retrier: &Place<'_>, hint: u64) -> Option<Arc<QueueEntries>> {
         if can_draw_ticket(hint) && retrier.shared_entries().is_none() {
-            // Date the ticket no earlier than the last grant, which sends this process to the end of the queue.
-            // Readers are exempt, because a grant to one reader does not use up the turn of the others.
+            // Date the ticket no earlier than the last grant, which sends this process to the end
+            // of the queue. Readers are exempt, because a grant to one reader does not use up the
+            // turn of the others.
             let is_reader = self.request.key.kind == LockKind::Shared;
             let served_at = if is_reader { Instant::default() } else { retrier.ticket_used_at() };
             // The 0 means that the shared ticket has no priority.
@@ -42,8 +44,8 @@ impl<'a> Acquisition<'a> {
         retrier.shared_entries()
     }
 
-    /// Whether the caller should watch for its turn. That may not pay off with a retry limit, because the next attempt
-    /// is due at `refresh_at` anyway.
+    /// Whether the caller should watch for its turn. That may not pay off with a retry limit,
+    /// because the next attempt is due at `refresh_at` anyway.
     pub(super) fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
         let Some(retrier) = self.place.retrier() else { return true };
 
@@ -54,14 +56,15 @@ impl<'a> Acquisition<'a> {
         self.waiter.is_worth_watching(refresh_at.saturating_since(self.env().now()), retrier.waiting())
     }
 
-    /// Joins the local queue of tries for one round. Also returns whether the round may start at once.
+    /// Joins the local queue of tries for one round. Also returns whether the round may start at
+    /// once.
     pub(super) fn join_tries(&self) -> Option<(Place<'a>, bool)> {
         if !self.request.attempts.has_limit() {
             return None;
         }
 
-        // A round with a ticket can be refused where one without it would succeed, so the two kinds use separate
-        // queues.
+        // A round with a ticket can be refused where one without it would succeed, so the two kinds
+        // use separate queues.
         let kind = if self.waiter.carries_ticket() {
             QueueKind::QueuedTries(self.request.key.kind)
         } else {
@@ -70,8 +73,8 @@ impl<'a> Acquisition<'a> {
         Some(self.client.local_queues.join(&self.request.names()[self.slot()], kind))
     }
 
-    /// Waits for the rounds of concurrent local callers. Returns a refusal that this caller can reuse, or `None` if
-    /// it must send its own round.
+    /// Waits for the rounds of concurrent local callers. Returns a refusal that this caller can
+    /// reuse, or `None` if it must send its own round.
     pub(super) fn wait_for_tries<'s>(
         &'s mut self,
         place: &'s Place<'s>,
@@ -83,7 +86,8 @@ impl<'a> Acquisition<'a> {
             let turn = before(self.env(), Some(stalled_at), place.turn());
             let has_stalled = interruptible(self.client, self.request.deadline, turn).await?.is_none();
             if has_stalled {
-                // Stop waiting for the callers ahead, because their futures may never be polled again.
+                // Stop waiting for the callers ahead, because their futures may never be polled
+                // again.
                 place.pass_active();
             }
 

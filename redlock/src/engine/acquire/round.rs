@@ -1,6 +1,7 @@
 //! Runs one round of an acquisition, and handles its result.
 //!
-//! A try is a round of a caller with a retry limit. A ticket is a position in the wait queue of the nodes.
+//! A try is a round of a caller with a retry limit. A ticket is a position in the wait queue of the
+//! nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,19 +19,22 @@ use crate::env::fresh_owner;
 use crate::id::{Instant, OwnerToken};
 use crate::protocol::{RoundFailure, Step};
 
-/// How many of its own earlier owner tokens an acquisition remembers, to recognise their leftover keys.
+/// How many of its own earlier owner tokens an acquisition remembers, to recognise their leftover
+/// keys.
 const MAX_EARLIER_OWNERS: usize = 64;
-/// After a waiter has seen a lock change hands quickly, later callers expect the same for this long.
+/// After a waiter has seen a lock change hands quickly, later callers expect the same for this
+/// long.
 const HOT_TIME: Duration = Duration::from_secs(1);
-/// How long a lock is assumed to have many pollers. This is longer than [`HOT_TIME`] because the pollers slow down.
-/// They then rarely collide, so new evidence of the crowd is rare.
+/// How long a lock is assumed to have many pollers. This is longer than [`HOT_TIME`] because the
+/// pollers slow down. They then rarely collide, so new evidence of the crowd is rare.
 const CROWDED_TIME: Duration = Duration::from_secs(10);
 
 /// The owner tokens of a call's recent rounds.
 #[derive(Default)]
 pub(super) struct Owners {
     last: Option<OwnerToken>,
-    /// The tokens of earlier rounds, newest first. They are only recorded until the call encounters another caller.
+    /// The tokens of earlier rounds, newest first. They are only recorded until the call encounters
+    /// another caller.
     earlier: Vec<OwnerToken>,
 }
 
@@ -41,17 +45,20 @@ impl Owners {
 }
 
 impl<'a> Acquisition<'a> {
-    /// Carries out [`Step::Round`]: waits for earlier tries and for capacity, and then starts a round.
+    /// Carries out [`Step::Round`]: waits for earlier tries and for capacity, and then starts a
+    /// round.
     pub(super) async fn run_round(&mut self) -> Result<StepResult, NotAcquired> {
         let client = self.client;
 
-        // A caller with a retry limit may reuse the refusal of a concurrent round instead of sending its own.
+        // A caller with a retry limit may reuse the refusal of a concurrent round instead of
+        // sending its own.
         let joined = self.join_tries();
         if let Some((place, is_active)) = &joined
             && !is_active
             && let Some(failure) = self.wait_for_tries(place).await?
         {
-            // Remember the owner token of the shared round, so that its leftover keys are not mistaken for a holder.
+            // Remember the owner token of the shared round, so that its leftover keys are not
+            // mistaken for a holder.
             self.owners.last = Some(failure.owner());
             return Ok(StepResult::Next(self.on_failure(failure)));
         }
@@ -94,14 +101,15 @@ impl<'a> Acquisition<'a> {
     ) -> Result<Claim<'a>, NotAcquired> {
         let client = self.client;
 
-        // Use a new owner token, so that a late release from an earlier round cannot remove this round's keys. Only
-        // tests turn `fresh_owner` off.
+        // Use a new owner token, so that a late release from an earlier round cannot remove this
+        // round's keys. Only tests turn `fresh_owner` off.
         let owner = match self.owners.last {
             Some(owner) if !client.driver.protections.fresh_owner() => owner,
             _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
         };
 
-        // Remember the previous token, so that its leftover keys are not mistaken for another holder.
+        // Remember the previous token, so that its leftover keys are not mistaken for another
+        // holder.
         let earlier = self.owners.last.replace(owner);
         if let Some(earlier) = earlier
             && !self.has_met_others
@@ -116,8 +124,8 @@ impl<'a> Acquisition<'a> {
         Ok(Claim { name, owner, hint, queue: None, budget: self.request.budget(), reservation })
     }
 
-    /// Wraps a granted lease in a guard and begins its first hold. Starts another round if the lease is too old and
-    /// cannot be extended.
+    /// Wraps a granted lease in a guard and begins its first hold. Starts another round if the
+    /// lease is too old and cannot be extended.
     pub(super) async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
         self.record_grant(&lease);
 
@@ -135,7 +143,8 @@ impl<'a> Acquisition<'a> {
             return StepResult::Done(Acquired { guard, hold });
         }
 
-        // The caller was polled so late that much of the validity is gone, so extend the lease first.
+        // The caller was polled so late that much of the validity is gone, so extend the lease
+        // first.
         match self.begin_hold(guard).await {
             Some(acquired) => StepResult::Done(acquired),
             None => StepResult::Next(Step::Round),
@@ -149,8 +158,8 @@ impl<'a> Acquisition<'a> {
         }
 
         self.record_own_slot(&open.lease.name);
-        // The first slot tried was free, so the next head of the queue may guess slots for the waiters behind it
-        // without an inspection.
+        // The first slot tried was free, so the next head of the queue may guess slots for the
+        // waiters behind it without an inspection.
         if self.request.permits.len() > 1 && self.failure.is_none() {
             self.set_contention(Contention::Absent);
         }
@@ -163,11 +172,12 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Returns the caller's place in the wait queue, which the holder of an exclusive lock keeps until it releases.
-    /// Other holders leave the queue now, and get `None`.
+    /// Returns the caller's place in the wait queue, which the holder of an exclusive lock keeps
+    /// until it releases. Other holders leave the queue now, and get `None`.
     fn take_place_for_holder(&mut self, open: &OpenLease) -> Option<Enqueued> {
-        // Callers with a retry limit share one ticket, which is good for only one grant. If this round carried that
-        // ticket, take it over, so that the other callers have to draw a new one.
+        // Callers with a retry limit share one ticket, which is good for only one grant. If this
+        // round carried that ticket, take it over, so that the other callers have to draw a new
+        // one.
         if let Some(retrier) = self.place.retrier() {
             self.enqueued = match open.lease.ticket() {
                 Some(ticket) => retrier.take_ticket(ticket, self.env().now()),
@@ -175,8 +185,8 @@ impl<'a> Acquisition<'a> {
             };
         }
 
-        // Permit holders and readers leave the queue at once, because the next waiter does not need this particular
-        // holder to release.
+        // Permit holders and readers leave the queue at once, because the next waiter does not need
+        // this particular holder to release.
         if self.request.key.kind != LockKind::Exclusive {
             self.enqueued = None;
             return None;
@@ -186,8 +196,8 @@ impl<'a> Acquisition<'a> {
         self.enqueued.take()
     }
 
-    /// Records whether the lock changes hands quickly or has many pollers, so that the next caller does not have to
-    /// discover this again.
+    /// Records whether the lock changes hands quickly or has many pollers, so that the next caller
+    /// does not have to discover this again.
     fn remember_rivals(&self) {
         let name = &self.request.key.name;
         if self.waiter.has_met_rivals() {
@@ -199,7 +209,8 @@ impl<'a> Acquisition<'a> {
         self.remember_crowd();
     }
 
-    /// Records that many waiters poll this lock, so that the next caller polls slowly from its start.
+    /// Records that many waiters poll this lock, so that the next caller polls slowly from its
+    /// start.
     pub(super) fn remember_crowd(&self) {
         if self.waiter.has_met_crowd() {
             let now = self.env().now();
@@ -210,7 +221,8 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Tells the waiter about contention that recent callers observed, unless that information has expired.
+    /// Tells the waiter about contention that recent callers observed, unless that information has
+    /// expired.
     pub(super) fn recall_rivals(&mut self, now: Instant) {
         self.client.recent_names.with(&self.request.key.name, |history| {
             if now < history.hot_until {
@@ -222,8 +234,8 @@ impl<'a> Acquisition<'a> {
         });
     }
 
-    /// Returns the next step after this caller's own round has failed. Also shares a refusal with the local callers
-    /// that are waiting for its result.
+    /// Returns the next step after this caller's own round has failed. Also shares a refusal with
+    /// the local callers that are waiting for its result.
     pub(super) fn on_own_failure(
         &mut self,
         failure: RoundError,

@@ -13,8 +13,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName, nanos};
 use crate::node::{Blocker, LockMode, NodeFuture, QueuePlace, Watch};
 
-/// How often a waiter polls even though a quorum can notify it, in case a notification is lost. Jitter makes each
-/// wait up to twice this long.
+/// How often a waiter polls even though a quorum can notify it, in case a notification is lost.
+/// Jitter makes each wait up to twice this long.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The watches of one waiter, one for each node. Dropping it ends them.
@@ -56,8 +56,8 @@ impl Watching {
         Self { driver: Arc::clone(driver), target, nodes: Vec::new() }
     }
 
-    /// Like [`new`](Self::new), for a waiter that found the wait queue full. A notification then means that the
-    /// node's queue may have room, not that the lock may be free.
+    /// Like [`new`](Self::new), for a waiter that found the wait queue full. A notification then
+    /// means that the node's queue may have room, not that the lock may be free.
     pub(crate) fn for_full_queue(driver: &Arc<Driver>, place: QueuePlace) -> Self {
         Self {
             driver: Arc::clone(driver),
@@ -66,12 +66,13 @@ impl Watching {
         }
     }
 
-    /// Returns `true` once a quorum has notified that the name may be free, or `false` when it is time to poll. The
-    /// poll is due at `poll_at` if too few nodes can notify, and otherwise after several seconds.
+    /// Returns `true` once a quorum has notified that the name may be free, or `false` when it is
+    /// time to poll. The poll is due at `poll_at` if too few nodes can notify, and otherwise after
+    /// several seconds.
     ///
-    /// A new watch also checks the node's current state, so a release since the last round is not missed. We wait for a
-    /// quorum because a release reaches the nodes at slightly different times, and a round sent after the first
-    /// notification would split the votes.
+    /// A new watch also checks the node's current state, so a release since the last round is not
+    /// missed. We wait for a quorum because a release reaches the nodes at slightly different
+    /// times, and a round sent after the first notification would split the votes.
     ///
     /// Cancel safe: what is watched stays watched until this is dropped.
     pub(super) fn until_free(&mut self, poll_at: Instant) -> UntilFree<'_> {
@@ -100,7 +101,8 @@ impl Watching {
         }
     }
 
-    /// Sets a watch on each node without one. A node that was free needs a new one, because a watch fires only once.
+    /// Sets a watch on each node without one. A node that was free needs a new one, because a watch
+    /// fires only once.
     pub(super) fn arm(&mut self) {
         self.nodes.resize_with(self.driver.nodes().len(), || WatchState::Silent);
         for (state, node) in self.nodes.iter_mut().zip(self.driver.nodes()) {
@@ -114,7 +116,8 @@ impl Watching {
     }
 }
 
-/// The future of [`Watching::until_free`]. Its owner can read the state of the watches between polls.
+/// The future of [`Watching::until_free`]. Its owner can read the state of the watches between
+/// polls.
 pub(super) struct UntilFree<'a> {
     pub(super) watching: &'a mut Watching,
     poll_at: Instant,
@@ -158,7 +161,8 @@ impl Future for UntilFree<'_> {
 }
 
 impl WatchState {
-    /// Advances the watch as far as it can. Errors are dropped, because the node itself logs why it cannot notify.
+    /// Advances the watch as far as it can. Errors are dropped, because the node itself logs why it
+    /// cannot notify.
     fn poll(&mut self, context: &mut Context<'_>) {
         if let Self::Arming(arming) = self
             && let Poll::Ready(result) = arming.as_mut().poll(context)

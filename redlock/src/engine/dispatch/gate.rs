@@ -1,5 +1,5 @@
-//! Holds acquisitions and queries back until a quorum of nodes has capacity. This wait does not count towards a
-//! request's timeout or a lock's validity.
+//! Holds acquisitions and queries back until a quorum of nodes has capacity. This wait does not
+//! count towards a request's timeout or a lock's validity.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -13,12 +13,12 @@ use super::{Dispatcher, State};
 use crate::id::Instant;
 use crate::protocol::{Budget, MIN_WAITERS_TO_SHED};
 
-/// How long capacity stays reserved for a woken caller. It needs a limit because the caller's future may never be
-/// polled again.
+/// How long capacity stays reserved for a woken caller. It needs a limit because the caller's
+/// future may never be polled again.
 const RESERVATION_TIME: Duration = Duration::from_millis(20);
 
-/// A caller's priority while it waits for capacity. Calls that are already under way go first, and the other kinds take
-/// turns so that none starves.
+/// A caller's priority while it waits for capacity. Calls that are already under way go first, and
+/// the other kinds take turns so that none starves.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     /// The call has already sent requests, which would be wasted if it failed.
@@ -32,8 +32,8 @@ pub(crate) enum Rank {
     Query,
 }
 
-/// A waiting caller's time budget, and the sender that wakes it. Dropping the sender without sending turns the caller
-/// away.
+/// A waiting caller's time budget, and the sender that wakes it. Dropping the sender without
+/// sending turns the caller away.
 type Caller = (Option<Budget>, oneshot::Sender<()>);
 
 /// The queue of the callers that wait for capacity.
@@ -43,7 +43,8 @@ pub(super) struct Gate {
     waiting: BTreeMap<(Rank, u64), Caller>,
     /// The rank that was served last, apart from [`Rank::Begun`].
     last_turn: Rank,
-    /// The callers that were woken and have not sent their requests yet, with the time when each was woken.
+    /// The callers that were woken and have not sent their requests yet, with the time when each
+    /// was woken.
     woken: BTreeMap<u64, Instant>,
     /// The number of callers that ever had to wait.
     arrivals: u64,
@@ -56,16 +57,16 @@ impl Gate {
         self.waiting.is_empty() && self.woken.is_empty()
     }
 
-    /// Removes and returns the caller to serve next. [`Rank::Begun`] always goes first. The other ranks take turns, and
-    /// callers of the same rank are served in order of arrival.
+    /// Removes and returns the caller to serve next. [`Rank::Begun`] always goes first. The other
+    /// ranks take turns, and callers of the same rank are served in order of arrival.
     fn take_next(&mut self) -> Option<((Rank, u64), Caller)> {
         let (&(first_rank, _), _) = self.waiting.first_key_value()?;
         if first_rank == Rank::Begun {
             return self.waiting.pop_first();
         }
 
-        // `u64::MAX` skips every caller of the rank that was served last. After the last rank, wrap around to the
-        // first.
+        // `u64::MAX` skips every caller of the rank that was served last. After the last rank, wrap
+        // around to the first.
         let mut later_ranks = self.waiting.range((self.last_turn, u64::MAX)..);
         match later_ranks.next() {
             Some((&key, _)) => self.waiting.remove_entry(&key),
@@ -84,7 +85,8 @@ impl Gate {
 }
 
 impl State {
-    /// Whether a caller is turned away: many others wait, and it has too little time left to use the capacity.
+    /// Whether a caller is turned away: many others wait, and it has too little time left to use
+    /// the capacity.
     fn must_shed(&self, budget: Option<Budget>, now: Instant) -> bool {
         self.gate.waiting.len() >= MIN_WAITERS_TO_SHED
             && budget.is_some_and(|budget| self.flow.is_too_late(budget, now))
@@ -117,12 +119,13 @@ impl Dispatcher {
         let now = self.env.now();
         let state = self.state();
 
-        // Each woken caller has reserved capacity for one call, so a new call needs capacity beyond that.
+        // Each woken caller has reserved capacity for one call, so a new call needs capacity beyond
+        // that.
         state.gate.waiting.is_empty() && state.flow.capacity_for_calls(now) > state.gate.woken.len()
     }
 
-    /// Waits for capacity. Returns `None` if the caller is turned away, which happens if many others are waiting and
-    /// too little of its time `budget` is left when its turn comes.
+    /// Waits for capacity. Returns `None` if the caller is turned away, which happens if many
+    /// others are waiting and too little of its time `budget` is left when its turn comes.
     ///
     /// Cancel safe: a dropped future passes its capacity on.
     pub(crate) fn enter(
@@ -147,8 +150,8 @@ impl Dispatcher {
                     return None;
                 }
 
-                // If this task was slow to run, its reservation may have expired and later callers may have taken the
-                // capacity. In that case, queue again at the original position.
+                // If this task was slow to run, its reservation may have expired and later callers
+                // may have taken the capacity. In that case, queue again at the original position.
                 let is_reserved = state.gate.woken.contains_key(&arrival);
                 if is_reserved || state.flow.capacity_for_calls(now) > 0 {
                     return Some(reservation);
@@ -171,8 +174,9 @@ impl Dispatcher {
         self.start_task(state);
     }
 
-    /// Waits until there is capacity or an outage is detected, and then runs `query`. The query must dispatch its
-    /// requests when it is first polled, because the capacity is only reserved until then.
+    /// Waits until there is capacity or an outage is detected, and then runs `query`. The query
+    /// must dispatch its requests when it is first polled, because the capacity is only reserved
+    /// until then.
     pub(crate) async fn when_open<T>(self: &Arc<Self>, rank: Rank, query: impl Future<Output = T>) -> T {
         let mut reservation = None;
         if !self.is_open()
@@ -192,9 +196,11 @@ impl Dispatcher {
         query.await
     }
 
-    /// Wakes as many callers as the nodes have capacity for, and sheds those whose turn comes too late.
+    /// Wakes as many callers as the nodes have capacity for, and sheds those whose turn comes too
+    /// late.
     pub(super) fn wake_callers(&self, now: Instant) {
-        // Collect the senders, and only use or drop them after releasing the mutex, because either runs a waker.
+        // Collect the senders, and only use or drop them after releasing the mutex, because either
+        // runs a waker.
         let mut admitted = Vec::new();
         let mut shed = Vec::new();
 

@@ -1,5 +1,5 @@
-//! Distinguishes an outage from an overload by observing other callers' requests, because an extra request would add to
-//! the load.
+//! Distinguishes an outage from an overload by observing other callers' requests, because an extra
+//! request would add to the load.
 
 use std::time::Duration;
 
@@ -9,7 +9,8 @@ use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Link;
 
 impl Dispatcher {
-    /// Waits until a quorum has replied since `since`, an outage is detected, or `until` is reached.
+    /// Waits until a quorum has replied since `since`, an outage is detected, or `until` is
+    /// reached.
     pub(crate) async fn await_replies(&self, since: Instant, until: Instant) {
         while self.env.now() < until && !self.has_quorum_or_outage(since) {
             let next_check = self.env.now().next_tick(TICK).min(until);
@@ -25,8 +26,8 @@ impl Dispatcher {
         replied >= self.quorum.size() || flow.has_outage()
     }
 
-    /// The error to report for a node that a caller has been waiting for since `since`. Returns `None` if there is no
-    /// evidence that the node is at fault.
+    /// The error to report for a node that a caller has been waiting for since `since`. Returns
+    /// `None` if there is no evidence that the node is at fault.
     pub(crate) fn presumed_error(&self, node: usize, since: Instant) -> Option<NodeError> {
         let waited = self.env.now().saturating_since(since);
         let state = self.state();
@@ -43,8 +44,8 @@ impl Dispatcher {
             return Some(self.silence_error(node, stalled));
         }
 
-        // Do not blame this node if it replied during the wait. Nor if the nodes known to be down already prevent a
-        // quorum, because they explain the failure.
+        // Do not blame this node if it replied during the wait. Nor if the nodes known to be down
+        // already prevent a quorum, because they explain the failure.
         if state.flow.has_replied_since(node, since) || state.flow.has_outage() {
             return None;
         }
@@ -61,8 +62,9 @@ impl Dispatcher {
         NodeError::not_applied(&self.addresses[node], NodeErrorKind::Timeout, detail)
     }
 
-    /// The time at which to give up on all of `nodes` as dead. Before that, they may just be reconnecting. Returns
-    /// `None` if one of them is replying, or if too few of the client's nodes are replying for a quorum.
+    /// The time at which to give up on all of `nodes` as dead. Before that, they may just be
+    /// reconnecting. Returns `None` if one of them is replying, or if too few of the client's nodes
+    /// are replying for a quorum.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
         self.state().flow.dead_at(nodes)
     }

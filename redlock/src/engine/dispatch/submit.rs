@@ -16,7 +16,8 @@ use crate::protocol::{Envelope, RequestKind, Sent};
 /// How many times a request's timeout may be restarted because the waiting task was not running.
 const MAX_RESTARTS: usize = 2;
 
-/// Sends an acquire, extend, raise or release request right away. It times out at `give_up_at` if there is no reply.
+/// Sends an acquire, extend, raise or release request right away. It times out at `give_up_at` if
+/// there is no reply.
 #[inline]
 pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
     // A node that does not support callbacks returns the request. Its future is polled instead.
@@ -55,20 +56,21 @@ fn poll<T: Send + 'static>(
     }));
 }
 
-/// Sends a request by polling its future once with a no-op waker. If the result is `Pending`, the caller must poll the
-/// future again to register a real waker.
+/// Sends a request by polling its future once with a no-op waker. If the result is `Pending`, the
+/// caller must poll the future again to register a real waker.
 fn first_poll<T>(reply: &mut NodeFuture<T>) -> Poll<Result<T, NodeError>> {
     reply.as_mut().poll(&mut Context::from_waker(Waker::noop()))
 }
 
-/// The error for a timeout. Its effect is unknown, because the node may have run the request, or may still run it.
+/// The error for a timeout. Its effect is unknown, because the node may have run the request, or
+/// may still run it.
 fn no_reply(address: &Arc<str>, timeout: Duration) -> NodeError {
     NodeError::maybe_applied(address, NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))
 }
 
 impl Dispatcher {
-    /// Dispatches a request that [`submit`] does not take, such as a query. It runs in the background, so it still
-    /// counts as in flight if the caller is cancelled.
+    /// Dispatches a request that [`submit`] does not take, such as a query. It runs in the
+    /// background, so it still counts as in flight if the caller is cancelled.
     pub(crate) fn request<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,
@@ -92,8 +94,8 @@ impl Dispatcher {
         }
     }
 
-    /// Sends a request that has already claimed capacity. The capacity is freed before `callback` runs, so that a
-    /// caller woken by the callback can use it for its next request.
+    /// Sends a request that has already claimed capacity. The capacity is freed before `callback`
+    /// runs, so that a caller woken by the callback can use it for its next request.
     fn send_now<T: Send + 'static>(
         self: Arc<Self>,
         node: usize,
@@ -117,7 +119,8 @@ impl Dispatcher {
         }
     }
 
-    /// Like [`request`](Self::request), but returns the reply as a future instead of taking a callback.
+    /// Like [`request`](Self::request), but returns the reply as a future instead of taking a
+    /// callback.
     pub(crate) fn request_reply<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,
@@ -137,16 +140,18 @@ impl Dispatcher {
 /// Waits for the reply to one request. The timeout begins with the first poll of this future.
 /// That poll sends the request, unless the caller has sent it already.
 ///
-/// If both the reply and the timer are ready, the reply wins. If the calling task was blocked or the process was
-/// paused, the timeout starts over, at most `MAX_RESTARTS` times. The node may not be at fault then: its reply may be
-/// waiting in the socket, or we may not have sent the next step of the request.
+/// If both the reply and the timer are ready, the reply wins. If the calling task was blocked or
+/// the process was paused, the timeout starts over, at most `MAX_RESTARTS` times. The node may not
+/// be at fault then: its reply may be waiting in the socket, or we may not have sent the next step
+/// of the request.
 pub(crate) async fn reply_within<T>(
     env: &dyn Env,
     address: &Arc<str>,
     timeout: Duration,
     request: impl Future<Output = Result<T, NodeError>> + Unpin,
 ) -> Result<T, NodeError> {
-    // Opt out of Tokio's cooperative budget. A task that has used it up would see the timer fire, but miss the reply.
+    // Opt out of Tokio's cooperative budget. A task that has used it up would see the timer fire,
+    // but miss the reply.
     let mut request = tokio::task::unconstrained(request);
     for _ in 0..=MAX_RESTARTS {
         let deadline = env.now().saturating_add(timeout);
@@ -156,7 +161,8 @@ pub(crate) async fn reply_within<T>(
             () = env.sleep_until(deadline) => {}
         }
 
-        // Restart the timeout only if the timer was noticed late, which shows that this task was not running.
+        // Restart the timeout only if the timer was noticed late, which shows that this task was
+        // not running.
         let was_blocked = env.now().saturating_since(deadline) > timeout / 10;
         if !was_blocked {
             break;

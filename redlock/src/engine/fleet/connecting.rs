@@ -17,8 +17,8 @@ use crate::protocol::{NodeMask, Quorum};
 
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-/// How long to wait for a node that refused the last connection attempt. This is enough time to reconnect if the server
-/// is back. The wait is also capped at an eighth of the lock's TTL.
+/// How long to wait for a node that refused the last connection attempt. This is enough time to
+/// reconnect if the server is back. The wait is also capped at an eighth of the lock's TTL.
 const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
 /// The first pause between two probes of a node. Each further one is twice as long.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
@@ -28,12 +28,12 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 const RETURN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
 /// The minimum timeout of each probe that checks whether a node is back.
 const RETURN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
-/// After this long without a reply from a node, assume that this process was frozen. Backends ping idle connections
-/// more often than that.
+/// After this long without a reply from a node, assume that this process was frozen. Backends ping
+/// idle connections more often than that.
 const MAX_IDLE: Duration = Duration::from_secs(10);
 
-/// One bit for each node that failed to connect in time and has not replied since. Callers do not wait for such nodes
-/// again, so an outage only delays the first ones.
+/// One bit for each node that failed to connect in time and has not replied since. Callers do not
+/// wait for such nodes again, so an outage only delays the first ones.
 #[derive(Debug, Default)]
 pub(super) struct Outages(AtomicU64);
 
@@ -64,8 +64,8 @@ enum Awaited {
     Abandoned,
 }
 
-/// The nodes that were disconnected when this value was created. Nodes whose backend cannot report a reconnect are left
-/// out.
+/// The nodes that were disconnected when this value was created. Nodes whose backend cannot report
+/// a reconnect are left out.
 pub(crate) struct Disconnected {
     quorum: Quorum,
     attempts: FuturesUnordered<NodeFuture<()>>,
@@ -77,8 +77,9 @@ impl Disconnected {
         self.quorum.blocked_by(self.attempts.len())
     }
 
-    /// Waits until at least one node has reconnected, and those still disconnected no longer prevent a quorum. Requests
-    /// early reconnects meanwhile. Never completes if no node was disconnected.
+    /// Waits until at least one node has reconnected, and those still disconnected no longer
+    /// prevent a quorum. Requests early reconnects meanwhile. Never completes if no node was
+    /// disconnected.
     pub(crate) async fn until_reconnected(mut self) {
         while let Some(outcome) = self.attempts.next().await {
             if outcome.is_ok() && !self.block_quorum() {
@@ -114,7 +115,8 @@ impl Driver {
         Disconnected { quorum: self.quorum, attempts }
     }
 
-    /// The nodes that have failed in this round, and had no connection. A node that is only slow is not among them.
+    /// The nodes that have failed in this round, and had no connection. A node that is only slow is
+    /// not among them.
     pub(crate) fn absent_from(&self, round: &[NodeReport]) -> NodeMask {
         let mut absent = NodeMask::default();
         for (node, report) in round.iter().enumerate() {
@@ -143,8 +145,8 @@ impl Driver {
         }
     }
 
-    /// Probes a node until it replies, and returns its index. Probing also works with stores that do not report
-    /// reconnects.
+    /// Probes a node until it replies, and returns its index. Probing also works with stores that
+    /// do not report reconnects.
     async fn await_reply(&self, node: usize) -> usize {
         loop {
             let probe_at = self.env.now().saturating_add(RETURN_PROBE_INTERVAL);
@@ -157,9 +159,9 @@ impl Driver {
         }
     }
 
-    /// Waits for nodes that could not vote because they are connecting or being checked. Returns whether a quorum is
-    /// usable afterwards, which makes another round worthwhile. Returns immediately if those nodes could not complete a
-    /// quorum.
+    /// Waits for nodes that could not vote because they are connecting or being checked. Returns
+    /// whether a quorum is usable afterwards, which makes another round worthwhile. Returns
+    /// immediately if those nodes could not complete a quorum.
     pub(crate) fn await_connections<'a>(
         &'a self,
         round: &'a [NodeReport],
@@ -170,7 +172,8 @@ impl Driver {
             let started = self.env.now();
             self.hasten_connections();
 
-            // Also probe the nodes that did vote, because the loop below needs successful probes from a full quorum.
+            // Also probe the nodes that did vote, because the loop below needs successful probes
+            // from a full quorum.
             let mut waits = FuturesUnordered::new();
             for (node, report) in round.iter().enumerate() {
                 if self.may_vote(node, &report.vote, ttl) {
@@ -192,8 +195,9 @@ impl Driver {
                 }
             }
 
-            // Mark the nodes that timed out as down, so that later callers do not wait for them. This is only done when
-            // no quorum was reached. Otherwise the next caller would not wait for a node that is just restarting.
+            // Mark the nodes that timed out as down, so that later callers do not wait for them.
+            // This is only done when no quorum was reached. Otherwise the next caller would not
+            // wait for a node that is just restarting.
             for node in absent {
                 self.outages.begin(node);
             }
@@ -204,7 +208,8 @@ impl Driver {
     /// Whether a node that gave this reply may be able to vote soon.
     fn may_vote(&self, node: usize, vote: &NodeVote, ttl: Duration) -> bool {
         let error = match vote {
-            // A refusal proves that the connection works, but a quarantined node still cannot grant.
+            // A refusal proves that the connection works, but a quarantined node still cannot
+            // grant.
             NodeVote::Refused(refusal) => return refusal.reason != RefusalReason::Quarantined,
             NodeVote::Granted | NodeVote::Pending => return !self.outages.contains(node),
             NodeVote::Failed(error) => error,
@@ -214,23 +219,26 @@ impl Driver {
         }
 
         match error.kind {
-            // Wait after a timeout only if the connection was idle, because a firewall may have silently dropped it.
+            // Wait after a timeout only if the connection was idle, because a firewall may have
+            // silently dropped it.
             NodeErrorKind::Timeout => self.was_idle(node),
-            // Wait, because a clock error may clear soon. For example, after this process was paused, the first node to
-            // reply is distrusted until other nodes have reported their time too.
+            // Wait, because a clock error may clear soon. For example, after this process was
+            // paused, the first node to reply is distrusted until other nodes have reported their
+            // time too.
             NodeErrorKind::Clock => true,
             _ => self.max_wait_after(node, error, ttl).is_some(),
         }
     }
 
-    /// Whether the node last reported its time more than [`MAX_IDLE`] ago, which suggests an idle connection.
+    /// Whether the node last reported its time more than [`MAX_IDLE`] ago, which suggests an idle
+    /// connection.
     fn was_idle(&self, node: usize) -> bool {
         let Some(reading) = self.nodes[node].clock() else { return false };
         self.env.now().saturating_since(reading.taken) > MAX_IDLE
     }
 
-    /// The time to wait for a node after this error. `None` if it is not about to connect. Also asks the node to
-    /// reconnect early.
+    /// The time to wait for a node after this error. `None` if it is not about to connect. Also
+    /// asks the node to reconnect early.
     fn max_wait_after(&self, node: usize, error: &NodeError, ttl: Duration) -> Option<Duration> {
         use NodeErrorKind::{Disconnected, NotReady, Unreachable};
         let attempts_early = self.nodes[node].reconnect().is_some();
@@ -243,7 +251,8 @@ impl Driver {
         }
     }
 
-    /// Probes a node until it is usable. Gives up at the node's own time limit, or at the caller's `give_up_at`.
+    /// Probes a node until it is usable. Gives up at the node's own time limit, or at the caller's
+    /// `give_up_at`.
     async fn await_connection(
         &self,
         node: usize,
@@ -276,9 +285,9 @@ impl Driver {
         if self.env.now() >= limit { Awaited::TimedOut(node) } else { Awaited::Abandoned }
     }
 
-    /// Whether the probe confirmed that our cached copy of the node's marker is up to date. A probe includes the
-    /// counter bound (`ceiling`) only in that case. Always true for a node without the restart guard, which has no
-    /// marker.
+    /// Whether the probe confirmed that our cached copy of the node's marker is up to date. A probe
+    /// includes the counter bound (`ceiling`) only in that case. Always true for a node without the
+    /// restart guard, which has no marker.
     pub(crate) fn is_current(&self, node: usize, probed: &Identity) -> bool {
         match self.nodes[node].standing() {
             MemoryStatus::Unguarded => true,
@@ -295,8 +304,8 @@ impl Driver {
     }
 }
 
-/// Asks the node to reconnect early, and returns the pending attempt. `None` if it is already connected or cannot
-/// report reconnects.
+/// Asks the node to reconnect early, and returns the pending attempt. `None` if it is already
+/// connected or cannot report reconnects.
 fn pending_attempt(node: &dyn Node) -> Option<NodeFuture<()>> {
     let mut attempt = node.reconnect()?;
     let is_pending = (&mut attempt).now_or_never().is_none();

@@ -28,8 +28,8 @@ pub(crate) struct Driver {
     /// The process that has built this driver, to detect a fork.
     process: Process,
     pub(crate) env: Arc<dyn Env>,
-    /// The [`Supervisor`] of the background tasks that are spawned through `env`. Only set if this driver belongs to a
-    /// `Locks`.
+    /// The [`Supervisor`] of the background tasks that are spawned through `env`. Only set if this
+    /// driver belongs to a `Locks`.
     pub(crate) supervisor: OnceLock<Arc<Supervisor>>,
     pub(crate) ensembles: OnceLock<Vec<Arc<dyn EnsembleNode>>>,
     pub(crate) quorum: Quorum,
@@ -114,14 +114,14 @@ impl Driver {
         self.nodes.iter().all(|node| node.has_queue())
     }
 
-    /// Whether this process was forked after the driver was built. Its threads and connections then belong to the
-    /// parent.
+    /// Whether this process was forked after the driver was built. Its threads and connections then
+    /// belong to the parent.
     pub(crate) fn is_forked(&self) -> bool {
         self.process.is_forked()
     }
 
-    /// Spawns a long-running background task, such as the monitor or the renewal scheduler. The driver does not cancel
-    /// it, so the task must return by itself when the client is dropped.
+    /// Spawns a long-running background task, such as the monitor or the renewal scheduler. The
+    /// driver does not cancel it, so the task must return by itself when the client is dropped.
     pub(crate) fn spawn_service(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.env.spawn(Box::pin(task));
     }
@@ -132,7 +132,8 @@ impl Driver {
         self.meters.unsettled();
     }
 
-    /// Like [`note_release`](Self::note_release), but does not update the metric, so it is safe to call under a mutex.
+    /// Like [`note_release`](Self::note_release), but does not update the metric, so it is safe to
+    /// call under a mutex.
     pub(crate) fn count_release(&self) {
         self.unsettled.fetch_add(1, Ordering::SeqCst);
     }
@@ -143,7 +144,8 @@ impl Driver {
         self.uncount_release();
     }
 
-    /// Undoes [`count_release`](Self::count_release), so that a shutdown no longer waits for this release.
+    /// Undoes [`count_release`](Self::count_release), so that a shutdown no longer waits for this
+    /// release.
     pub(crate) fn uncount_release(&self) {
         let before = self.unsettled.fetch_sub(1, Ordering::SeqCst);
         if before == 1 {
@@ -189,7 +191,8 @@ impl Driver {
         }
     }
 
-    /// The time from which fencing tokens are derived, in microseconds, or 0 if the nodes' time is unknown.
+    /// The time from which fencing tokens are derived, in microseconds, or 0 if the nodes' time is
+    /// unknown.
     pub(crate) fn hint(&self) -> u64 {
         let median = self.median_time();
         if !self.counts_from_coarse_clock {
@@ -232,7 +235,8 @@ impl Driver {
     }
 
     fn report_votes(&self, votes: Vec<NodeVote>) -> Vec<NodeReport> {
-        // If any node is in quarantine, take a snapshot of all nodes. It is needed to predict when the quarantine ends.
+        // If any node is in quarantine, take a snapshot of all nodes. It is needed to predict when
+        // the quarantine ends.
         let has_quarantine = votes.iter().enumerate().any(|(node, vote)| self.shows_quarantine(node, vote));
         let snapshot = match &self.restart_guard {
             Some(restart_guard) if has_quarantine => {
@@ -241,7 +245,8 @@ impl Driver {
             _ => None,
         };
 
-        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it
+        // during the fork.
         let restart_guard = self.restart_guard.as_ref().filter(|_| !self.is_forked());
 
         let mut reports = Vec::with_capacity(votes.len());
@@ -269,8 +274,9 @@ impl Driver {
         reports
     }
 
-    /// If a request timed out while a DNS lookup for the node is still pending, adds that fact to the error's text. The
-    /// backend cannot do so itself, because the engine creates these timeout errors.
+    /// If a request timed out while a DNS lookup for the node is still pending, adds that fact to
+    /// the error's text. The backend cannot do so itself, because the engine creates these timeout
+    /// errors.
     fn explain_silence(&self, error: &mut NodeError) {
         if error.cause != Cause::Silent || self.is_forked() {
             return;
@@ -289,14 +295,15 @@ impl Driver {
             return vote.is_quarantined();
         }
 
-        // Treat "not ready" from a new node as a quarantine. Such a node fails requests until we have read its first
-        // marker.
+        // Treat "not ready" from a new node as a quarantine. Such a node fails requests until we
+        // have read its first marker.
         let is_new =
             self.restart_guard.as_ref().is_some_and(|restart_guard| restart_guard.usage.get() == Usage::New);
         is_new && self.quarantine(node).is_some()
     }
 
-    /// Why the node cannot grant according to its cached marker, for example because it is still in quarantine.
+    /// Why the node cannot grant according to its cached marker, for example because it is still in
+    /// quarantine.
     fn quarantine(&self, node: usize) -> Option<ObstacleKind> {
         let node = self.nodes.get(node)?;
         let status = node.standing();
@@ -309,8 +316,8 @@ impl Driver {
 impl Drop for Driver {
     fn drop(&mut self) {
         if self.is_forked() {
-            // Leak the nodes and the environment, because their destructors would touch the parent's threads and
-            // connections.
+            // Leak the nodes and the environment, because their destructors would touch the
+            // parent's threads and connections.
             std::mem::forget((self.nodes.clone(), Arc::clone(&self.env)));
         }
     }

@@ -1,11 +1,12 @@
 //! Monitors the nodes of one `Locks`: which nodes have lost their data, and which clocks are wrong.
 //!
-//! Pure code in `protocol::safety::{membership, restart, clocks}` decides what to do. This module does it, in one
-//! background task. The task inspects the nodes regularly, and at once when a vote shows a problem.
+//! Pure code in `protocol::safety::{membership, restart, clocks}` decides what to do. This module
+//! does it, in one background task. The task inspects the nodes regularly, and at once when a vote
+//! shows a problem.
 //!
-//! A node's marker is a key that vanishes with its data. A new marker begins a quarantine, in which the node does not
-//! grant new locks. A roster lists the members' addresses. A node's counter bound is an upper bound on all its fencing
-//! counters.
+//! A node's marker is a key that vanishes with its data. A new marker begins a quarantine, in which
+//! the node does not grant new locks. A roster lists the members' addresses. A node's counter bound
+//! is an upper bound on all its fencing counters.
 
 mod clocks;
 mod init;
@@ -38,8 +39,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(2);
 const MAX_PAUSE_WITH_PROBLEM: Duration = Duration::from_millis(250);
 /// The delay after a wake-up, so that one inspection handles the problems of many rounds.
 const WAKE_DELAY: Duration = Duration::from_millis(1);
-/// The timeout of the monitor's requests when round trips are short. `NodeMonitor::timeout` adjusts it for distant
-/// nodes and short quarantines.
+/// The timeout of the monitor's requests when round trips are short. `NodeMonitor::timeout` adjusts
+/// it for distant nodes and short quarantines.
 const BASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Inspects the nodes of a driver, repairs their markers, and records their health.
@@ -84,7 +85,8 @@ impl<'a> NodeMonitor<'a> {
         }
     }
 
-    /// Picks a randomised pause before the next inspection. Several inspections fit into one quarantine.
+    /// Picks a randomised pause before the next inspection. Several inspections fit into one
+    /// quarantine.
     fn next_pause(&self, has_problem: bool) -> Duration {
         let quarantine = self.restart_guard.rules.quarantine;
         let pause = if has_problem {
@@ -99,8 +101,9 @@ impl<'a> NodeMonitor<'a> {
         pause.saturating_sub(jitter)
     }
 
-    /// Reuses the startup probes for the first inspection. `statuses` has each node's status when it replied. The
-    /// inspection still probes again if a marker has changed since, or if a marker or roster needs updating.
+    /// Reuses the startup probes for the first inspection. `statuses` has each node's status when
+    /// it replied. The inspection still probes again if a marker has changed since, or if a marker
+    /// or roster needs updating.
     pub(crate) fn adopt_probes(
         &self,
         replies: &[Result<Identity, NodeError>],
@@ -142,8 +145,8 @@ impl<'a> NodeMonitor<'a> {
         self.driver.check_timeout(BASE_TIMEOUT).min(self.restart_guard.rules.quarantine)
     }
 
-    /// Inspects all nodes once, and does what is necessary. Returns whether there is a problem that needs
-    /// another inspection soon.
+    /// Inspects all nodes once, and does what is necessary. Returns whether there is a problem that
+    /// needs another inspection soon.
     pub(crate) fn inspect(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             self.restart_guard.usage.observe_markers(self.driver.nodes());
@@ -151,9 +154,9 @@ impl<'a> NodeMonitor<'a> {
             let timeout = self.timeout();
             let now = self.driver.env.now();
 
-            // Decide which quarantines are over before sending the probes. A node's floor is computed from the probed
-            // fencing counters. It is only sure to cover every token that the node has forgotten if those counters were
-            // read after the quarantine ended.
+            // Decide which quarantines are over before sending the probes. A node's floor is
+            // computed from the probed fencing counters. It is only sure to cover every token that
+            // the node has forgotten if those counters were read after the quarantine ended.
             let mut quarantine_over = Vec::with_capacity(before.len());
             for (node, &status) in before.iter().enumerate() {
                 quarantine_over.push(self.restart_guard.rules.needs_floor(status, self.time_of(node, now)));
@@ -172,12 +175,13 @@ impl<'a> NodeMonitor<'a> {
             let has_max_ttl_problem = self.inspect_max_ttls(&seen);
             let has_clock_problem = self.inspect_clocks(&seen, timeout).await;
 
-            // Markers may have changed while the clocks were handled, so read the states again. Otherwise a verdict
-            // based on an old marker could overwrite a newer verdict.
+            // Markers may have changed while the clocks were handled, so read the states again.
+            // Otherwise a verdict based on an old marker could overwrite a newer verdict.
             let seen = self.observe(&before, &counter_bounds);
             let has_marker_problem = self.inspect_markers(&seen, &quarantine_over, timeout).await;
 
-            // Request a probe for each node with a new marker, because its votes do not count until then.
+            // Request a probe for each node with a new marker, because its votes do not count until
+            // then.
             for node in 0..seen.len() {
                 self.driver.request_probe(node);
             }
@@ -187,9 +191,9 @@ impl<'a> NodeMonitor<'a> {
 
     /// Whether a decision is pending that needs fresh replies from all nodes.
     ///
-    /// There are four such cases. Another client may have started too short a quarantine. The nodes may be divided
-    /// between fleets. A clock may have jumped, and must be compared with the others. Or a node is leaving quarantine,
-    /// and needs the others' fencing counters.
+    /// There are four such cases. Another client may have started too short a quarantine. The nodes
+    /// may be divided between fleets. A clock may have jumped, and must be compared with the
+    /// others. Or a node is leaving quarantine, and needs the others' fencing counters.
     fn must_probe_all(&self, quarantine_over: &[bool]) -> bool {
         let has_short_quarantine = self.restart_guard.state().short_quarantines.end.is_some();
         let is_divided = self.restart_guard.state().verdicts.is_divided();
@@ -200,15 +204,16 @@ impl<'a> NodeMonitor<'a> {
             || quarantine_over.contains(&true)
     }
 
-    /// Returns the nodes that are due for a probe, and records `now` as the time of their last probe.
+    /// Returns the nodes that are due for a probe, and records `now` as the time of their last
+    /// probe.
     fn take_due_probes(&self, must_probe_all: bool, now: Instant) -> Vec<usize> {
-        // Skip nodes that have never passed the preflight checks, so that waiting for them does not delay startup. The
-        // `vetting` tasks probe those.
+        // Skip nodes that have never passed the preflight checks, so that waiting for them does not
+        // delay startup. The `vetting` tasks probe those.
         let nodes = self.driver.nodes();
         let known: Vec<usize> =
             (0..nodes.len()).filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
-        // Probe a clock only if its latest reading is old. Every reply carries the node's time, so this mostly affects
-        // idle clients.
+        // Probe a clock only if its latest reading is old. Every reply carries the node's time, so
+        // this mostly affects idle clients.
         let fresh_since = now.saturating_sub(self.restart_guard.rules.quarantine / 10);
 
         let mut due = Vec::new();
@@ -229,8 +234,8 @@ impl<'a> NodeMonitor<'a> {
         due
     }
 
-    /// Combines each node's current status with the counter bound from its probe. The bound is discarded if the status
-    /// differs from `before`, which was read before the probe was sent.
+    /// Combines each node's current status with the counter bound from its probe. The bound is
+    /// discarded if the status differs from `before`, which was read before the probe was sent.
     fn observe(&self, before: &[MemoryStatus], counter_bounds: &[Option<u64>]) -> Vec<ObservedNode> {
         let mut seen = Vec::with_capacity(before.len());
         for (index, node) in self.driver.nodes().iter().enumerate() {
@@ -243,9 +248,9 @@ impl<'a> NodeMonitor<'a> {
         seen
     }
 
-    /// Checks whether a client with a smaller `maxExpiration` has started quarantines that are too short to protect our
-    /// locks. Gives up all locks if the nodes may soon grant them to others. Returns whether there is any such risk,
-    /// even if it is not imminent.
+    /// Checks whether a client with a smaller `maxExpiration` has started quarantines that are too
+    /// short to protect our locks. Gives up all locks if the nodes may soon grant them to others.
+    /// Returns whether there is any such risk, even if it is not imminent.
     fn inspect_max_ttls(&self, seen: &[ObservedNode]) -> bool {
         let now = self.driver.env.now();
         let times: Vec<_> = (0..seen.len()).map(|node| self.time_of(node, now)).collect();

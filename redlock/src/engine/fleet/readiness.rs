@@ -1,8 +1,8 @@
-//! Whether a quorum of nodes would grant a lock now, and otherwise which nodes prevent it, why, and until
-//! when.
+//! Whether a quorum of nodes would grant a lock now, and otherwise which nodes prevent it, why, and
+//! until when.
 //!
-//! Errors, events, `redlock status`, `doctor` and `run -v` all use this judgement. It is pure code; callers
-//! provide what is known of the nodes.
+//! Errors, events, `redlock status`, `doctor` and `run -v` all use this judgement. It is pure code;
+//! callers provide what is known of the nodes.
 
 mod display;
 mod prediction;
@@ -31,12 +31,12 @@ pub struct Readiness {
     pub obstacles: Vec<Obstacle>,
     /// The nodes that had not replied when the others decided the round. They may or may not grant.
     pub pending: Vec<Arc<str>>,
-    /// Why a new client with these settings would refuse to start, whatever the nodes would grant. Only
-    /// [`LocksBuilder::view`](crate::LocksBuilder::view) and [`LocksBuilder::preflight`](crate::LocksBuilder::preflight)
-    /// check that.
+    /// Why a new client with these settings would refuse to start, whatever the nodes would grant.
+    /// Only [`LocksBuilder::view`](crate::LocksBuilder::view) and
+    /// [`LocksBuilder::preflight`](crate::LocksBuilder::preflight) check that.
     pub start_error: Option<String>,
-    /// The nodes' markers and clocks, for predicting when quarantines end. `None` without the restart guard, or if no
-    /// quarantine is involved.
+    /// The nodes' markers and clocks, for predicting when quarantines end. `None` without the
+    /// restart guard, or if no quarantine is involved.
     pub(crate) snapshot: Option<Arc<FleetSnapshot>>,
 }
 
@@ -58,13 +58,16 @@ pub enum ObstacleKind {
     Failed(NodeError),
     /// The node has lost its data, and may have forgotten locks that are still held.
     Quarantined {
-        /// The remaining quarantine time. Zero if it is over, and the node only waits for other nodes to reply.
+        /// The remaining quarantine time. Zero if it is over, and the node only waits for other
+        /// nodes to reply.
         left: Duration,
-        /// The time until the node grants again if too few other nodes reply. A node normally needs their replies to
-        /// learn the highest fencing token before it leaves quarantine. `None` if it waits for them indefinitely.
+        /// The time until the node grants again if too few other nodes reply. A node normally needs
+        /// their replies to learn the highest fencing token before it leaves quarantine. `None` if
+        /// it waits for them indefinitely.
         alone: Option<Duration>,
     },
-    /// The node is new or has lost its data, and has no marker. Its quarantine begins with the next client.
+    /// The node is new or has lost its data, and has no marker. Its quarantine begins with the next
+    /// client.
     Unmarked {
         /// Whether it was in use before, and was restarted or flushed.
         forgot: bool,
@@ -72,7 +75,8 @@ pub enum ObstacleKind {
 }
 
 impl Readiness {
-    /// Creates a `Readiness` from the `known` obstacles. If a node has several, only the first is kept.
+    /// Creates a `Readiness` from the `known` obstacles. If a node has several, only the first is
+    /// kept.
     pub(crate) fn new(quorum: Quorum, known: impl IntoIterator<Item = Obstacle>) -> Self {
         let mut obstacles: Vec<Obstacle> = Vec::new();
         for obstacle in known {
@@ -81,8 +85,8 @@ impl Readiness {
             }
         }
 
-        // Clocks can only be compared if a quorum replies. Without one, clock problems are only a symptom, so leave
-        // them out.
+        // Clocks can only be compared if a quorum replies. Without one, clock problems are only a
+        // symptom, so leave them out.
         let other_causes = obstacles.iter().filter(|obstacle| !obstacle.is_clock()).count();
         if quorum.blocked_by(other_causes) {
             obstacles.retain(|obstacle| !obstacle.is_clock());
@@ -91,8 +95,8 @@ impl Readiness {
         Self { quorum, obstacles, pending: Vec::new(), start_error: None, snapshot: None }
     }
 
-    /// Attaches a snapshot of the nodes. If it shows that waiting will not end a quarantine, clears that quarantine's
-    /// predicted end (`alone`).
+    /// Attaches a snapshot of the nodes. If it shows that waiting will not end a quarantine, clears
+    /// that quarantine's predicted end (`alone`).
     pub(crate) fn with_snapshot(mut self, snapshot: Option<Arc<FleetSnapshot>>) -> Self {
         self.snapshot = snapshot;
 
@@ -141,12 +145,14 @@ impl Readiness {
         self.quorum.nodes().saturating_sub(self.obstacles.len())
     }
 
-    /// An upper bound on the time until a quorum can grant, assuming that nothing changes except that quarantines end.
-    /// Zero if it can grant now. `None` if the end of the quarantines is not enough, for example because too many nodes
-    /// are down. Waiting may still help in that case, since nodes can come back.
+    /// An upper bound on the time until a quorum can grant, assuming that nothing changes except
+    /// that quarantines end. Zero if it can grant now. `None` if the end of the quarantines is not
+    /// enough, for example because too many nodes are down. Waiting may still help in that case,
+    /// since nodes can come back.
     ///
-    /// It takes a client to end a quarantine. A running client does so promptly, and otherwise the next one does at
-    /// startup. So the result is also zero if the nodes are only waiting for a client.
+    /// It takes a client to end a quarantine. A running client does so promptly, and otherwise the
+    /// next one does at startup. So the result is also zero if the nodes are only waiting for a
+    /// client.
     pub fn ready_in(&self) -> Option<Duration> {
         if self.start_error.is_some() {
             return None;
@@ -163,8 +169,9 @@ impl Readiness {
         waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 
-    /// The time until each node without a listed obstacle can grant, where that can be predicted. It is not always
-    /// zero: a node whose reply has not arrived has no obstacle listed, but may be in quarantine.
+    /// The time until each node without a listed obstacle can grant, where that can be predicted.
+    /// It is not always zero: a node whose reply has not arrived has no obstacle listed, but may be
+    /// in quarantine.
     fn waits_of_unhindered(&self) -> Vec<Duration> {
         let Some(snapshot) = &self.snapshot else { return vec![Duration::ZERO; self.unhindered()] };
 
@@ -187,7 +194,8 @@ impl Readiness {
         self.obstacles.iter().map(|obstacle| self.wait_for(obstacle, &predicted)).collect()
     }
 
-    /// The longest time until one obstacle ends. `predicted` has the wait of each node of the snapshot.
+    /// The longest time until one obstacle ends. `predicted` has the wait of each node of the
+    /// snapshot.
     fn wait_for(&self, obstacle: &Obstacle, predicted: &[Option<Duration>]) -> Option<Duration> {
         let ObstacleKind::Quarantined { left, alone } = obstacle.kind else { return None };
 
@@ -199,21 +207,22 @@ impl Readiness {
             }
         }
 
-        // Without markers, rely on what the node itself reported. Leaving quarantine needs the other nodes' fencing
-        // counters, so assume the longer wait if any node has failed.
+        // Without markers, rely on what the node itself reported. Leaving quarantine needs the
+        // other nodes' fencing counters, so assume the longer wait if any node has failed.
         let has_failures = self.obstacles.iter().any(|other| other.kind.failure().is_some());
         if has_failures { alone } else { Some(left) }
     }
 
-    /// Whether somebody must change a setting or a key before a quorum can grant, so that waiting does not
-    /// help.
+    /// Whether somebody must change a setting or a key before a quorum can grant, so that waiting
+    /// does not help.
     pub fn needs_people(&self) -> bool {
         let permanent = self.obstacles.iter().filter(|obstacle| obstacle.needs_people()).count();
         self.start_error.is_some() || self.quorum.blocked_by(permanent)
     }
 
-    /// Whether the nodes look brand new: a quorum replies, and none of those that reply has been used by a client yet.
-    /// `false` if they store locks or periods, or if this client has seen them in use.
+    /// Whether the nodes look brand new: a quorum replies, and none of those that reply has been
+    /// used by a client yet. `false` if they store locks or periods, or if this client has seen
+    /// them in use.
     pub fn is_new(&self) -> bool {
         if self.start_error.is_some() || self.usage() == Usage::Used {
             return false;
@@ -271,8 +280,8 @@ impl Obstacle {
     /// Whether this obstacle lasts until somebody changes a setting or a key.
     fn needs_people(&self) -> bool {
         match &self.kind {
-            // `Foreign` and `Protocol` errors may be temporary: an operator may be running `redlock nodes` or
-            // `redlock init`, and a malformed reply may be a one-off.
+            // `Foreign` and `Protocol` errors may be temporary: an operator may be running
+            // `redlock nodes` or `redlock init`, and a malformed reply may be a one-off.
             ObstacleKind::Failed(error) => {
                 !error.kind.is_transient()
                     && !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Protocol)
@@ -292,11 +301,12 @@ impl ObstacleKind {
         if let Self::Failed(error) = self { Some(error.kind) } else { None }
     }
 
-    /// The obstacle that follows from the marker of a node. `clock` is the node's own time in microseconds.
+    /// The obstacle that follows from the marker of a node. `clock` is the node's own time in
+    /// microseconds.
     pub(crate) fn of_marker(status: MemoryStatus, clock: Option<u64>) -> Option<Self> {
         match status {
-            // A marker without a floor is still in quarantine, even if its end time (`until`) has passed. A client has
-            // to admit the node by setting the floor.
+            // A marker without a floor is still in quarantine, even if its end time (`until`) has
+            // passed. A client has to admit the node by setting the floor.
             MemoryStatus::Marked(marker) if marker.floor.is_none() => {
                 // If the node's time is unknown, assume that the quarantine has just run out.
                 let now = clock.unwrap_or(marker.until);

@@ -1,5 +1,5 @@
-//! Delays a shutdown while a release or a period record could still be lost in a failover. The client has to keep
-//! running, so that the backend can repeat the write on the new master.
+//! Delays a shutdown while a release or a period record could still be lost in a failover. The
+//! client has to keep running, so that the backend can repeat the write on the new master.
 
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, OnceLock, Weak};
@@ -7,12 +7,14 @@ use std::sync::{Arc, OnceLock, Weak};
 use super::Driver;
 use crate::node::ShutdownHold;
 
-/// A guard that keeps the client running. A shutdown waits for it from [`begin`](Self::begin) until the node drops it.
+/// A guard that keeps the client running. A shutdown waits for it from [`begin`](Self::begin) until
+/// the node drops it.
 #[derive(Default)]
 pub(crate) struct ReleaseHold(AssertUnwindSafe<OnceLock<Arc<Driver>>>);
 
 impl ReleaseHold {
-    /// Creates a hold and stores it in a request's `slot`. Returns `None` if this node cannot fail over to a replica.
+    /// Creates a hold and stores it in a request's `slot`. Returns `None` if this node cannot fail
+    /// over to a replica.
     #[inline]
     pub(crate) fn attach(
         driver: &Driver,
@@ -28,8 +30,8 @@ impl ReleaseHold {
         Some(hold)
     }
 
-    /// Starts delaying shutdown. Call this once the node has replied. It is not needed for a failed release, which the
-    /// lease retries itself.
+    /// Starts delaying shutdown. Call this once the node has replied. It is not needed for a failed
+    /// release, which the lease retries itself.
     pub(crate) fn begin(&self, driver: &Arc<Driver>) {
         if self.0.set(Arc::clone(driver)).is_ok() {
             driver.count_release();

@@ -27,7 +27,8 @@ pub struct NodeReport {
     pub(crate) is_release: bool,
     /// The time until the lock is free on this node, if an inspection after the round has shown it.
     pub(crate) free_in: Option<Duration>,
-    /// How long after its wait limit the call was polled, if this vote no longer explains its failure.
+    /// How long after its wait limit the call was polled, if this vote no longer explains its
+    /// failure.
     pub(crate) polled_late_by: Option<Duration>,
 }
 
@@ -110,7 +111,8 @@ impl NodeReport {
 
         write!(f, "{}: {}", self.node, refusal.reason)?;
         if refusal.reason == RefusalReason::Queued {
-            // Omit the remaining time. It would be misleading, because waiters keep refreshing their entries.
+            // Omit the remaining time. It would be misleading, because waiters keep refreshing
+            // their entries.
             return Ok(());
         }
 
@@ -120,8 +122,8 @@ impl NodeReport {
         }
     }
 
-    /// Whether the node's vote is missing only because of timing: no reply has arrived, the request reached the node
-    /// after its deadline, or flow control skipped the request.
+    /// Whether the node's vote is missing only because of timing: no reply has arrived, the request
+    /// reached the node after its deadline, or flow control skipped the request.
     pub(crate) fn is_silent(&self) -> bool {
         match &self.vote {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::Timeout || is_skipped(error),
@@ -131,8 +133,8 @@ impl NodeReport {
         }
     }
 
-    /// The problem that keeps this node from granting, such as an error or a quarantine. Contention for the lock does
-    /// not count as one.
+    /// The problem that keeps this node from granting, such as an error or a quarantine. Contention
+    /// for the lock does not count as one.
     fn obstacle(&self) -> Option<Obstacle> {
         let refusal = match &self.vote {
             NodeVote::Failed(error) => return Some(Obstacle::failed(error)),

@@ -1,4 +1,5 @@
-//! Sends all requests outside of rounds: probes, inspections, lists, revocations and changes of markers.
+//! Sends all requests outside of rounds: probes, inspections, lists, revocations and changes of
+//! markers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use crate::node::{
 };
 use crate::protocol::RequestKind;
 
-/// The most pages that are read for one list, in case a server's cursor never ends. This is enough for a billion Redis
-/// keys.
+/// The most pages that are read for one list, in case a server's cursor never ends. This is enough
+/// for a billion Redis keys.
 const MAX_PAGES: usize = 1_000_000;
 /// The minimum time that a node gets for one page of a list.
 const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -31,17 +32,20 @@ impl Driver {
         self.node_timeout.max(MIN_ADMIN_TIMEOUT)
     }
 
-    /// The timeout of a background check: four times the slowest round trip, capped at the node timeout but at least
-    /// `min`. It is kept short because a hung node delays the other checks, and a failed check is repeated anyway.
+    /// The timeout of a background check: four times the slowest round trip, capped at the node
+    /// timeout but at least `min`. It is kept short because a hung node delays the other checks,
+    /// and a failed check is repeated anyway.
     pub(crate) fn check_timeout(&self, min: Duration) -> Duration {
-        // A clock reading is uncertain by half a round trip, so doubling its `error` gives the round trip.
+        // A clock reading is uncertain by half a round trip, so doubling its `error` gives the
+        // round trip.
         let round_trips = self.nodes.iter().filter_map(|node| Some(node.clock()?.error().saturating_mul(2)));
         let slowest = round_trips.max().unwrap_or_default();
 
         slowest.saturating_mul(4).min(self.node_timeout).max(min)
     }
 
-    /// Probes these nodes, and reports their failures to flow control. The replies are in order of arrival.
+    /// Probes these nodes, and reports their failures to flow control. The replies are in order of
+    /// arrival.
     pub(crate) async fn probe_each(
         &self,
         nodes: impl IntoIterator<Item = usize>,
@@ -52,8 +56,8 @@ impl Driver {
         let replies = self.request_each(probes.into_iter(), timeout).await;
 
         for (node, reply) in &replies {
-            // Skip this in a forked child, because one of the parent's threads may have held the dispatcher's mutex
-            // during the fork.
+            // Skip this in a forked child, because one of the parent's threads may have held the
+            // dispatcher's mutex during the fork.
             if reply.is_err() && !self.is_forked() {
                 self.dispatcher.note_failed_probe(*node, sent);
             }
@@ -61,8 +65,8 @@ impl Driver {
         replies
     }
 
-    /// Inspects a lock on every node, and returns once `is_enough` accepts the replies. They are in no particular
-    /// order.
+    /// Inspects a lock on every node, and returns once `is_enough` accepts the replies. They are in
+    /// no particular order.
     pub(crate) async fn inspect(
         &self,
         name: &LockName,
@@ -142,7 +146,8 @@ impl Driver {
         NodeError::not_applied(&self.addresses[node], NodeErrorKind::Unreachable, detail)
     }
 
-    /// Sends the calls and returns all results in order of arrival. A call that exceeds `timeout` yields an error.
+    /// Sends the calls and returns all results in order of arrival. A call that exceeds `timeout`
+    /// yields an error.
     async fn request_each<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
@@ -151,8 +156,8 @@ impl Driver {
         self.request_until(calls, timeout, |_| false).await
     }
 
-    /// Sends the calls at once, without flow control. Returns when all have ended, or when `is_enough` accepts the
-    /// replies so far.
+    /// Sends the calls at once, without flow control. Returns when all have ended, or when
+    /// `is_enough` accepts the replies so far.
     pub(crate) async fn request_until<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
@@ -169,7 +174,8 @@ impl Driver {
         collect(requests.collect(), is_enough).await
     }
 
-    /// Like [`request_until`](Self::request_until), for requests about a name. These go through flow control.
+    /// Like [`request_until`](Self::request_until), for requests about a name. These go through
+    /// flow control.
     pub(crate) async fn dispatch_until<T: Send + 'static>(
         &self,
         name: &LockName,
@@ -193,8 +199,8 @@ impl Driver {
     /// Runs a query when a quorum of nodes has capacity for it.
     pub(crate) async fn with_capacity<T>(&self, rank: Rank, query: BoxFuture<'_, T>) -> T {
         if self.is_forked() {
-            // Bypass flow control in a forked child, because the dispatcher belongs to the parent. The requests fail
-            // anyway.
+            // Bypass flow control in a forked child, because the dispatcher belongs to the parent.
+            // The requests fail anyway.
             return query.await;
         }
 

@@ -1,4 +1,5 @@
-//! Changes a node's roster by compare-and-set. The roster lists the addresses of each recent node set.
+//! Changes a node's roster by compare-and-set. The roster lists the addresses of each recent node
+//! set.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,14 +18,16 @@ const MAX_ATTEMPTS: usize = 8;
 pub(crate) enum RosterError<E> {
     /// The `change` callback returned this error when it was given the node's roster.
     Refused(E),
-    /// The node failed, the roster is too long, or every attempt conflicted with another client's write.
+    /// The node failed, the roster is too long, or every attempt conflicted with another client's
+    /// write.
     Node(NodeError),
 }
 
-/// Applies `change` to the node's roster and stores the result. `copy` is the roster as last read. Nodes that do not
-/// keep a roster are left alone.
+/// Applies `change` to the node's roster and stores the result. `copy` is the roster as last read.
+/// Nodes that do not keep a roster are left alone.
 ///
-/// The node gets a request even if `copy` does not need a change, because it may have restarted since.
+/// The node gets a request even if `copy` does not need a change, because it may have restarted
+/// since.
 pub(crate) async fn update<E>(
     driver: &Driver,
     node: usize,
@@ -50,7 +53,8 @@ pub(crate) async fn update<E>(
             return Err(RosterError::Node(error));
         }
 
-        // The node replies with the roster that it has afterwards. After a conflict, the next attempt builds on that.
+        // The node replies with the roster that it has afterwards. After a conflict, the next
+        // attempt builds on that.
         let swap = Arc::clone(store).swap_roster(expected, new.clone());
         let stored = match reply_within(&*driver.env, &address, timeout, swap).await {
             Ok(stored) => Some(stored),

@@ -23,13 +23,15 @@ pub(crate) struct RoundSummary<'a> {
 }
 
 impl Driver {
-    /// Returns the current time as the start of a round, or `None` without reading the clock if rounds are not logged.
+    /// Returns the current time as the start of a round, or `None` without reading the clock if
+    /// rounds are not logged.
     #[inline]
     pub(crate) fn time_round(&self) -> Option<Instant> {
         rounds::may_log().then(|| self.env.now())
     }
 
-    /// Logs a round. `outcome` describes the node with this index. The caller must not hold a mutex.
+    /// Logs a round. `outcome` describes the node with this index. The caller must not hold a
+    /// mutex.
     pub(crate) fn log_round(&self, round: RoundSummary<'_>, outcome: &dyn Fn(usize) -> String) {
         let took = self.env.now().saturating_since(round.started);
 

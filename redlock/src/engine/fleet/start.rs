@@ -1,4 +1,5 @@
-//! Lets a client start as soon as a quorum of nodes has replied. `vetting` handles the nodes that reply later.
+//! Lets a client start as soon as a quorum of nodes has replied. `vetting` handles the nodes that
+//! reply later.
 
 mod held;
 #[cfg(test)]
@@ -19,13 +20,16 @@ use crate::protocol::Quorum;
 use crate::protocol::safety::membership;
 pub(crate) use held::{held_locks, warn_of_held_locks};
 
-/// The minimum extra wait for the remaining nodes once a quorum has replied. The extra wait normally equals the time
-/// that the quorum took, because healthy nodes reply at about the same time.
+/// The minimum extra wait for the remaining nodes once a quorum has replied. The extra wait
+/// normally equals the time that the quorum took, because healthy nodes reply at about the same
+/// time.
 const MIN_GRACE: Duration = Duration::from_millis(5);
-/// How long startup waits for nodes if it does not need a quorum, or if the remaining nodes cannot complete one.
+/// How long startup waits for nodes if it does not need a quorum, or if the remaining nodes cannot
+/// complete one.
 const SHORT_WAIT: Duration = Duration::from_secs(2);
-/// How long startup waits for a slow node whose reply matters. Such a node could complete a quorum of admitted nodes,
-/// or reveal that the list mixes two fleets. Its connect timeout usually expires first.
+/// How long startup waits for a slow node whose reply matters. Such a node could complete a quorum
+/// of admitted nodes, or reveal that the list mixes two fleets. Its connect timeout usually expires
+/// first.
 const QUORUM_WAIT: Duration = Duration::from_secs(15);
 
 /// The reply of each node.
@@ -36,13 +40,13 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Probes {
     join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await
 }
 
-/// Probes every node. Returns when all have replied or failed, or shortly after a quorum of admitted (not quarantined)
-/// nodes has replied. If a quorum has replied but too few of them are admitted, it waits longer. With
-/// `needs_no_quorum`, the limit is two seconds. In every case it also waits for [suspect](membership::is_suspect)
-/// addresses.
+/// Probes every node. Returns when all have replied or failed, or shortly after a quorum of
+/// admitted (not quarantined) nodes has replied. If a quorum has replied but too few of them are
+/// admitted, it waits longer. With `needs_no_quorum`, the limit is two seconds. In every case it
+/// also waits for [suspect](membership::is_suspect) addresses.
 ///
-/// Also returns the status that each node had when it replied, because its server may be replaced while startup waits
-/// for the other nodes.
+/// Also returns the status that each node had when it replied, because its server may be replaced
+/// while startup waits for the other nodes.
 pub(crate) fn probe_quorum<'a>(
     env: &'a dyn Env,
     nodes: &'a [Arc<dyn Node>],
@@ -73,7 +77,8 @@ pub(crate) fn probe_quorum<'a>(
             };
             let Some((index, reply)) = next else { break };
 
-            // Once a quorum of admitted nodes has replied, the deadline is final. Later replies must not extend it.
+            // Once a quorum of admitted nodes has replied, the deadline is final. Later replies
+            // must not extend it.
             if reply.is_ok() && !wait.has_admitted_quorum() {
                 wait.replied.push(nodes[index].standing());
                 if let Some(deadline) = wait.new_deadline(probes.len(), env.now()) {
@@ -84,8 +89,8 @@ pub(crate) fn probe_quorum<'a>(
             replies[index] = reply;
         }
 
-        // Wait for addresses that the roster does not list. One of them may belong to another fleet, in which case the
-        // client must not start.
+        // Wait for addresses that the roster does not list. One of them may belong to another
+        // fleet, in which case the client must not start.
         let deadline = started.saturating_add(QUORUM_WAIT);
         while awaits_suspect(nodes, &replies) {
             let Some((index, reply)) = before(env, Some(deadline), probes.next()).await.flatten() else {
@@ -113,29 +118,30 @@ impl StartWait {
         admitted_together(&self.replied) >= self.quorum.size()
     }
 
-    /// Returns a new deadline for the `pending` probes, or `None` to leave the deadline as it is. It can change twice:
-    /// when any quorum has replied, and when a quorum of admitted nodes has replied.
+    /// Returns a new deadline for the `pending` probes, or `None` to leave the deadline as it is.
+    /// It can change twice: when any quorum has replied, and when a quorum of admitted nodes has
+    /// replied.
     fn new_deadline(&self, pending: usize, now: Instant) -> Option<Instant> {
         let grace = now.saturating_since(self.started).max(MIN_GRACE);
         if self.has_admitted_quorum() {
             return Some(now.saturating_add(grace));
         }
-        // Only the reply that completes the quorum sets this deadline. With `needs_no_quorum`, a deadline is already
-        // set.
+        // Only the reply that completes the quorum sets this deadline. With `needs_no_quorum`, a
+        // deadline is already set.
         if self.needs_no_quorum || self.replied.len() != self.quorum.size() {
             return None;
         }
 
-        // Wait longer if the pending nodes could complete a quorum of admitted nodes. Otherwise still wait briefly,
-        // because they may have settings that the others have lost.
+        // Wait longer if the pending nodes could complete a quorum of admitted nodes. Otherwise
+        // still wait briefly, because they may have settings that the others have lost.
         let may_complete = admitted_together(&self.replied) + pending >= self.quorum.size();
         let wait = if may_complete { QUORUM_WAIT } else { SHORT_WAIT };
         Some(now.saturating_add(grace.max(wait)))
     }
 }
 
-/// Whether a suspect address has neither replied nor failed. An address is suspect if a roster lists some of our
-/// addresses, but not this one.
+/// Whether a suspect address has neither replied nor failed. An address is suspect if a roster
+/// lists some of our addresses, but not this one.
 fn awaits_suspect(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError>]) -> bool {
     let list: Vec<_> = nodes.iter().map(|node| node.address()).collect();
 
@@ -154,7 +160,8 @@ fn rosters(replies: &[Result<Identity, NodeError>]) -> impl Iterator<Item = Rost
     replies.iter().flatten().filter_map(|identity| Roster::parse(identity.roster.as_ref()?))
 }
 
-/// The size of the largest group of these nodes that could vote together, according to their markers.
+/// The size of the largest group of these nodes that could vote together, according to their
+/// markers.
 fn admitted_together(nodes: &[MemoryStatus]) -> usize {
     let mut largest_group = 0;
     for config in nodes.iter().filter_map(|node| node.admitted()) {
@@ -172,7 +179,8 @@ pub(crate) fn same_server(
     nodes: &[Arc<dyn Node>],
     probes: &[Result<Identity, NodeError>],
 ) -> Option<[String; 2]> {
-    // Compare only the servers' own ids. Passing `None` leaves out the incarnations from their markers.
+    // Compare only the servers' own ids. Passing `None` leaves out the incarnations from their
+    // markers.
     let ids: Vec<_> = probes
         .iter()
         .map(|probe| (probe.as_ref().ok().and_then(|id| id.instance.as_deref()), None))
@@ -188,8 +196,9 @@ pub(crate) fn same_server_text(first: &str, second: &str) -> String {
     )
 }
 
-/// Whether the node is a replica, or refuses the login or the TLS handshake. This can happen to one node during a
-/// failover or a change of credentials. It must not prevent startup while the others form a quorum.
+/// Whether the node is a replica, or refuses the login or the TLS handshake. This can happen to one
+/// node during a failover or a change of credentials. It must not prevent startup while the others
+/// form a quorum.
 pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
     matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
 }

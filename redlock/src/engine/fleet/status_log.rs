@@ -1,8 +1,8 @@
 //! Checks the readiness of the nodes regularly, and reports it in the log and the metrics.
 //!
-//! Votes alone do not show every fault: an idle client does not request any, and a full Redis still renews locks. A
-//! server can also get an unsafe setting, such as eviction, after it was vetted. The same checks warn of outages that
-//! are still ahead, such as an expiring certificate.
+//! Votes alone do not show every fault: an idle client does not request any, and a full Redis still
+//! renews locks. A server can also get an unsafe setting, such as eviction, after it was vetted.
+//! The same checks warn of outages that are still ahead, such as an expiring certificate.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +49,8 @@ async fn keep_reporting(
         let obstacles = report.readiness().obstacles;
 
         for (index, (node, status)) in driver.nodes().iter().zip(&mut statuses).enumerate() {
-            // Skip servers that failed vetting. They cannot vote, and vetting has already logged why.
+            // Skip servers that failed vetting. They cannot vote, and vetting has already logged
+            // why.
             if !driver.checks.is_unfit(index) {
                 report_safety(&report, node.address(), status);
             }
@@ -66,7 +67,8 @@ async fn keep_reporting(
     }
 }
 
-/// Sets or clears the fault that keeps a node from voting. Also logs a node that refuses this client.
+/// Sets or clears the fault that keeps a node from voting. Also logs a node that refuses this
+/// client.
 fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus) {
     let Some(obstacle) = obstacles.iter().find(|obstacle| *obstacle.node == *node.address()) else {
         status.set(None);
@@ -80,8 +82,8 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
 
     let is_refusal = match error.kind {
         NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls => true,
-        // Treat "not ready" as a refusal only if there is no usable connection, which the status `Unknown` indicates.
-        // For example, the server may have reached its client limit.
+        // Treat "not ready" as a refusal only if there is no usable connection, which the status
+        // `Unknown` indicates. For example, the server may have reached its client limit.
         NodeErrorKind::NotReady => node.standing() == MemoryStatus::Unknown,
         // The connection and the monitor log the other faults when they happen.
         _ => false,
@@ -92,8 +94,9 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
     status.set(Some(NodeFault::of(error.kind)));
 }
 
-/// Updates the node's "unsafe" flag. A node is unsafe if it still votes, but has a problem that would keep a new client
-/// from starting, such as eviction. The flag is left unchanged if the node could not be examined.
+/// Updates the node's "unsafe" flag. A node is unsafe if it still votes, but has a problem that
+/// would keep a new client from starting, such as eviction. The flag is left unchanged if the node
+/// could not be examined.
 fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
     let mut findings = report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
     let is_unexamined = findings

@@ -1,7 +1,7 @@
 //! Decides whether a server may vote, and whether a reply counts.
 //!
-//! The rules are in `protocol::safety`. This folder gathers their evidence and keeps their results. It never writes
-//! markers.
+//! The rules are in `protocol::safety`. This folder gathers their evidence and keeps their results.
+//! It never writes markers.
 //!
 //! | a grant counts only if | evidence | rule |
 //! |---|---|---|
@@ -10,8 +10,9 @@
 //! | its clock is trusted | [`restart_guard`] | `clocks` |
 //! | no other address has counted the same server | [`replies`] | `validate_reply` |
 //!
-//! [`replies`] applies all four to each grant, and [`rejection`] formats the error. [`vetting`] checks the first two in
-//! the background whenever a reply shows a new server. A node in quarantine refuses new locks by itself.
+//! [`replies`] applies all four to each grant, and [`rejection`] formats the error. [`vetting`]
+//! checks the first two in the background whenever a reply shows a new server. A node in quarantine
+//! refuses new locks by itself.
 
 pub(super) mod checked_processes;
 pub(crate) mod preflight;

@@ -27,13 +27,14 @@ pub enum ExtendError {
 
 debug_as_message!(ExtendError);
 
-/// The lock was no longer held when it was released, or the release could not be confirmed. You need not do
-/// anything: whatever is left on the nodes is released in the background, and expires after its TTL at the
-/// latest.
+/// The lock was no longer held when it was released, or the release could not be confirmed. You
+/// need not do anything: whatever is left on the nodes is released in the background, and expires
+/// after its TTL at the latest.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReleaseError {
-    /// The lock was lost before the release. Recent work under it may have overlapped with another holder.
+    /// The lock was lost before the release. Recent work under it may have overlapped with another
+    /// holder.
     #[error("{name} was no longer held when it was released{}", reason_suffix(*reason))]
     NotHeld {
         /// The lock.

@@ -9,12 +9,12 @@ use crate::node::Description;
 /// A longer host name is cut off.
 const MAX_HOST_BYTES: usize = 255;
 
-/// The holder of a lock, as it describes itself. Use it for information only, never for decisions: clocks
-/// differ, host names repeat, and clients of other libraries do not describe themselves.
+/// The holder of a lock, as it describes itself. Use it for information only, never for decisions:
+/// clocks differ, host names repeat, and clients of other libraries do not describe themselves.
 ///
 /// Every acquisition stores this on the nodes alongside the lock, unless
-/// [`LocksBuilder::describe_holder`](crate::LocksBuilder::describe_holder) is off. It is removed with the
-/// lock.
+/// [`LocksBuilder::describe_holder`](crate::LocksBuilder::describe_holder) is off. It is removed
+/// with the lock.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Holder {
@@ -24,7 +24,8 @@ pub struct Holder {
     pub pid: Option<u32>,
     /// When it acquired the lock, by its own wall clock, in milliseconds since 1970.
     pub since: Option<u64>,
-    /// The free text of [`Lock::description`](crate::Lock::description) and [`Held::describe`](crate::Held::describe).
+    /// The free text of [`Lock::description`](crate::Lock::description) and
+    /// [`Held::describe`](crate::Held::describe).
     pub text: String,
 }
 
@@ -73,7 +74,8 @@ impl HolderInfo {
         // The format separates fields by spaces, so the host name must not contain any.
         let host: String = host_name().chars().map(|c| if c.is_whitespace() { '-' } else { c }).collect();
         let host = match shortened(&host, MAX_HOST_BYTES) {
-            // Substitute a name for an empty host. A leading space would mark the description as text only.
+            // Substitute a name for an empty host. A leading space would mark the description as
+            // text only.
             "" => "localhost",
             host => host,
         };

@@ -1,4 +1,5 @@
-//! Runs a [`LeaseMachine`]: locks it, steps it, unlocks it, and then sends requests and wakes tasks.
+//! Runs a [`LeaseMachine`]: locks it, steps it, unlocks it, and then sends requests and wakes
+//! tasks.
 
 mod acquire;
 mod extend;
@@ -42,7 +43,8 @@ use subscription::Subscriber;
 use tokens::Tokens;
 use unsent::Unsent;
 
-/// Tracks the keys that one owner token has on the nodes, from the first request until they are all gone.
+/// Tracks the keys that one owner token has on the nodes, from the first request until they are all
+/// gone.
 #[derive(Debug)]
 pub(crate) struct Lease {
     pub(crate) driver: Arc<Driver>,
@@ -56,17 +58,19 @@ pub(crate) struct Lease {
     ttl: Duration,
     /// The deadline of the acquisition.
     give_up_at: Option<Instant>,
-    /// The value of [`Driver::total_losses`] before this lease's first request. If that count rises, the client has
-    /// given up all its leases, including this one.
+    /// The value of [`Driver::total_losses`] before this lease's first request. If that count
+    /// rises, the client has given up all its leases, including this one.
     total_losses: u64,
     /// The wait queue entries of the ticket that was sent with the acquire.
     queue: Option<Arc<QueueEntries>>,
-    /// Whether a shutdown must wait for this lease's release to finish. It only matters once the release has begun.
+    /// Whether a shutdown must wait for this lease's release to finish. It only matters once the
+    /// release has begun.
     delays_shutdown: AtomicBool,
     inner: Mutex<Inner>,
-    /// Wakes the tasks that watch this lease. It fires when the state changes or a failed acquire gets a late reply. It
-    /// also fires when a guard ends before its work tokens, and when the last of those is dropped. And it
-    /// fires when the extensions that a new description waits for have been sent.
+    /// Wakes the tasks that watch this lease. It fires when the state changes or a failed acquire
+    /// gets a late reply. It also fires when a guard ends before its work tokens, and when the last
+    /// of those is dropped. And it fires when the extensions that a new description waits for have
+    /// been sent.
     changed: Notify,
 }
 
@@ -82,7 +86,8 @@ struct Inner {
     failed_renewal: Option<Vec<NodeReport>>,
     /// Whether the failed renewal was logged, in which case the recovery is logged too.
     has_warned: bool,
-    /// Set while the scheduler only waits for the expiry, because it has found that renewals have stopped.
+    /// Set while the scheduler only waits for the expiry, because it has found that renewals have
+    /// stopped.
     parked: Option<RenewalTicket>,
     /// For a shared lock, counts this reader in its local queue until the lease ends.
     reader: Option<ReaderSlot>,
@@ -146,19 +151,20 @@ impl Lease {
 
     /// Steps the machine. `record` runs under the same lock, before any request is sent.
     fn step_with<T>(self: &Arc<Self>, event: Event, record: impl FnOnce(&mut Inner, Outcome) -> T) -> T {
-        // Read the clock after taking the mutex. A time read before that could be stale, and could revive a lost
-        // lease.
+        // Read the clock after taking the mutex. A time read before that could be stale, and could
+        // revive a lost lease.
         let mut inner = self.inner();
         let now = self.now();
         let actions = inner.machine.step(event, now);
         if actions.begins_release {
-            // Count the release before unlocking, because another thread may settle it right afterwards.
+            // Count the release before unlocking, because another thread may settle it right
+            // afterwards.
             self.driver.count_release();
         }
         let result = record(&mut inner, actions.outcome);
 
-        // Waking a task or dropping the reader's slot runs other code. So only collect them here, and use them after
-        // the mutex is released.
+        // Waking a task or dropping the reader's slot runs other code. So only collect them here,
+        // and use them after the mutex is released.
         let wakers = if inner.is_awaited() { Some(inner.take_wakers(now)) } else { None };
         let has_ended = matches!(actions.change, Some(Change::Ended { .. }));
         let reader = if has_ended { inner.reader.take() } else { None };
@@ -173,7 +179,8 @@ impl Lease {
             self.carry_out(actions, now);
         }
 
-        // Free the reader's slot only now, so that the next reader's request is sent after our release.
+        // Free the reader's slot only now, so that the next reader's request is sent after our
+        // release.
         drop(reader);
 
         if let Some(wakers) = &wakers {
@@ -182,7 +189,8 @@ impl Lease {
         result
     }
 
-    /// Returns whether renewals have stopped. If so, the step that allows them again tells the scheduler.
+    /// Returns whether renewals have stopped. If so, the step that allows them again tells the
+    /// scheduler.
     pub(super) fn park_if_stopped(&self, ticket: RenewalTicket) -> bool {
         let mut inner = self.inner();
         let has_stopped = !inner.machine.may_renew(self.now());
@@ -206,14 +214,14 @@ impl Lease {
         }
     }
 
-    /// Carries out the actions of a step: announces any change of state, and sends the requests. Do not hold the
-    /// mutex when calling this.
+    /// Carries out the actions of a step: announces any change of state, and sends the requests. Do
+    /// not hold the mutex when calling this.
     fn carry_out(self: &Arc<Self>, actions: Actions, now: Instant) {
         let Actions { change, requests, begins_release, release, .. } = actions;
         let meters = &self.driver.meters;
 
-        // Announce the change first. The holder must learn of a loss before its keys are removed, and before logging
-        // can block.
+        // Announce the change first. The holder must learn of a loss before its keys are removed,
+        // and before logging can block.
         if let Some(change) = change {
             self.announce(change, now);
         }
@@ -265,12 +273,14 @@ impl Lease {
 
     /// Counts an event, and returns whether it is within the log's rate limit.
     pub(crate) fn may_log(&self, event: LockEvent) -> bool {
-        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it
+        // during the fork.
         self.is_forked() || self.driver.lock_log.allows(event, &self.name, self.now())
     }
 
-    /// Stores `slot`, which counts this reader in its local queue. The slot is dropped when the lease ends, even if
-    /// the guard is never dropped. If the lease has already ended, the slot is dropped immediately.
+    /// Stores `slot`, which counts this reader in its local queue. The slot is dropped when the
+    /// lease ends, even if the guard is never dropped. If the lease has already ended, the slot is
+    /// dropped immediately.
     pub(crate) fn keep_slot(&self, slot: ReaderSlot) {
         let mut inner = self.inner();
         if !matches!(inner.machine.state(), State::Lost { .. } | State::Released) {
@@ -283,10 +293,11 @@ impl Lease {
         self.driver.restart_guard.as_ref()?.loss_since(self.total_losses)
     }
 
-    /// The state of the given hold, or of the current one if `hold` is `None`. It reads the clock, so an expiry is
-    /// never missed.
+    /// The state of the given hold, or of the current one if `hold` is `None`. It reads the clock,
+    /// so an expiry is never missed.
     fn state_of(&self, hold: Option<usize>) -> LockState {
-        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it
+        // during the fork.
         if self.is_forked() {
             return LockState::Lost(LostReason::Forked);
         }
@@ -305,7 +316,8 @@ impl Lease {
         self.state_of(None)
     }
 
-    /// Completes when the given hold ends, or the whole lease if `hold` is `None`. Returns the reason if it was lost.
+    /// Completes when the given hold ends, or the whole lease if `hold` is `None`. Returns the
+    /// reason if it was lost.
     pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
         self.until(|| {
             // Send a tick, so that an expired lease ends even if the renewal scheduler is late.
@@ -324,11 +336,12 @@ impl Lease {
         .await
     }
 
-    /// Calls `check` until it returns a result. It is called immediately, whenever the lease changes, and at any time
-    /// that it requests with `RepeatAt`.
+    /// Calls `check` until it returns a result. It is called immediately, whenever the lease
+    /// changes, and at any time that it requests with `RepeatAt`.
     async fn until<T>(&self, check: impl Fn() -> Check<T>) -> T {
         loop {
-            // Subscribe before checking. The future receives every later `notify_waiters`, even before its first poll.
+            // Subscribe before checking. The future receives every later `notify_waiters`, even
+            // before its first poll.
             let changed = std::pin::pin!(self.changed.notified());
             let repeat_at = match check() {
                 Check::Done(result) => return result,

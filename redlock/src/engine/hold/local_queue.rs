@@ -1,8 +1,8 @@
-//! The local queues of this process. Only the first few callers in a queue send rounds to the nodes. The others wait
-//! in order of arrival, without sending anything.
+//! The local queues of this process. Only the first few callers in a queue send rounds to the
+//! nodes. The others wait in order of arrival, without sending anything.
 //!
-//! A name has a queue for each kind of caller, because `try_acquire` must not wait behind a waiter, and a writer must
-//! not be handed a shared lease. The queues differ only in their [`Rule`].
+//! A name has a queue for each kind of caller, because `try_acquire` must not wait behind a waiter,
+//! and a writer must not be handed a shared lease. The queues differ only in their [`Rule`].
 
 mod handoff;
 mod order;
@@ -60,8 +60,8 @@ pub(crate) enum QueueKind {
     /// Callers with a retry limit, for the duration of one round that carries no ticket.
     Tries(LockMode),
     /// Callers with a retry limit, for the duration of one round that carries the shared ticket of
-    /// [`Retries`](Self::Retries). Such a round can be refused where one without a ticket would succeed, so the two
-    /// kinds must not share results.
+    /// [`Retries`](Self::Retries). Such a round can be refused where one without a ticket would
+    /// succeed, so the two kinds must not share results.
     QueuedTries(LockKind),
     /// Callers with a retry limit, for their whole call.
     Retries(LockKind),
@@ -74,10 +74,11 @@ enum Rule {
     Handoff(Handoff),
     /// Readers send concurrently as long as their rounds succeed.
     Readers(ReaderWindow),
-    /// A few callers send rounds at a time. If a round is refused, the callers that were already waiting reuse that
-    /// result.
+    /// A few callers send rounds at a time. If a round is refused, the callers that were already
+    /// waiting reuse that result.
     Tries(Tries),
-    /// Every caller makes its own attempts, but only the first one watches for a turn in the nodes' wait queue.
+    /// Every caller makes its own attempts, but only the first one watches for a turn in the nodes'
+    /// wait queue.
     Retries(SharedTicket),
 }
 
@@ -108,7 +109,8 @@ impl Rule {
 #[derive(Debug)]
 struct LocalQueue {
     name: LockName,
-    /// The number of places and reader slots that refer to the queue. The queue is removed when this reaches zero.
+    /// The number of places and reader slots that refer to the queue. The queue is removed when
+    /// this reaches zero.
     users: usize,
     order: Order,
     rule: Rule,
@@ -164,13 +166,13 @@ impl State {
         index
     }
 
-    /// Removes a queue, and also the entry in `by_name` if the name has no other queue. Drop the result after the
-    /// mutex is released.
+    /// Removes a queue, and also the entry in `by_name` if the name has no other queue. Drop the
+    /// result after the mutex is released.
     fn remove(&mut self, index: usize) -> LocalQueue {
         let queue = self.queues.remove(index);
 
-        // Remove the name, and put it back if it has other queues. Most names have only one, so this usually saves a
-        // lookup.
+        // Remove the name, and put it back if it has other queues. Most names have only one, so
+        // this usually saves a lookup.
         let entry = self.by_name.remove_entry(&queue.name);
         if let Some((name, mut indices)) = entry
             && indices.len() > 1
@@ -195,7 +197,8 @@ fn change<T>(mut state: MutexGuard<'_, State>, index: usize, apply: impl FnOnce(
 
     woken.into_iter().for_each(Waker::wake);
 
-    // Dropping the queue releases any unclaimed leases. That locks the mutex again, so it must happen last.
+    // Dropping the queue releases any unclaimed leases. That locks the mutex again, so it must
+    // happen last.
     drop(removed);
     result
 }
@@ -252,7 +255,8 @@ impl Place<'_> {
         self.wait(|queue| queue.order.waker_of(self.id)).await;
     }
 
-    /// Completes when the first caller must inspect the queue again, for example after a release in this process.
+    /// Completes when the first caller must inspect the queue again, for example after a release in
+    /// this process.
     pub(crate) async fn changed(&self) {
         self.wait(|queue| {
             if queue.has_changed {
@@ -264,8 +268,9 @@ impl Place<'_> {
         .await;
     }
 
-    /// Waits for a condition on the queue. `slot` returns `None` once the condition is met, and otherwise the place
-    /// to store the task's waker. Wakers are cloned and dropped outside of the mutex.
+    /// Waits for a condition on the queue. `slot` returns `None` once the condition is met, and
+    /// otherwise the place to store the task's waker. Wakers are cloned and dropped outside of the
+    /// mutex.
     async fn wait(&self, slot: impl Fn(&mut LocalQueue) -> Option<&mut Option<Waker>>) {
         poll_fn(|context| {
             let mut waker = Some(context.waker().clone());

@@ -1,6 +1,7 @@
 //! Tracks the leases of a `Locks`, so that a shutdown reaches each of them.
 //!
-//! A shutdown cannot rely on the acquisitions to release their leases, because their futures may never be polled again.
+//! A shutdown cannot rely on the acquisitions to release their leases, because their futures may
+//! never be polled again.
 
 use std::sync::{Arc, Mutex};
 
@@ -11,7 +12,8 @@ use crate::engine::hold::renewal::{Renewal, RenewalTicket};
 use crate::env::{MutexGuard, lock};
 use crate::protocol::safety::lease::Event;
 
-/// The open leases, each with its entry in the renewal schedule if it has one. `None` after a shutdown.
+/// The open leases, each with its entry in the renewal schedule if it has one. `None` after a
+/// shutdown.
 type Leases = Option<Slab<(Arc<Lease>, Option<RenewalTicket>)>>;
 
 #[derive(Debug)]
@@ -32,7 +34,8 @@ impl OpenLeases {
         Some(OpenLease { registry: Arc::clone(self), id, lease: Arc::clone(lease) })
     }
 
-    /// Refuses new leases, and releases those that have not been delivered to a caller. Holders keep theirs.
+    /// Refuses new leases, and releases those that have not been delivered to a caller. Holders
+    /// keep theirs.
     pub(crate) fn shut_down(&self, schedule: &Renewal) {
         let leases = self.leases().take();
         let Some(leases) = leases else { return };
@@ -45,8 +48,8 @@ impl OpenLeases {
                 continue;
             }
 
-            // Remove a released lease from the schedule here. The shutdown waits for an empty schedule, and the lease's
-            // guard may never be dropped.
+            // Remove a released lease from the schedule here. The shutdown waits for an empty
+            // schedule, and the lease's guard may never be dropped.
             if let Some(ticket) = renewal {
                 schedule.remove(ticket);
             }
@@ -54,8 +57,8 @@ impl OpenLeases {
     }
 }
 
-/// Keeps a lease registered in `OpenLeases`. Begin the lease's release before dropping this, or a shutdown may not
-/// wait for that release.
+/// Keeps a lease registered in `OpenLeases`. Begin the lease's release before dropping this, or a
+/// shutdown may not wait for that release.
 #[derive(Debug)]
 pub(crate) struct OpenLease {
     registry: Arc<OpenLeases>,
@@ -76,7 +79,8 @@ impl OpenLease {
 
 impl Drop for OpenLease {
     fn drop(&mut self) {
-        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it
+        // during the fork.
         if self.lease.is_forked() {
             return;
         }

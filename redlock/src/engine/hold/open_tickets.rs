@@ -1,8 +1,9 @@
-//! Tracks the tickets of a `Locks` that may have entries on the nodes, so that a shutdown can remove
-//! those entries.
+//! Tracks the tickets of a `Locks` that may have entries on the nodes, so that a shutdown can
+//! remove those entries.
 //!
-//! A shutdown cannot leave that to the waiters, because the process may exit before they are polled.
-//! A ticket is only added once a node has refused it, so an uncontended lock never comes here.
+//! A shutdown cannot leave that to the waiters, because the process may exit before they are
+//! polled. A ticket is only added once a node has refused it, so an uncontended lock never comes
+//! here.
 
 use std::sync::{Arc, Mutex, Weak};
 

@@ -1,4 +1,5 @@
-//! Remembers the recent history of each name, for its next caller. A history only tunes how that caller waits.
+//! Remembers the recent history of each name, for its next caller. A history only tunes how that
+//! caller waits.
 
 use std::collections::HashMap;
 use std::sync::Mutex;
@@ -12,20 +13,20 @@ use crate::protocol::own_slots::OwnSlots;
 use crate::protocol::spare::PermitUse;
 use crate::protocol::yielding::{MAX_GAP, Streak};
 
-/// The maximum number of names that a sweep keeps. Before the next sweep, the table can grow to twice as many names,
-/// or about 3 MB.
+/// The maximum number of names that a sweep keeps. Before the next sweep, the table can grow to
+/// twice as many names, or about 3 MB.
 const MAX_KEPT_NAMES: usize = 5_000;
 /// The table is not swept until it has this many names.
 const MIN_NAMES_TO_SWEEP: usize = 64;
-/// How long the history of an idle semaphore is kept. Without the history a call may need an extra inspection, which
-/// matters little if calls are this rare.
+/// How long the history of an idle semaphore is kept. Without the history a call may need an extra
+/// inspection, which matters little if calls are this rare.
 const SEMAPHORE_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The evidence that earlier callers of this client have left about one name.
 #[derive(Debug, Default)]
 pub(crate) struct NameHistory {
-    /// Until this time, the lock is assumed to change hands quickly. Without a wait queue, its waiters then poll
-    /// instead of watching.
+    /// Until this time, the lock is assumed to change hands quickly. Without a wait queue, its
+    /// waiters then poll instead of watching.
     pub(crate) hot_until: Instant,
     /// Until this time, the lock is assumed to have many pollers, so its waiters poll slowly.
     pub(crate) crowded_until: Instant,
@@ -33,8 +34,8 @@ pub(crate) struct NameHistory {
     pub(crate) streak: Option<Streak>,
     /// The latest use of a permit.
     pub(crate) permit_use: Option<PermitUse>,
-    /// The slots that this client held before. Only tracked once the semaphore's wait queue has refused one of its
-    /// rounds.
+    /// The slots that this client held before. Only tracked once the semaphore's wait queue has
+    /// refused one of its rounds.
     pub(crate) own_slots: Option<OwnSlots>,
     recorded_at: Instant,
     /// Orders histories by their last update, because timestamps can be equal.
@@ -63,8 +64,8 @@ struct State {
 }
 
 impl State {
-    /// The number of names at which a sweep is due. The table doubles between sweeps, so their amortised cost per name
-    /// is constant.
+    /// The number of names at which a sweep is due. The table doubles between sweeps, so their
+    /// amortised cost per name is constant.
     fn sweep_at(&self) -> usize {
         MIN_NAMES_TO_SWEEP.max(2 * self.kept)
     }
@@ -100,8 +101,8 @@ impl RecentNames {
         change(history);
     }
 
-    /// Accesses the history of this name, if there is one. Unlike `record`, this does not postpone the history's
-    /// expiry.
+    /// Accesses the history of this name, if there is one. Unlike `record`, this does not postpone
+    /// the history's expiry.
     pub(crate) fn with<R>(&self, name: &LockName, access: impl FnOnce(&mut NameHistory) -> R) -> Option<R> {
         lock(&self.0).histories.get_mut(name).map(access)
     }

@@ -1,10 +1,12 @@
 //! A single scheduler renews every lock of a `Locks`, so a guard does not need a task of its own.
 //!
-//! The scheduler runs on the library's own I/O thread, so locks are renewed even if the caller's runtime is starved.
+//! The scheduler runs on the library's own I/O thread, so locks are renewed even if the caller's
+//! runtime is starved.
 //!
-//! Renewals that are due at about the same time are sent together, so that a node can process them together.
-//! If more are due than a quorum of nodes has capacity for, the lock that ends first is renewed first. While no renewal is
-//! urgent, only a few run at once, so that other requests do not wait behind a whole window of them.
+//! Renewals that are due at about the same time are sent together, so that a node can process them
+//! together. If more are due than a quorum of nodes has capacity for, the lock that ends first is
+//! renewed first. While no renewal is urgent, only a few run at once, so that other requests do not
+//! wait behind a whole window of them.
 //!
 //! A failed renewal is repeated after a pause. The reconnect of a missing node ends that pause.
 
@@ -35,11 +37,11 @@ use plan::{Grid, Plan, Times};
 
 /// The shortest pause before a failed renewal is repeated.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(5);
-/// How much earlier a renewal may start if it must wait for replicas. This covers the 2 s of a planned failover, plus
-/// the pause before a retry.
+/// How much earlier a renewal may start if it must wait for replicas. This covers the 2 s of a
+/// planned failover, plus the pause before a retry.
 const MAX_REPLICA_RESERVE: Duration = Duration::from_secs(3);
-/// The limit on concurrent renewals while none is urgent. A renewal becomes urgent when less than half of its TTL is
-/// left.
+/// The limit on concurrent renewals while none is urgent. A renewal becomes urgent when less than
+/// half of its TTL is left.
 const MAX_EARLY_RENEWALS: usize = 256;
 /// How many renewals are started or finished before other tasks on the I/O thread get their turn.
 const BATCH_SIZE: usize = 128;
@@ -86,7 +88,8 @@ enum RenewalResult {
     Renewed,
     /// Try again soon, until the lock is lost.
     Failed {
-        /// When the round's node timeout ends. The pause before the retry starts no later than this.
+        /// When the round's node timeout ends. The pause before the retry starts no later than
+        /// this.
         timeout_at: Instant,
         /// The nodes that had no connection.
         absent: NodeMask,
@@ -111,7 +114,8 @@ struct Finished {
 struct TurnTimer(Option<(Instant, BoxFuture<'static, ()>)>);
 
 impl TurnTimer {
-    /// Sets or clears the timer. Most turns only finish renewals, so a timer with the right deadline is kept.
+    /// Sets or clears the timer. Most turns only finish renewals, so a timer with the right
+    /// deadline is kept.
     fn set(&mut self, deadline: Option<Instant>, env: &dyn Env) {
         let current = self.0.as_ref().map(|&(at, _)| at);
         if current != deadline {
@@ -194,8 +198,9 @@ impl Renewal {
         }
     }
 
-    /// Stops renewing, but keeps watching each lease until it expires. A shutdown does this for guards that are still
-    /// alive, because releasing them would let others in while their holders may still be working.
+    /// Stops renewing, but keeps watching each lease until it expires. A shutdown does this for
+    /// guards that are still alive, because releasing them would let others in while their holders
+    /// may still be working.
     pub(crate) fn freeze(&self) {
         self.schedule().frozen = true;
     }
@@ -211,13 +216,14 @@ impl Renewal {
         }
     }
 
-    /// Copies the list of leases, because the schedule must be unlocked before one of them is locked.
+    /// Copies the list of leases, because the schedule must be unlocked before one of them is
+    /// locked.
     fn leases(&self) -> Vec<Arc<Lease>> {
         self.schedule().plan.iter().map(Arc::clone).collect()
     }
 
-    /// The number of leases that have not been released. A grant that a shutdown has released stays in
-    /// the schedule until its caller notices that.
+    /// The number of leases that have not been released. A grant that a shutdown has released stays
+    /// in the schedule until its caller notices that.
     pub(crate) fn open_guards(&self) -> usize {
         self.leases().iter().filter(|lease| lease.state() != LockState::Released).count()
     }
@@ -259,8 +265,8 @@ impl Renewal {
         self.wake.notify_one();
     }
 
-    /// Takes the renewals to start now. `running` renewals are in progress, and the nodes have room for `capacity`
-    /// more.
+    /// Takes the renewals to start now. `running` renewals are in progress, and the nodes have room
+    /// for `capacity` more.
     fn take_due(&self, now: Instant, running: usize, capacity: usize) -> DueWork {
         let mut schedule = self.schedule();
         schedule.plan.fall_due(now);
@@ -268,7 +274,8 @@ impl Renewal {
         let mut begin = Vec::new();
         while begin.len() < BATCH_SIZE.min(capacity) {
             let only_urgent = running + begin.len() >= MAX_EARLY_RENEWALS;
-            // Once many renewals are running, start only urgent ones and leave the rest in the backlog.
+            // Once many renewals are running, start only urgent ones and leave the rest in the
+            // backlog.
             let Some((ticket, lease)) = schedule.plan.take_due(now, |is_urgent| only_urgent && !is_urgent)
             else {
                 break;
@@ -276,7 +283,8 @@ impl Renewal {
             begin.push((ticket, Arc::clone(lease)));
         }
 
-        // Poll while there is a backlog, because a reply can free capacity without waking the scheduler.
+        // Poll while there is a backlog, because a reply can free capacity without waking the
+        // scheduler.
         let has_backlog = schedule.plan.has_backlog();
         let next = if has_backlog { Some(now.next_tick(MIN_RETRY_PAUSE)) } else { schedule.plan.next_time() };
         schedule.armed = next;
@@ -285,7 +293,8 @@ impl Renewal {
         DueWork { begin, more, next, frozen: schedule.frozen, closed: schedule.closed }
     }
 
-    /// The scheduler's task. Each turn starts the due renewals, waits for an event, and reschedules the finished ones.
+    /// The scheduler's task. Each turn starts the due renewals, waits for an event, and reschedules
+    /// the finished ones.
     async fn run(self: Arc<Self>, driver: Arc<Driver>) {
         let mut rounds = FuturesUnordered::new();
         let mut finished = Vec::with_capacity(BATCH_SIZE);
@@ -323,7 +332,8 @@ impl Renewal {
                     return Poll::Ready(());
                 }
 
-                // More renewals are due. Yield to the I/O thread's other tasks before starting the next batch.
+                // More renewals are due. Yield to the I/O thread's other tasks before starting the
+                // next batch.
                 if more {
                     return yield_once(&mut has_yielded, context);
                 }
@@ -335,7 +345,8 @@ impl Renewal {
         }
     }
 
-    /// Schedules the next renewal of each lease, unless it has ended or its guard was dropped meanwhile.
+    /// Schedules the next renewal of each lease, unless it has ended or its guard was dropped
+    /// meanwhile.
     fn finish(self: &Arc<Self>, finished: &mut Vec<Finished>, outage: &mut OutageWatch) {
         if finished.is_empty() {
             return;
@@ -355,7 +366,8 @@ impl Renewal {
                     schedule.plan.remove(renewal.ticket);
                     continue;
                 }
-                // Keep the entry without scheduling it, so that a shutdown waits until the work has ended.
+                // Keep the entry without scheduling it, so that a shutdown waits until the work has
+                // ended.
                 RenewalResult::Overrun => continue,
             };
 
@@ -382,7 +394,8 @@ impl Renewal {
         }
     }
 
-    /// Removes a lost lease when its last work token is dropped. Its guard may live for much longer.
+    /// Removes a lost lease when its last work token is dropped. Its guard may live for much
+    /// longer.
     fn remove_after_work(self: &Arc<Self>, ticket: RenewalTicket, lease: &Arc<Lease>) {
         let renewal = Arc::clone(self);
         let hold = lease.hold();
@@ -419,9 +432,10 @@ fn yield_once(has_yielded: &mut bool, context: &Context<'_>) -> Poll<()> {
 impl Schedule {
     /// The time of the renewal that follows a successful round.
     ///
-    /// The pause is normally a third of the TTL. Jitter shortens it by up to a sixth, so that locks acquired together
-    /// are not renewed together. For a TTL of 9 s, this gives 2.5 to 3 s. The pause is shorter if it would leave less
-    /// than half of the TTL, for example after a slow round.
+    /// The pause is normally a third of the TTL. Jitter shortens it by up to a sixth, so that locks
+    /// acquired together are not renewed together. For a TTL of 9 s, this gives 2.5 to 3 s. The
+    /// pause is shorter if it would leave less than half of the TTL, for example after a slow
+    /// round.
     fn after_success(&self, left: TimeLeft) -> Instant {
         let pause = renewal_pause(left.end.saturating_since(left.now), left.ttl, left.awaits_replicas);
         let due = left.now.saturating_add(jittered(pause, left.random));
@@ -431,7 +445,8 @@ impl Schedule {
 
     /// The time at which a failed renewal is repeated.
     fn after_failure(&self, timeout_at: Instant, left: TimeLeft) -> Instant {
-        // Start the pause no later than the node timeout, so that a slow round does not delay the retry further.
+        // Start the pause no later than the node timeout, so that a slow round does not delay the
+        // retry further.
         let pause_start = timeout_at.min(left.now);
         let due = pause_start.saturating_add(jittered(retry_pause(left.ttl), left.random));
 
@@ -471,8 +486,8 @@ impl TimeLeft {
 
 /// The longest pause before the next renewal, given the validity `left` after a successful round.
 pub(crate) fn renewal_pause(left: Duration, ttl: Duration, awaits_replicas: bool) -> Duration {
-    // Behind Sentinel, renew earlier to leave time for a slow replica or a planned failover. The renewal must finish
-    // while half of the TTL is left, because a leader may stop at that point.
+    // Behind Sentinel, renew earlier to leave time for a slow replica or a planned failover. The
+    // renewal must finish while half of the TTL is left, because a leader may stop at that point.
     let reserve = if awaits_replicas { (ttl / 3).min(MAX_REPLICA_RESERVE) } else { Duration::ZERO };
     let until_half_is_left = left.saturating_sub(reserve).saturating_sub(ttl / 2);
     let usual_pause = ttl / 3;

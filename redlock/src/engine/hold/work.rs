@@ -1,7 +1,7 @@
 //! Keeps a lock held while work that cannot be cancelled is still running.
 //!
-//! All work tokens of a hold share one [`Work`]. If the guard ends first, it moves its lease into the `Work`. The lease
-//! is still renewed, and dropping the last token ends the hold.
+//! All work tokens of a hold share one [`Work`]. If the guard ends first, it moves its lease into
+//! the `Work`. The lease is still renewed, and dropping the last token ends the hold.
 
 use std::panic::Location;
 use std::sync::{Arc, Mutex};
@@ -41,7 +41,8 @@ impl Work {
     pub(super) fn inherit(&self, lease: Box<LeaseGuard>, end: DeferredEnd) {
         *lock(&self.inherited) = Some((lease, end));
 
-        // The task must not hold a reference to this `Work`, because that would count as a work token.
+        // The task must not hold a reference to this `Work`, because that would count as a work
+        // token.
         let warning = warn_after_ttl(self.hold.clone(), Arc::clone(&self.origins));
         self.hold.lease.env().spawn(Box::pin(warning));
     }
@@ -54,8 +55,8 @@ impl Drop for Work {
             return;
         }
 
-        // Count work that outlived its lost lock. Do so before the release, because a shutdown may return its report
-        // as soon as the release is done.
+        // Count work that outlived its lost lock. Do so before the release, because a shutdown may
+        // return its report as soon as the release is done.
         if matches!(self.hold.state(), LockState::Lost(_))
             && let Some(renewal) = self.hold.lease.driver.renewal()
         {
@@ -88,14 +89,16 @@ impl Origin {
 
 impl Drop for Origin {
     fn drop(&mut self) {
-        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it
+        // during the fork.
         if !self.work.hold.lease.is_forked() {
             lock(&self.work.origins).try_remove(self.key);
         }
     }
 }
 
-/// Logs a warning if tokens still keep the hold after a TTL, because one of them may have been forgotten.
+/// Logs a warning if tokens still keep the hold after a TTL, because one of them may have been
+/// forgotten.
 async fn warn_after_ttl(hold: Hold, origins: Origins) {
     let lease = &hold.lease;
     let Some(overdue_at) = hold.tokens_overdue_at() else { return };

@@ -1,5 +1,5 @@
-//! Ends the quarantines that hold up a node set change. Running clients normally end quarantines, but a change must
-//! also work when there are none.
+//! Ends the quarantines that hold up a node set change. Running clients normally end quarantines,
+//! but a change must also work when there are none.
 
 use std::time::Duration;
 
@@ -28,7 +28,8 @@ fn is_done(view: &View<'_>) -> Result<bool, Refusal> {
 }
 
 impl Call<'_> {
-    /// How long opening would wait: one quarantine if the new set needs the added node, and otherwise not at all.
+    /// How long opening would wait: one quarantine if the new set needs the added node, and
+    /// otherwise not at all.
     pub(crate) async fn time_to_open(&mut self) -> Result<Duration, Refusal> {
         let view = self.inspect().await?;
         let is_past_opening = matches!(self.progress_of(&view)?, Progress::Closing | Progress::Done);
@@ -63,10 +64,11 @@ impl Call<'_> {
         self.admit(quarantines, |view, node| view.floor_in_new_set(node), is_done).await
     }
 
-    /// Admits nodes as their quarantines run out, until `is_enough` returns true. Fails once further waiting cannot
-    /// help.
+    /// Admits nodes as their quarantines run out, until `is_enough` returns true. Fails once
+    /// further waiting cannot help.
     ///
-    /// `floor` computes the minimum for a node's fencing counters. If it returns `None`, the node stays in quarantine.
+    /// `floor` computes the minimum for a node's fencing counters. If it returns `None`, the node
+    /// stays in quarantine.
     async fn admit(
         &mut self,
         mut quarantines: Quarantines,
@@ -106,8 +108,9 @@ impl Call<'_> {
                 return Err(too_few);
             }
 
-            // Give up one quarantine length after the last expected end, which allows for a node with a slow clock. If
-            // this process was paused past that deadline, still make one last attempt at the admissions that are due.
+            // Give up one quarantine length after the last expected end, which allows for a node
+            // with a slow clock. If this process was paused past that deadline, still make one last
+            // attempt at the admissions that are due.
             let give_up_at = *deadline.get_or_insert(last_end.saturating_add(new.quarantine));
             let is_late = now > give_up_at;
             if was_late || (is_late && admissions.is_empty()) {
@@ -119,8 +122,8 @@ impl Call<'_> {
                 self.mark(node, request).await;
             }
 
-            // Sleep until the next quarantine ends. If we have just tried to admit a node, check again soon instead:
-            // the node may have refused because its clock is slightly behind.
+            // Sleep until the next quarantine ends. If we have just tried to admit a node, check
+            // again soon instead: the node may have refused because its clock is slightly behind.
             let next_inspection = if first_end > now { first_end } else { now.saturating_add(PAUSE) };
             env.sleep_until(next_inspection).await;
         }

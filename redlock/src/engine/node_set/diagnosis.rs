@@ -1,5 +1,5 @@
-//! Validates a node set change, and names the operator's likely mistake. This can refuse a change or give a better
-//! reason for a refusal, but never allows a change that the safety rules refuse.
+//! Validates a node set change, and names the operator's likely mistake. This can refuse a change
+//! or give a better reason for a refusal, but never allows a change that the safety rules refuse.
 
 use super::Call;
 use crate::id::{MemoryStatus, Roster, Stage};
@@ -8,16 +8,17 @@ use crate::protocol::safety::membership::change::{Refusal, Role, SeenNode, View}
 use crate::protocol::safety::membership::plan::Proposal;
 
 impl Call<'_> {
-    /// Returns how far the change has come. Fails if the operator's addresses, or the old or new list of nodes,
-    /// conflict with what the nodes have stored.
+    /// Returns how far the change has come. Fails if the operator's addresses, or the old or new
+    /// list of nodes, conflict with what the nodes have stored.
     pub(super) fn progress_of(&self, view: &View<'_>) -> Result<Progress, Refusal> {
         view.validate_servers()?;
         let proposal = Proposal::new(view)?;
         let progress = progress(view);
         let lists = proposal.validate();
 
-        // Report a mistyped address first, because it can cause the other refusals. If the operator's list already
-        // looks like the result of the change, the command is either a repeat or has a typo.
+        // Report a mistyped address first, because it can cause the other refusals. If the
+        // operator's list already looks like the result of the change, the command is either a
+        // repeat or has a typo.
         let can_be_mistyped = !self.change.has_old_list && self.change.driver.protections.node_set_plan();
         if can_be_mistyped && is_mistyped(view, &proposal.known, progress.clone().ok(), &lists) {
             return Err(Refusal::Mistyped);
@@ -52,8 +53,8 @@ pub(super) fn progress(view: &View<'_>) -> Result<Progress, Refusal> {
     }
 }
 
-/// Whether the operator mistyped the node to remove, or named an existing node to add. Either makes the list look as if
-/// the change had already happened.
+/// Whether the operator mistyped the node to remove, or named an existing node to add. Either makes
+/// the list look as if the change had already happened.
 fn is_mistyped(
     view: &View<'_>,
     known: &Roster,
@@ -63,15 +64,15 @@ fn is_mistyped(
     let (changed, _) = view.plan.changed;
     let node = &view.nodes[changed];
 
-    // The markers show that a change to this set number has finished, but the rosters show that it involved different
-    // nodes. So it was not the change that the operator is asking for.
+    // The markers show that a change to this set number has finished, but the rosters show that it
+    // involved different nodes. So it was not the change that the operator is asking for.
     let ends_other_change = progress == Some(Progress::Done) && matches!(lists, Err(Refusal::OtherList(_)));
     if node.role == Role::Joins {
         return ends_other_change;
     }
 
-    // The node to remove must have been a member. If the roster does not list it, assume a typo, provided that the
-    // roster goes back far enough or the finished change was a different one.
+    // The node to remove must have been a member. If the roster does not list it, assume a typo,
+    // provided that the roster goes back far enough or the finished change was a different one.
     let was_listed = known.latest().is_some() && !known.excludes(node.address);
     if !was_listed && (covers_replacement(known) || ends_other_change) {
         return true;
@@ -81,8 +82,8 @@ fn is_mistyped(
     seems_valid && !has_trace_of_removal(view, known, node)
 }
 
-/// Whether the roster goes back at least two changes. Replacing a node takes two (an addition and a removal), so a
-/// shorter history may not mention a node that really was removed.
+/// Whether the roster goes back at least two changes. Replacing a node takes two (an addition and a
+/// removal), so a shorter history may not mention a node that really was removed.
 fn covers_replacement(known: &Roster) -> bool {
     match known.latest() {
         Some(latest) if latest >= 2 => known.set(latest - 2).is_some(),
@@ -90,12 +91,12 @@ fn covers_replacement(known: &Roster) -> bool {
     }
 }
 
-/// Whether the roster or a marker shows that this node is being removed, or has been. Without such evidence, the
-/// address may simply be mistyped.
+/// Whether the roster or a marker shows that this node is being removed, or has been. Without such
+/// evidence, the address may simply be mistyped.
 fn has_trace_of_removal(view: &View<'_>, known: &Roster, node: &SeenNode<'_>) -> bool {
     let number = view.plan.number();
-    // If the roster has the old set's list, there is no need to look for the node in it. `Proposal::validate` has
-    // already compared that list with the operator's.
+    // If the roster has the old set's list, there is no need to look for the node in it.
+    // `Proposal::validate` has already compared that list with the operator's.
     let has_old_list = known.set(number.saturating_sub(1)).is_some();
     if has_old_list || view.config(node).is_some() {
         return true;

@@ -1,7 +1,7 @@
 //! Stores the plan and the lists of a change in the rosters of the nodes.
 //!
-//! A plan reserves the new set's number for one list of addresses. Without it, two concurrent changes could give the
-//! same number to different lists.
+//! A plan reserves the new set's number for one list of addresses. Without it, two concurrent
+//! changes could give the same number to different lists.
 
 use super::Call;
 use crate::engine::fleet::roster::{self, RosterError};
@@ -18,7 +18,8 @@ impl Call<'_> {
         let proposal = Proposal::new(&view)?;
         let planned = proposal.to_abandon()?;
 
-        // Every deletion must succeed, because a plan left on any node would still block other changes.
+        // Every deletion must succeed, because a plan left on any node would still block other
+        // changes.
         for (deleted, node) in planned.iter().enumerate() {
             let failure = self.update(node, |stored| proposal.without_plan(stored)).await?;
             if let Some(error) = failure {
@@ -30,7 +31,8 @@ impl Call<'_> {
         Ok(!planned.is_empty())
     }
 
-    /// Stores the plan on enough old nodes to block all competing plans, unless the new set is open already.
+    /// Stores the plan on enough old nodes to block all competing plans, unless the new set is open
+    /// already.
     pub(super) async fn store_plan(&mut self, view: &View<'_>) -> Result<(), Refusal> {
         let proposal = Proposal::new(view)?;
         let Some(plan_nodes) = proposal.plan_nodes() else { return Ok(()) };
@@ -48,7 +50,8 @@ impl Call<'_> {
         proposal.validate_plan_nodes(stored)
     }
 
-    /// Changes the roster of a node. Returns whether that succeeded, in which case the marker may be written.
+    /// Changes the roster of a node. Returns whether that succeeded, in which case the marker may
+    /// be written.
     pub(super) async fn store_list(
         &self,
         node: &SeenNode<'_>,
@@ -60,8 +63,8 @@ impl Call<'_> {
         Ok(false)
     }
 
-    /// Changes the roster of a node. A node error is returned as `Ok(Some(_))`, because the change may still succeed on
-    /// the other nodes.
+    /// Changes the roster of a node. A node error is returned as `Ok(Some(_))`, because the change
+    /// may still succeed on the other nodes.
     async fn update(
         &self,
         node: &SeenNode<'_>,

@@ -1,6 +1,7 @@
 //! Copies all records to the nodes that lack them, during a change of the node set.
 //!
-//! This does not need a lock: a node keeps the record with the greatest version, so a copy cannot undo a later write.
+//! This does not need a lock: a node keeps the record with the greatest version, so a copy cannot
+//! undo a later write.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,8 +18,8 @@ use crate::id::LockName;
 use crate::node::NodeError;
 use crate::protocol::Quorum;
 
-/// Copies all records to the `required` nodes, and to every other node that replies. Returns the number of running
-/// periods.
+/// Copies all records to the `required` nodes, and to every other node that replies. Returns the
+/// number of running periods.
 ///
 /// `is_old` selects the nodes of the set before the change, and `before` is their quorum.
 pub(crate) async fn copy_all(
@@ -30,16 +31,16 @@ pub(crate) async fn copy_all(
 ) -> Result<usize, PeriodError> {
     let copier = Copier { driver, before, required, timeout };
 
-    // First copy the records under this client's key prefix. They are addressed by lock name rather than by full key,
-    // because the prefix may differ from node to node.
+    // First copy the records under this client's key prefix. They are addressed by lock name rather
+    // than by full key, because the prefix may differ from node to node.
     let own = copier.copy_scope(Scope::OwnPrefix, &is_old).await;
     // Only tests turn this safeguard off.
     if !driver.protections.copy_all_periods() {
         return own;
     }
 
-    // Then copy the records under all prefixes, even if the first pass failed. Return only this pass's count, because
-    // it includes our own records.
+    // Then copy the records under all prefixes, even if the first pass failed. Return only this
+    // pass's count, because it includes our own records.
     let all = copier.copy_scope(Scope::AllPrefixes, &is_old).await;
     own.and(all)
 }
@@ -67,14 +68,15 @@ struct Listing {
 }
 
 impl Copier<'_> {
-    /// Copies every record that the nodes list in `scope`. Copies as much as possible first, and then fails if a record
-    /// or a required node may have been missed.
+    /// Copies every record that the nodes list in `scope`. Copies as much as possible first, and
+    /// then fails if a record or a required node may have been missed.
     async fn copy_scope(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Result<usize, PeriodError> {
         let listing = self.list(scope, is_old).await;
         let has_records = !listing.names.is_empty();
         let copied = self.copy_each(scope, listing.names, &listing.responsive).await;
 
-        // Require lists from enough old nodes to overlap every old quorum. With fewer, a record could be missed.
+        // Require lists from enough old nodes to overlap every old quorum. With fewer, a record
+        // could be missed.
         let is_complete = self.before.blocked_by(listing.old_lists);
         if !is_complete {
             return Err(PeriodError::Unavailable { nodes: listing.errors });
@@ -88,8 +90,8 @@ impl Copier<'_> {
         Ok(running)
     }
 
-    /// Lists the records of all nodes. Waits for every node rather than a quorum, because the fastest replies tend to
-    /// come from empty nodes.
+    /// Lists the records of all nodes. Waits for every node rather than a quorum, because the
+    /// fastest replies tend to come from empty nodes.
     async fn list(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Listing {
         let driver = self.driver;
         let lists = join_all((0..driver.nodes().len()).map(|node| names_on(driver, node, scope))).await;
@@ -121,8 +123,8 @@ impl Copier<'_> {
         listing
     }
 
-    /// Tries every record, so that a damaged or forbidden one does not stop the others. Returns the number of running
-    /// periods, or the first error.
+    /// Tries every record, so that a damaged or forbidden one does not stop the others. Returns the
+    /// number of running periods, or the first error.
     async fn copy_each(
         &self,
         scope: Scope,
@@ -145,7 +147,8 @@ impl Copier<'_> {
         first_error.map_or(Ok(running), Err)
     }
 
-    /// Copies the latest record of a name to the nodes that lack it. Returns whether its period is running.
+    /// Copies the latest record of a name to the nodes that lack it. Returns whether its period is
+    /// running.
     async fn copy_record(
         &self,
         scope: Scope,

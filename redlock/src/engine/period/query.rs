@@ -21,7 +21,8 @@ use crate::protocol::safety::validation::Purpose;
 /// The number of records that are read concurrently.
 pub(super) const MAX_CONCURRENT_READS: usize = 64;
 
-/// A period of [`Lock::once_per`](crate::Lock::once_per) that has not ended: its job has started, and is not due.
+/// A period of [`Lock::once_per`](crate::Lock::once_per) that has not ended: its job has started,
+/// and is not due.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Period {
@@ -50,8 +51,8 @@ pub enum PeriodError {
         /// The nodes that failed, with the reasons.
         nodes: Vec<NodeError>,
     },
-    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may or may not
-    /// have ended.
+    /// Too few nodes confirmed [`give_back_period`](crate::Held::give_back_period). The period may
+    /// or may not have ended.
     #[error(
         "it is unknown whether the period of {name} was reset: no quorum has confirmed it ({})",
         Nodes(nodes)
@@ -92,8 +93,8 @@ impl Period {
     }
 }
 
-/// The running period of a name. The caller must confirm the markers first, because a record does not reveal that a
-/// node lost its data.
+/// The running period of a name. The caller must confirm the markers first, because a record does
+/// not reveal that a node lost its data.
 pub(crate) async fn inspect(
     driver: &Arc<Driver>,
     name: LockName,
@@ -120,7 +121,8 @@ pub(crate) async fn inspect_each(
 
 /// All running periods, sorted by name.
 pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
-    // Confirm the markers first, because replies about records would not reveal that a node has lost its data.
+    // Confirm the markers first, because replies about records would not reveal that a node has
+    // lost its data.
     driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
 
     let validator = driver.query_validator(Purpose::Record);
@@ -140,8 +142,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
             Err(error) => replies.push((node, Err(error))),
         }
 
-        // Once enough nodes have replied, every record is on one of their lists unless a node has lost data. To cover
-        // that case, wait one more timeout for the remaining nodes.
+        // Once enough nodes have replied, every record is on one of their lists unless a node has
+        // lost data. To cover that case, wait one more timeout for the remaining nodes.
         if validator.count(&replies) >= validator.witnesses() {
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }
@@ -157,8 +159,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
         return Err(PeriodError::Unavailable { nodes });
     }
 
-    // When reading the records, wait only for a quorum and for the nodes that returned a valid list. Otherwise a silent
-    // node would cost one timeout for each name.
+    // When reading the records, wait only for a quorum and for the nodes that returned a valid
+    // list. Otherwise a silent node would cost one timeout for each name.
     let responsive: Vec<_> =
         replies.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect();
     inspect_each(driver, names, &responsive, timeout).await

@@ -53,7 +53,8 @@ pub(crate) struct NoQuorum {
 
 impl Register {
     pub(crate) fn new(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
-        // Double the timeout, because a write takes two round trips on Redis while a vote takes one.
+        // Double the timeout, because a write takes two round trips on Redis while a vote takes
+        // one.
         let timeout = node_timeout.saturating_mul(2);
         Self {
             driver: Arc::clone(driver),
@@ -64,14 +65,14 @@ impl Register {
         }
     }
 
-    /// A register for a caller that only reads, and does not hold the lock. Its rounds first wait until the nodes have
-    /// capacity.
+    /// A register for a caller that only reads, and does not hold the lock. Its rounds first wait
+    /// until the nodes have capacity.
     pub(super) fn for_query(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
         Self { kind: RequestKind::Query, ..Self::new(driver, name, node_timeout) }
     }
 
-    /// The median time of the nodes in microseconds. Falls back to this machine's wall clock if no node reports its
-    /// time, as with etcd.
+    /// The median time of the nodes in microseconds. Falls back to this machine's wall clock if no
+    /// node reports its time, as with etcd.
     fn now(&self) -> u64 {
         match self.driver.median_time() {
             0 => self.driver.env.wall_micros(),
@@ -79,15 +80,16 @@ impl Register {
         }
     }
 
-    /// Reads the record. Needs a quorum, but also waits for the other nodes, in case only they have kept it.
+    /// Reads the record. Needs a quorum, but also waits for the other nodes, in case only they have
+    /// kept it.
     pub(super) async fn read(&self) -> Result<Reading, NoQuorum> {
         let awaited = awaited_nodes(self.driver.quorum, &self.driver.protections);
         let (reading, _) = self.read_awaiting(&awaited).await?;
         Ok(reading)
     }
 
-    /// Reads the record, waiting for a quorum and for the `awaited` nodes. Also returns the errors of the nodes that
-    /// failed.
+    /// Reads the record, waiting for a quorum and for the `awaited` nodes. Also returns the errors
+    /// of the nodes that failed.
     pub(super) async fn read_awaiting(
         &self,
         awaited: &[usize],
@@ -105,8 +107,8 @@ impl Register {
         Ok((reading, failures))
     }
 
-    /// Sends a record to all nodes. Waits for a quorum and for the `responsive` nodes, which answered the preceding
-    /// read. That way a silent node does not cost a second timeout.
+    /// Sends a record to all nodes. Waits for a quorum and for the `responsive` nodes, which
+    /// answered the preceding read. That way a silent node does not cost a second timeout.
     pub(super) async fn write(&self, record: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(record), responsive).await;
         self.confirm(
@@ -120,14 +122,14 @@ impl Register {
     pub(super) async fn cancel(&self, start: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(&cancellation(start)), responsive).await;
 
-        // Accept any stored record that is newer than `start`, even one from another holder, because it ends our period
-        // just as the cancellation does.
+        // Accept any stored record that is newer than `start`, even one from another holder,
+        // because it ends our period just as the cancellation does.
         let detail = "the node has not stored the period record";
         self.confirm(replies, |stored| is_outranked(start, stored), detail)
     }
 
-    /// Succeeds if a quorum of nodes replied with a record that `is_expected` accepts. Otherwise the error shows
-    /// `detail` for each node that replied without such a record.
+    /// Succeeds if a quorum of nodes replied with a record that `is_expected` accepts. Otherwise
+    /// the error shows `detail` for each node that replied without such a record.
     fn confirm(
         &self,
         mut replies: Replies,
@@ -147,14 +149,16 @@ impl Register {
         if self.has_quorum(&replies) { Ok(()) } else { Err(self.no_quorum(replies)) }
     }
 
-    /// Copies the latest record to the nodes that have replied without it. Returns the errors of the failed copies.
+    /// Copies the latest record to the nodes that have replied without it. Returns the errors of
+    /// the failed copies.
     pub(super) async fn repair(&self, reading: &Reading) -> Vec<NodeError> {
         let Some((record, nodes)) = reading.repair() else { return Vec::new() };
         let replies = self.run_round(&nodes, Some(record), &nodes).await;
         replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
-    /// Runs a round on all nodes, and repeats it a few times while it has no quorum. Returns the last round's replies.
+    /// Runs a round on all nodes, and repeats it a few times while it has no quorum. Returns the
+    /// last round's replies.
     async fn run_until_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
         let env = &self.driver.env;
         let all = Vec::from_iter(0..self.driver.nodes().len());
@@ -171,7 +175,8 @@ impl Register {
         self.run_round(&all, record, awaited).await
     }
 
-    /// Like [`run_round_now`](Self::run_round_now). A caller without a lock first waits for capacity.
+    /// Like [`run_round_now`](Self::run_round_now). A caller without a lock first waits for
+    /// capacity.
     fn run_round<'a>(
         &'a self,
         nodes: &'a [usize],
@@ -186,8 +191,8 @@ impl Register {
         Box::pin(self.driver.with_capacity(Rank::Query, replies))
     }
 
-    /// Writes `record` to `nodes`, or reads their stored records if it is `None`. Returns early once a quorum and the
-    /// `awaited` nodes have replied. Replies that do not count become errors.
+    /// Writes `record` to `nodes`, or reads their stored records if it is `None`. Returns early
+    /// once a quorum and the `awaited` nodes have replied. Replies that do not count become errors.
     fn run_round_now<'a>(
         &'a self,
         nodes: &'a [usize],
@@ -216,7 +221,8 @@ impl Register {
         })
     }
 
-    /// Builds the request for one node. `self.scope` decides whether the node adds its key prefix to the name.
+    /// Builds the request for one node. `self.scope` decides whether the node adds its key prefix
+    /// to the name.
     fn call(&self, node: usize, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         let hold = match &mut request.write {
             Some(write) => ReleaseHold::attach(&self.driver, node, &mut write.hold),
@@ -230,8 +236,8 @@ impl Register {
         };
         let Some(hold) = hold else { return reply };
 
-        // Delay shutdown even if the write returned an error. After a failover, the backend also repeats writes that it
-        // reported as unconfirmed.
+        // Delay shutdown even if the write returned an error. After a failover, the backend also
+        // repeats writes that it reported as unconfirmed.
         let driver = Arc::clone(&self.driver);
         Box::pin(async move {
             let result = reply.await;
@@ -249,7 +255,8 @@ impl Register {
     ) {
         let operation = if written.is_some() { "write period" } else { "read period" };
 
-        // Also log success if every recipient replied, because a repair may go to fewer nodes than a quorum.
+        // Also log success if every recipient replied, because a repair may go to fewer nodes than
+        // a quorum.
         let has_enough = self.has_quorum(replies) || replies.iter().all(|(_, reply)| reply.is_ok());
         let verdict = if has_enough { "replied" } else { "unavailable" };
 

@@ -27,9 +27,9 @@ pub use list::ListError;
 pub(crate) use list::list;
 pub(crate) use rounds::{inspect, inspect_all_nodes, inspect_with_rank, inspect_with_retries};
 
-/// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for display
-/// and reporting, and may be outdated when it is returned. To find out whether you hold a lock yourself, ask
-/// its guard.
+/// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for
+/// display and reporting, and may be outdated when it is returned. To find out whether you hold a
+/// lock yourself, ask its guard.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct LockView {
@@ -43,8 +43,8 @@ pub struct LockView {
     pub at: u64,
     /// Whether all nodes keep a wait queue.
     has_queue: bool,
-    /// The number of nodes that must reply without an owner's key to prove that this owner does not hold the lock, even
-    /// in the previous or the next node set.
+    /// The number of nodes that must reply without an owner's key to prove that this owner does not
+    /// hold the lock, even in the previous or the next node set.
     pub(crate) witnesses: usize,
 }
 
@@ -56,8 +56,9 @@ pub struct NodeView {
     pub address: Arc<str>,
     /// The known state of the node's data, which decides whether it may grant.
     pub standing: MemoryStatus,
-    /// The holder of the lock on this node, or why it did not reply. [`Locks::look`](crate::Locks::look) does
-    /// not wait for nodes whose reply cannot change the result. They are shown with an error of the kind
+    /// The holder of the lock on this node, or why it did not reply.
+    /// [`Locks::look`](crate::Locks::look) does not wait for nodes whose reply cannot change the
+    /// result. They are shown with an error of the kind
     /// [`NodeErrorKind::Timeout`](crate::node::NodeErrorKind::Timeout).
     pub answer: Result<Inspection, NodeError>,
     /// Whether its reply counts.
@@ -87,16 +88,17 @@ impl LockView {
         }
     }
 
-    /// Whether this lock has left a trace, either a holder or a fencing counter, on a node that the restart guard
-    /// covers. Quarantine errors use this to tell new nodes from nodes that have served locks.
+    /// Whether this lock has left a trace, either a holder or a fencing counter, on a node that the
+    /// restart guard covers. Quarantine errors use this to tell new nodes from nodes that have
+    /// served locks.
     pub(crate) fn shows_use(&self) -> bool {
         let guarded = self.nodes.iter().filter(|node| node.standing != MemoryStatus::Unguarded);
         guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some())
     }
 
-    /// The nodes that cannot rule out a holder, with the reasons. A node is listed if it has not replied, has lost its
-    /// data, or does not count for this client. A node is also listed if it has a key whose owner could hold the lock
-    /// in another node set.
+    /// The nodes that cannot rule out a holder, with the reasons. A node is listed if it has not
+    /// replied, has lost its data, or does not count for this client. A node is also listed if it
+    /// has a key whose owner could hold the lock in another node set.
     pub fn doubts(&self) -> Vec<NodeError> {
         let snapshot = self.snapshot();
         self.nodes.iter().filter_map(|node| node.doubt(&snapshot)).collect()
@@ -113,11 +115,11 @@ impl LockView {
         Snapshot { quorum: self.quorum, witnesses: self.witnesses, nodes: nodes.collect() }
     }
 
-    /// The holder: one owner on a quorum of nodes. `None` if nobody holds the lock, or if that is unknown:
-    /// [`occupancy`](LockView::occupancy) tells these apart.
+    /// The holder: one owner on a quorum of nodes. `None` if nobody holds the lock, or if that is
+    /// unknown: [`occupancy`](LockView::occupancy) tells these apart.
     ///
-    /// For a shared lock, this describes the first of the [readers](LockView::readers), but with the number of readers
-    /// and the latest expiry among them.
+    /// For a shared lock, this describes the first of the [readers](LockView::readers), but with
+    /// the number of readers and the latest expiry among them.
     pub fn holder(&self) -> Option<Holding> {
         match self.writers().find(|&owner| self.is_held_by(owner)) {
             Some(writer) => Some(Holding::of(self, writer)),
@@ -131,12 +133,13 @@ impl LockView {
         as_writer + self.votes_of_reader(owner) >= self.quorum.size()
     }
 
-    /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the nodes that replied,
-    /// or `None` if fewer than a quorum replied or the nodes have no queue. All tasks of one `Locks` count as one
-    /// client.
+    /// How many clients are in the [wait queue](crate::LocksBuilder::wait_queue): the median of the
+    /// nodes that replied, or `None` if fewer than a quorum replied or the nodes have no queue. All
+    /// tasks of one `Locks` count as one client.
     ///
-    /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a semaphore are
-    /// counted at its highest slot. A node in quarantine accepts no waiters, so it does not affect the median.
+    /// Nodes store at most [64](crate::node::QueuePlace::MAX_ENTRIES) entries. The waiters of a
+    /// semaphore are counted at its highest slot. A node in quarantine accepts no waiters, so it
+    /// does not affect the median.
     pub fn waiters(&self) -> Option<usize> {
         if !self.has_queue || self.replies().count() < self.quorum.size() {
             return None;
@@ -153,8 +156,8 @@ impl LockView {
         Some(counts[(counts.len() - 1) / 2])
     }
 
-    /// Whether the lock is available now: on a quorum of nodes nobody has it, and these nodes may grant.
-    /// `false` if a node shows that a client of another fleet may hold it.
+    /// Whether the lock is available now: on a quorum of nodes nobody has it, and these nodes may
+    /// grant. `false` if a node shows that a client of another fleet may hold it.
     pub fn is_free(&self) -> bool {
         self.has_free_quorum() && !self.snapshot().may_be_held_elsewhere()
     }
@@ -168,29 +171,33 @@ impl LockView {
         self.nodes.iter().filter(|node| node.is_free()).count()
     }
 
-    /// Whether it is certain that nobody holds the lock: no owner can have a quorum, whatever the nodes
-    /// without a reply have stored. A node that has lost its data counts as one without a reply, because
-    /// the holder may restore the lock there. So does a node whose vote would not count for this client.
+    /// Whether it is certain that nobody holds the lock: no owner can have a quorum, whatever the
+    /// nodes without a reply have stored. A node that has lost its data counts as one without a
+    /// reply, because the holder may restore the lock there. So does a node whose vote would not
+    /// count for this client.
     ///
-    /// With an even number of nodes that keep markers, it is not enough that half of them lack an owner's key. The
-    /// other half may be part of a quorum in the previous or the next [node set](crate::LocksBuilder::change_nodes).
+    /// With an even number of nodes that keep markers, it is not enough that half of them lack an
+    /// owner's key. The other half may be part of a quorum in the previous or the next
+    /// [node set](crate::LocksBuilder::change_nodes).
     pub fn is_held_by_nobody(&self) -> bool {
         self.snapshot().is_held_by_nobody()
     }
 
-    /// Whether the lock could be held by an owner that none of the replies mention. This happens when too few replies
-    /// are usable, for example just after the addresses have moved to other servers.
+    /// Whether the lock could be held by an owner that none of the replies mention. This happens
+    /// when too few replies are usable, for example just after the addresses have moved to other
+    /// servers.
     pub(crate) fn may_hide_holder(&self) -> bool {
         self.snapshot().could_hold(None)
     }
 
-    /// Whether a quorum of nodes has replied. The [holder](LockView::occupancy) may still be unknown.
+    /// Whether a quorum of nodes has replied. The [holder](LockView::occupancy) may still be
+    /// unknown.
     pub fn is_known(&self) -> bool {
         self.nodes.iter().filter(|node| node.answer.is_ok()).count() >= self.quorum.size()
     }
 
-    /// Whether the holder and the lock's availability are already certain. `more` is the number of replies that are
-    /// still outstanding.
+    /// Whether the holder and the lock's availability are already certain. `more` is the number of
+    /// replies that are still outstanding.
     fn is_settled(&self, more: usize) -> bool {
         // Knowing one reader is not enough, because the result includes the number of readers.
         if self.has_undecided_reader(more) {
@@ -200,7 +207,8 @@ impl LockView {
             return true;
         }
 
-        // Even without a holder, keep waiting if further replies could show that the lock is free on a quorum.
+        // Even without a holder, keep waiting if further replies could show that the lock is free
+        // on a quorum.
         let could_be_free = self.count_free() + more >= self.quorum.size();
         self.is_held_by_nobody() && !could_be_free
     }
@@ -217,8 +225,9 @@ impl LockView {
 }
 
 impl NodeView {
-    /// The node's reply, if it can be used as evidence of who holds the lock. That includes a node that has lost data
-    /// or has an untrusted clock: the keys that it shows are real, although others may be missing.
+    /// The node's reply, if it can be used as evidence of who holds the lock. That includes a node
+    /// that has lost data or has an untrusted clock: the keys that it shows are real, although
+    /// others may be missing.
     fn reply(&self) -> Option<&Inspection> {
         match &self.status {
             ReplyStatus::Accepted(_) => self.answer.as_ref().ok(),
@@ -253,8 +262,8 @@ impl NodeView {
         if has_possible_holder { Some(of_another_set(self)) } else { None }
     }
 
-    /// The vote to report for this node in an earlier `round`. If the node did not vote in time, this later inspection
-    /// may supply the reason, such as an error or a quarantine.
+    /// The vote to report for this node in an earlier `round`. If the node did not vote in time,
+    /// this later inspection may supply the reason, such as an error or a quarantine.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
         if !round.is_silent() {
             return round.vote.clone();
@@ -284,7 +293,8 @@ impl NodeView {
         self.standing.may_grant()
     }
 
-    /// The time until this node can grant the lock, unless it is renewed. `None` if the reply does not show that.
+    /// The time until this node can grant the lock, unless it is renewed. `None` if the reply does
+    /// not show that.
     pub(crate) fn free_in(&self) -> Option<Duration> {
         if !self.may_grant() || !self.status.is_accepted() {
             return None;
@@ -317,8 +327,8 @@ fn content(reply: &Inspection) -> Content {
     }
 }
 
-/// Whether this owner cannot have a quorum in our node set, but could have one in the previous or the next set. Those
-/// have one node more or one fewer than ours.
+/// Whether this owner cannot have a quorum in our node set, but could have one in the previous or
+/// the next set. Those have one node more or one fewer than ours.
 fn may_hold_in_another_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
     snapshot.could_hold(Some(owner)) && snapshot.possible_votes(Some(owner)) < snapshot.quorum.size()
 }

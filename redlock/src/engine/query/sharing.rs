@@ -1,8 +1,8 @@
 //! Lets the callers of one query share its requests.
 //!
-//! A few callers run the query on their own tasks. Further callers share the next run rather than the current one, so a
-//! result is never older than the call. Shared runs happen in the background, so that one blocked caller cannot hold up
-//! the others.
+//! A few callers run the query on their own tasks. Further callers share the next run rather than
+//! the current one, so a result is never older than the call. Shared runs happen in the background,
+//! so that one blocked caller cannot hold up the others.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -32,7 +32,8 @@ pub(super) struct Shared<K, V> {
 struct Runs<V> {
     /// The number of runs on the callers' tasks.
     direct: usize,
-    /// The callers that are waiting for the next shared run. `None` if no background task is running for this key.
+    /// The callers that are waiting for the next shared run. `None` if no background task is
+    /// running for this key.
     next: Option<Vec<oneshot::Sender<Arc<V>>>>,
 }
 
@@ -40,13 +41,14 @@ struct Runs<V> {
 enum Participation<V> {
     /// The caller runs the query itself.
     Direct,
-    /// The caller waits for the next shared run. The first such caller must start the background task.
+    /// The caller waits for the next shared run. The first such caller must start the background
+    /// task.
     Shared { result: oneshot::Receiver<Arc<V>>, needs_task: bool },
 }
 
 impl<V> Runs<V> {
-    /// Lets the caller run the query itself if fewer than `max_direct` callers are doing so. Otherwise adds it to the
-    /// next shared run.
+    /// Lets the caller run the query itself if fewer than `max_direct` callers are doing so.
+    /// Otherwise adds it to the next shared run.
     fn add_caller(&mut self, max_direct: usize) -> Participation<V> {
         if self.direct < max_direct {
             self.direct += 1;
@@ -59,7 +61,8 @@ impl<V> Runs<V> {
         Participation::Shared { result, needs_task }
     }
 
-    /// Takes the callers of the next shared run. If there are none, records that the background task ends.
+    /// Takes the callers of the next shared run. If there are none, records that the background
+    /// task ends.
     fn take_callers(&mut self) -> Option<Vec<oneshot::Sender<Arc<V>>>> {
         let callers = self.next.take()?;
         if callers.is_empty() {
@@ -86,8 +89,8 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
         Arc::new(Self { driver: Arc::clone(driver), max_direct, pause, keys: Mutex::default() })
     }
 
-    /// Runs `query`, or shares a run with other callers that pass the same `key`. A shared run is cancelled once all
-    /// its callers have dropped their futures.
+    /// Runs `query`, or shares a run with other callers that pass the same `key`. A shared run is
+    /// cancelled once all its callers have dropped their futures.
     pub(super) async fn run<F>(
         self: &Arc<Self>,
         key: K,
@@ -98,8 +101,8 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
     {
         let query: Query<V> = Arc::new(move |driver| query(driver).boxed());
         if self.driver.is_forked() {
-            // Run the query directly in a forked child, because the mutex and the background tasks belong to the
-            // parent.
+            // Run the query directly in a forked child, because the mutex and the background tasks
+            // belong to the parent.
             return query(Arc::clone(&self.driver)).await;
         }
 
@@ -126,7 +129,8 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
         Some(result)
     }
 
-    /// The background task of a key. It runs the query once for each batch of callers, until none is left.
+    /// The background task of a key. It runs the query once for each batch of callers, until none
+    /// is left.
     async fn serve(self: Arc<Self>, key: K, query: Query<V>) {
         let env = &*self.driver.env;
         while let Some(mut callers) = self.change(&key, Runs::take_callers) {

@@ -1,4 +1,5 @@
-//! Errors advise `init` for new nodes, even while their first markers are being written, and give no advice that cannot help.
+//! Errors advise `init` for new nodes, even while their first markers are being written, and give
+//! no advice that cannot help.
 
 use std::ops::Range;
 

@@ -1,4 +1,5 @@
-//! A fleet and one client on virtual time. The client's monitor inspects the nodes only when the test says so.
+//! A fleet and one client on virtual time. The client's monitor inspects the nodes only when the
+//! test says so.
 
 use std::fmt::Debug;
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! A forked child shares the sockets of its parent, so any request of it could end the parent's locks.
+//! A forked child shares the sockets of its parent, so any request of it could end the parent's
+//! locks.
 
 use std::sync::Arc;
 

@@ -21,7 +21,8 @@ const NAME: &str = "a";
 struct Race {
     sim: VirtualEnv,
     node: Arc<MemoryNode>,
-    /// The number of points around mutexes that the first call has yet to pass before it is overtaken.
+    /// The number of points around mutexes that the first call has yet to pass before it is
+    /// overtaken.
     points_left: Rc<Cell<Option<usize>>>,
 }
 
@@ -137,7 +138,8 @@ const WAITERS: [fn(&Locks) -> BoxFuture<'static, ()>; 4] = [
     |locks| locks.election(NAME).priority(7).campaign().map(drop).boxed(),
 ];
 
-/// Shuts the client down, and returns the number of waiters that a process would leave by exiting then.
+/// Shuts the client down, and returns the number of waiters that a process would leave by exiting
+/// then.
 async fn waiters_after_shutdown(locks: Locks, node: Arc<MemoryNode>) -> usize {
     let report = locks.shutdown(Duration::from_secs(1)).await;
     assert_eq!((report.open_guards, report.unsettled), (0, 0));

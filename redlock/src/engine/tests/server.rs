@@ -37,7 +37,8 @@ pub(super) struct State {
     pub(super) abilities: Abilities,
     pub(super) instance: Option<String>,
     pub(super) examination: Examination,
-    /// Probes report no counter bound, as after a change of the marker that the connection has missed.
+    /// Probes report no counter bound, as after a change of the marker that the connection has
+    /// missed.
     pub(super) hides_counter_bound: bool,
     /// Replaces the present reading of the store's clock.
     pub(super) clock: Option<ClockReading>,

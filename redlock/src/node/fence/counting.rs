@@ -1,7 +1,8 @@
-//! Computes the next value of a fencing counter, and how long it must be kept. For stores that do not do this
-//! in a script.
+//! Computes the next value of a fencing counter, and how long it must be kept. For stores that do
+//! not do this in a script.
 //!
-//! A repeated acquire starts a new counter if the old one was lost under its lock: no token may be 0.
+//! A repeated acquire starts a new counter if the old one was lost under its lock: no token may
+//! be 0.
 
 use std::time::Duration;
 
@@ -9,12 +10,12 @@ use super::Fence;
 use crate::id::FencingToken;
 use crate::protections::Protections;
 
-/// How far a hint may differ from the node's own time, in microseconds. This prevents a client with a wrong
-/// clock from pushing the counter far ahead, or letting it fall behind.
+/// How far a hint may differ from the node's own time, in microseconds. This prevents a client with
+/// a wrong clock from pushing the counter far ahead, or letting it fall behind.
 pub(crate) const MAX_LEAD_MICROS: u64 = 1_000_000;
 
-/// The next value of the counter for `fence`. `now` is the node's time in microseconds. `None` if the counter
-/// has reached its maximum.
+/// The next value of the counter for `fence`. `now` is the node's time in microseconds. `None` if
+/// the counter has reached its maximum.
 pub(crate) fn next_counter(counter: u64, fence: &Fence, now: u64, protections: &Protections) -> Option<u64> {
     let hint = if protections.fence_clamp() {
         fence.hint.clamp(now.saturating_sub(MAX_LEAD_MICROS), now.saturating_add(MAX_LEAD_MICROS))
@@ -22,7 +23,8 @@ pub(crate) fn next_counter(counter: u64, fence: &Fence, now: u64, protections: &
         fence.hint
     };
 
-    // The reserved tokens begin above the counter, and not below the hint. The counter becomes the last of them.
+    // The reserved tokens begin above the counter, and not below the hint. The counter becomes the
+    // last of them.
     let span = fence.span.max(1);
     let first = counter.checked_add(1)?.max(hint);
     let last = first.checked_add(span - 1)?;

@@ -1,7 +1,9 @@
-//! Tests a session's account against a simulated node, whose connections break, lose replies and deliver late.
+//! Tests a session's account against a simulated node, whose connections break, lose replies and
+//! deliver late.
 //!
-//! The node executes the requests of one connection in order. Requests of an earlier connection can arrive at
-//! any time before their deadline, even after later requests. The client sees replies in any order.
+//! The node executes the requests of one connection in order. Requests of an earlier connection can
+//! arrive at any time before their deadline, even after later requests. The client sees replies in
+//! any order.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -17,15 +19,17 @@ use crate::protocol::safety::session::{KeyEffect, LockSession, NextRequest, Rele
 /// The next event. A step that does not apply is skipped.
 #[derive(Debug, Clone)]
 enum Step {
-    /// Sends an extension that must run within this many milliseconds. It may restore the key unless releases
-    /// have begun. To the node it is another acquire then.
+    /// Sends an extension that must run within this many milliseconds. It may restore the key
+    /// unless releases have begun. To the node it is another acquire then.
     Extend { within: u64 },
     /// Releases begin.
     Close,
-    /// Sends the requests that are due. With `repeats`, releases that settled nothing are due again.
+    /// Sends the requests that are due. With `repeats`, releases that settled nothing are due
+    /// again.
     Send { repeats: bool },
-    /// The node runs a request of a connection. With `taken`, somebody else has acquired the free name
-    /// before. With `knows`, the node can tell for a release that no older request is on its way.
+    /// The node runs a request of a connection. With `taken`, somebody else has acquired the free
+    /// name before. With `knows`, the node can tell for a release that no older request is on its
+    /// way.
     Run { link: usize, taken: bool, knows: bool },
     /// The client receives a reply.
     Reply { which: usize },
@@ -149,7 +153,8 @@ impl World {
         self.links.iter().flatten()
     }
 
-    /// Whether the node has a key of the owner, or may still create one for an acquire that is on its way.
+    /// Whether the node has a key of the owner, or may still create one for an acquire that is on
+    /// its way.
     fn something_is_left(&self) -> bool {
         let may_run =
             |request: &Request| matches!(request, Request::Acquire { deadline, .. } if self.now <= *deadline);

@@ -24,7 +24,8 @@ fn at(micros: u64) -> Instant {
     Instant::from_nanos(micros * 1_000)
 }
 
-/// One reading of a node: the pause before it, and the travel times of request and reply, in microseconds.
+/// One reading of a node: the pause before it, and the travel times of request and reply, in
+/// microseconds.
 #[derive(Debug, Clone, Copy)]
 struct Read {
     pause: u64,
@@ -41,8 +42,8 @@ fn read() -> impl Strategy<Value = Read> {
     (pause, way(), way()).prop_map(|(pause, there, back)| Read { pause, there, back })
 }
 
-/// Reads a node whose clock shows `node_time` of our time, in microseconds. Returns when the reply was
-/// received.
+/// Reads a node whose clock shows `node_time` of our time, in microseconds. Returns when the reply
+/// was received.
 fn take(clocks: &mut Clocks, node: usize, now: u64, read: Read, node_time: impl Fn(u64) -> i64) -> u64 {
     let sent = now + read.pause;
     let (there, back) = (sent + read.there, sent + read.there + read.back);
@@ -184,8 +185,8 @@ fn move_of_all_nodes_blames_own_clock() {
 #[test]
 fn own_pause_blames_no_node() {
     let (mut clocks, now) = watched(5, 60);
-    // Our clock stood still for a minute. One node is asked after that; the replies of the others had already
-    // arrived.
+    // Our clock stood still for a minute. One node is asked after that; the replies of the others
+    // had already arrived.
     let behind = |time: u64| steady(time) + 60_000_000;
     let noticed = take(&mut clocks, 0, now, Read { pause: 0, there: 100, back: 100 }, behind);
     let waiting = Read { pause: 0, there: 100, back: noticed - now };

@@ -57,8 +57,8 @@ fn remembers(fate: Fate) -> bool {
     matches!(fate, Fate::Says | Fate::Silent | Fate::Away { remembers: true })
 }
 
-/// A quorum, the fate of every node except the first (which forgot), and the counter bounds of nodes that did not
-/// store the token.
+/// A quorum, the fate of every node except the first (which forgot), and the counter bounds of
+/// nodes that did not store the token.
 fn case() -> impl Strategy<Value = (Quorum, Vec<Fate>, Vec<u64>, Vec<usize>)> {
     quorum().prop_flat_map(|quorum| {
         let nodes = quorum.nodes();

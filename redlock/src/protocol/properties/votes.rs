@@ -1,4 +1,5 @@
-//! Compares the counting of votes with a simple count, and with every possible completion of missing votes.
+//! Compares the counting of votes with a simple count, and with every possible completion of
+//! missing votes.
 
 use proptest::prelude::*;
 
@@ -19,7 +20,8 @@ fn tally_of(quorum: Quorum, votes: &[(usize, Vote)]) -> VoteTally {
     tally
 }
 
-/// The correct outcome of a release when all nodes have voted. An unknown vote may stand for any other.
+/// The correct outcome of a release when all nodes have voted. An unknown vote may stand for any
+/// other.
 fn truth(quorum: Quorum, votes: &[Vote]) -> ReleaseOutcome {
     let count = |which| votes.iter().filter(|&&vote| vote == which).count();
     let had_it = count(Vote::Granted);

@@ -1,15 +1,17 @@
 //! Decides whether the addresses of one node lead to one store.
 //!
-//! A node can have several addresses: the members of an ensemble, sentinels, or the seeds of a Cluster. A client may
-//! use any of them. If they lead to two stores, each store grants the same lock.
+//! A node can have several addresses: the members of an ensemble, sentinels, or the seeds of a
+//! Cluster. A client may use any of them. If they lead to two stores, each store grants the same
+//! lock.
 //!
-//! If a majority of the addresses lead to one store, the client uses that store and ignores the other addresses. This
-//! is safe because two clients with the same list cannot find majorities for different stores. Without a majority, a
-//! store is used only as long as no address leads elsewhere. A client must be able to start while members are down,
-//! so it cannot detect a second store that does not reply.
+//! If a majority of the addresses lead to one store, the client uses that store and ignores the
+//! other addresses. This is safe because two clients with the same list cannot find majorities for
+//! different stores. Without a majority, a store is used only as long as no address leads
+//! elsewhere. A client must be able to start while members are down, so it cannot detect a second
+//! store that does not reply.
 //!
-//! The submodules remember which store each address last led to, so that a running client does not switch to the wrong
-//! store when the other addresses fail.
+//! The submodules remember which store each address last led to, so that a running client does not
+//! switch to the wrong store when the other addresses fail.
 
 pub(crate) mod history;
 pub(crate) mod last_seen;
@@ -19,8 +21,8 @@ use crate::protections::Protections;
 
 /// The parts of a reply that identify the store it came from.
 pub(crate) trait StoreIdentity {
-    /// Whether both can belong to one store. Must be symmetric. The relation is applied transitively: if A matches B
-    /// and B matches C, all three count as one store.
+    /// Whether both can belong to one store. Must be symmetric. The relation is applied
+    /// transitively: if A matches B and B matches C, all three count as one store.
     fn is_same_store(&self, other: &Self) -> bool;
 }
 
@@ -29,7 +31,8 @@ pub(crate) trait StoreIdentity {
 pub(crate) enum Evidence<T> {
     /// Its reply is outstanding.
     Pending,
-    /// This address has not replied yet, but it appears in the member list that another address returned.
+    /// This address has not replied yet, but it appears in the member list that another address
+    /// returned.
     Listed,
     /// Its query has failed or timed out.
     Missing,
@@ -37,17 +40,19 @@ pub(crate) enum Evidence<T> {
     Store(T),
 }
 
-/// The result of comparing the stores that the addresses lead to. Each address is given as its index in the evidence.
+/// The result of comparing the stores that the addresses lead to. Each address is given as its
+/// index in the evidence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Agreement {
     /// The result depends on a reply that is still outstanding.
     Undecided,
     /// None of the addresses has identified its store.
     Unknown,
-    /// One store was chosen. `members` are the addresses that lead to it, and there is at least one. `strays` lead
-    /// elsewhere and must not be used.
+    /// One store was chosen. `members` are the addresses that lead to it, and there is at least
+    /// one. `strays` lead elsewhere and must not be used.
     Agreed { members: Vec<usize>, strays: Vec<usize> },
-    /// These two addresses lead to different stores, and no store has a majority. The node must not vote.
+    /// These two addresses lead to different stores, and no store has a majority. The node must not
+    /// vote.
     Conflict { first: usize, second: usize },
 }
 
@@ -68,8 +73,8 @@ impl Agreement {
             return Self::Undecided;
         }
 
-        // If all replies so far lead to one store, decide without waiting for the `Listed` addresses, which may be
-        // dead.
+        // If all replies so far lead to one store, decide without waiting for the `Listed`
+        // addresses, which may be dead.
         let awaits_member = evidence.iter().any(|address| matches!(address, Evidence::Listed));
         match &stores[..] {
             [members] => Self::Agreed { members: members.clone(), strays: Vec::new() },
@@ -90,8 +95,8 @@ pub(crate) fn group_by_store<T: StoreIdentity>(evidence: &[Evidence<T>]) -> Vec<
             continue;
         }
 
-        // An address may match only some members of a group, for example while a store's members are being replaced. So
-        // compare it with each one.
+        // An address may match only some members of a group, for example while a store's members
+        // are being replaced. So compare it with each one.
         let mut members = vec![first];
         is_grouped[first] = true;
         let mut compared = 0;

@@ -1,17 +1,19 @@
 //! `trustAof`: decides whether a restarted Redis keeps its marker, and so skips its quarantine.
 //!
-//! That is safe if the server has every lock that was granted at its address. Clients sign the append only file (AOF)
-//! of a [durable](AofMode::Durable) process with its id and its time. The signature is not copied to replicas or
-//! snapshots, so a server that has it must have replayed that process's AOF.
+//! That is safe if the server has every lock that was granted at its address. Clients sign the
+//! append only file (AOF) of a [durable](AofMode::Durable) process with its id and its time. The
+//! signature is not copied to replicas or snapshots, so a server that has it must have replayed
+//! that process's AOF.
 //!
-//! Another process may have served at the same address since the AOF was signed. However, it would first have spent
-//! `max_ttl` in quarantine, so it cannot have granted anything while the signature is younger than `max_ttl`. The age
-//! is measured at the time of this check rather than at the restart, because a copy of a server can run for days before
-//! the address points to it.
+//! Another process may have served at the same address since the AOF was signed. However, it would
+//! first have spent `max_ttl` in quarantine, so it cannot have granted anything while the signature
+//! is younger than `max_ttl`. The age is measured at the time of this check rather than at the
+//! restart, because a copy of a server can run for days before the address points to it.
 //!
 //! The check cannot detect three cases, which the operator must prevent:
 //! * The AOF was cut, repaired or copied, and its last signature is recent.
-//! * Another process served without the AOF, or evicted keys unseen by any client, for less than `max_ttl`.
+//! * Another process served without the AOF, or evicted keys unseen by any client, for less than
+//!   `max_ttl`.
 //! * A replica copied a restarted master before a client removed the signature from its memory.
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has an AOF"))]
 
@@ -33,8 +35,8 @@ pub(crate) enum AofMode {
 }
 
 impl AofMode {
-    /// The value to store in the marker's sync flag. All releases must compute it in the same way, or clients of
-    /// different releases would keep overwriting the flag.
+    /// The value to store in the marker's sync flag. All releases must compute it in the same way,
+    /// or clients of different releases would keep overwriting the flag.
     pub(crate) fn is_synced(self) -> bool {
         self != Self::Unsynced
     }
@@ -49,7 +51,8 @@ pub(crate) struct AofSignature<'a> {
     pub(crate) signed_at: u64,
 }
 
-/// What we know about a server that has restarted: its marker still contains the id of an earlier process.
+/// What we know about a server that has restarted: its marker still contains the id of an earlier
+/// process.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct AofEvidence<'a> {
     /// The id of the process recorded in the marker, which ran before the restart.
@@ -79,11 +82,13 @@ pub(crate) struct AofEvidence<'a> {
 pub(crate) enum AofVerdict {
     /// The server has all its locks, and keeps its marker.
     Trusted,
-    /// The process before the restart is not known to have synced each write, or the current process is not durable.
+    /// The process before the restart is not known to have synced each write, or the current
+    /// process is not durable.
     NotDurable,
     /// The server holds a copy of the data of another member, which may still be running.
     Copy,
-    /// The server can evict keys or has already done so, so locks from before the restart may go missing.
+    /// The server can evict keys or has already done so, so locks from before the restart may go
+    /// missing.
     Evicts,
     /// The replay dropped commands, or may have.
     IncompleteReplay,
@@ -119,8 +124,8 @@ pub(crate) fn judge_aof(evidence: &AofEvidence<'_>, protections: &Protections) -
         return AofVerdict::Unsigned;
     }
 
-    // Reject a signature that is `max_ttl` old or more. In that time, another process could have finished its
-    // quarantine at this address and granted locks.
+    // Reject a signature that is `max_ttl` old or more. In that time, another process could have
+    // finished its quarantine at this address and granted locks.
     let Some(age) = evidence.now.checked_sub(signature.signed_at) else { return AofVerdict::Outdated };
     if Duration::from_micros(age) >= evidence.max_ttl {
         return AofVerdict::Outdated;

@@ -1,16 +1,18 @@
-//! Distinguishes a restarted server from an address that leads to several servers, such as a load balancer.
+//! Distinguishes a restarted server from an address that leads to several servers, such as a load
+//! balancer.
 //!
-//! Each of those servers would grant the same lock. We detect them by recording which process each connection reaches.
-//! A restart also changes the process, but the old one never comes back: A, B may be a restart, while A, B, A is not.
+//! Each of those servers would grant the same lock. We detect them by recording which process each
+//! connection reaches. A restart also changes the process, but the old one never comes back: A, B
+//! may be a restart, while A, B, A is not.
 
 use crate::protections::Protections;
 
-/// How many server restarts are plausible during one connection attempt. An attempt opens its connections back to
-/// back, so more changes of process than this suggest several servers.
+/// How many server restarts are plausible during one connection attempt. An attempt opens its
+/// connections back to back, so more changes of process than this suggest several servers.
 const MAX_RESTARTS: usize = 2;
-/// Once an address has been seen to lead to several servers, it is accepted again only after this many connections in
-/// a row reach the same process. A load balancer that picks one of two servers at random passes this test only once
-/// in 32,768 attempts.
+/// Once an address has been seen to lead to several servers, it is accepted again only after this
+/// many connections in a row reach the same process. A load balancer that picks one of two servers
+/// at random passes this test only once in 32,768 attempts.
 const CONFIRMATIONS: usize = 16;
 
 /// The result of one connection.
@@ -39,8 +41,8 @@ impl<P: Copy + PartialEq> Sightings<P> {
         Self { earlier: None, attempt: Vec::new(), has_conflict: false }
     }
 
-    /// Starts a connection attempt. Only the most recent process is remembered, because an operator may legitimately
-    /// move the address back to an earlier server.
+    /// Starts a connection attempt. Only the most recent process is remembered, because an operator
+    /// may legitimately move the address back to an earlier server.
     pub(crate) fn begin_attempt(&mut self) {
         self.earlier = self.attempt.pop().or(self.earlier);
         self.attempt.clear();
@@ -52,8 +54,8 @@ impl<P: Copy + PartialEq> Sightings<P> {
             && previous != process
             && !self.may_be_restart(process)
         {
-            // Remember the conflict, unless a test has switched the safeguard off. Fail the attempt in either case,
-            // because it would otherwise keep opening connections forever.
+            // Remember the conflict, unless a test has switched the safeguard off. Fail the attempt
+            // in either case, because it would otherwise keep opening connections forever.
             self.has_conflict = protections.one_store();
             return Destination::SharedWith(previous);
         }
@@ -67,7 +69,8 @@ impl<P: Copy + PartialEq> Sightings<P> {
         Destination::OneServer
     }
 
-    /// Whether a restart can explain why the new connection reached `process` instead of the previous process.
+    /// Whether a restart can explain why the new connection reached `process` instead of the
+    /// previous process.
     fn may_be_restart(&self, process: P) -> bool {
         let has_returned = self.earlier == Some(process) || self.attempt.contains(&process);
         let restarts = self.attempt.windows(2).filter(|pair| pair[0] != pair[1]).count();
@@ -80,7 +83,8 @@ mod tests {
     use super::Destination::{OneServer, SharedWith, Unconfirmed};
     use super::*;
 
-    /// The result of the last connection. Each letter is the process of a connection, and each word is an attempt.
+    /// The result of the last connection. Each letter is the process of a connection, and each word
+    /// is an attempt.
     fn judge(attempts: &str) -> Destination<char> {
         let mut sightings = Sightings::new();
         let mut destination = Unconfirmed;

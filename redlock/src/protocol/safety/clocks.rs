@@ -1,15 +1,16 @@
 //! Decides which nodes' clocks can be trusted.
 //!
-//! A node expires keys by its own clock. If that clock is set forward, the node grants locks that somebody
-//! still holds. Only a comparison with our own clock and those of the other nodes can reveal it. Every lock
-//! that is held now was granted or extended within the longest TTL. Within that time, the offset
-//! `node time - our time` must not change by more than the drift allowance of a lock.
+//! A node expires keys by its own clock. If that clock is set forward, the node grants locks that
+//! somebody still holds. Only a comparison with our own clock and those of the other nodes can
+//! reveal it. Every lock that is held now was granted or extended within the longest TTL. Within
+//! that time, the offset `node time - our time` must not change by more than the drift allowance of
+//! a lock.
 //!
-//! A clock counts as *moved* only if network delay cannot explain the change. Otherwise a slow reply would quarantine
-//! a healthy node. If we cannot tell which clock moved (for example, with only two nodes), the move is forgotten
-//! after the longest TTL, so that the node can vote again. If the client's own clock seems to be the wrong one, it
-//! distrusts every node's clock for the longest TTL. It cannot tell that case from one in which all nodes were set
-//! forward together.
+//! A clock counts as *moved* only if network delay cannot explain the change. Otherwise a slow
+//! reply would quarantine a healthy node. If we cannot tell which clock moved (for example, with
+//! only two nodes), the move is forgotten after the longest TTL, so that the node can vote again.
+//! If the client's own clock seems to be the wrong one, it distrusts every node's clock for the
+//! longest TTL. It cannot tell that case from one in which all nodes were set forward together.
 
 #[cfg(test)]
 mod tests;
@@ -21,15 +22,16 @@ use std::time::Duration;
 use crate::id::{Instant, Ttl};
 use crate::protocol::{DriftFactor, Quorum};
 
-/// Readings that are close in time are merged into one [`Slot`]. A window (the longest TTL plus its drift allowance)
-/// is divided into this many slots.
+/// Readings that are close in time are merged into one [`Slot`]. A window (the longest TTL plus its
+/// drift allowance) is divided into this many slots.
 const SLOTS_PER_WINDOW: u32 = 16;
 
 /// Watches the clocks of all nodes.
 #[derive(Debug, Clone)]
 pub(crate) struct Clocks {
     quorum: Quorum,
-    /// The longest TTL plus its drift allowance. Every lock that is held now was granted within this time.
+    /// The longest TTL plus its drift allowance. Every lock that is held now was granted within
+    /// this time.
     window: Duration,
     budget: Budget,
     watches: Vec<Watch>,
@@ -41,7 +43,8 @@ pub(crate) struct Clocks {
 #[derive(Debug, Clone, Copy)]
 struct Median {
     offsets: [i64; 2],
-    /// When this cached median expires, because the oldest reading that it uses becomes older than the window.
+    /// When this cached median expires, because the oldest reading that it uses becomes older than
+    /// the window.
     valid_until: Instant,
 }
 
@@ -60,13 +63,14 @@ impl Budget {
         offset_micros(self.drift.share(time)).max(self.min_change)
     }
 
-    /// How far a clock may gain over `time` without endangering the locks granted during that time. `uncertainty` is
-    /// the possible error of the measurement. It and the result are in microseconds.
+    /// How far a clock may gain over `time` without endangering the locks granted during that time.
+    /// `uncertainty` is the possible error of the measurement. It and the result are in
+    /// microseconds.
     fn safe_change(&self, time: Duration, uncertainty: i64) -> i64 {
         let budget = self.honest_change(time.min(self.window));
 
-        // Subtract the uncertainty, because it can hide part of the change. Keep at least half of the budget, so that
-        // one slow reading cannot use it all up.
+        // Subtract the uncertainty, because it can hide part of the change. Keep at least half of
+        // the budget, so that one slow reading cannot use it all up.
         budget.saturating_sub(uncertainty).max(budget / 2)
     }
 }
@@ -79,7 +83,8 @@ fn offset_micros(duration: Duration) -> i64 {
 /// Watches the clock of one node.
 #[derive(Debug, Clone, Default)]
 struct Watch {
-    /// Readings since the clock last moved, the oldest first. The first one may be older than the window.
+    /// Readings since the clock last moved, the oldest first. The first one may be older than the
+    /// window.
     slots: VecDeque<Slot>,
     latest: Option<Slot>,
     /// The reading before the latest one.
@@ -87,8 +92,8 @@ struct Watch {
     moved: Option<Moved>,
     /// The result of [`Watch::may_have_jumped`] for the latest reading.
     is_suspect: bool,
-    /// Set after this clock or ours has jumped. Until this time, agreeing with the other clocks is not enough for
-    /// this clock to be trusted.
+    /// Set after this clock or ours has jumped. Until this time, agreeing with the other clocks is
+    /// not enough for this clock to be trusted.
     agreement_counts_from: Option<Instant>,
 }
 
@@ -101,8 +106,8 @@ struct Slot {
     to: Instant,
     /// The offset was at least this large at some moment between `from` and `to`.
     min_offset: i64,
-    /// The offset was at most this large at some moment between `from` and `to`. That need not be the same moment as
-    /// for `min_offset`.
+    /// The offset was at most this large at some moment between `from` and `to`. That need not be
+    /// the same moment as for `min_offset`.
     max_offset: i64,
 }
 
@@ -126,11 +131,11 @@ pub(crate) enum Trust {
     Trusted,
     /// The clock has moved.
     Moved(Moved),
-    /// The clock has not been watched for long enough, and is not close to the others. Contains its distance
-    /// from their median in microseconds, or `None` if too few clocks are known.
+    /// The clock has not been watched for long enough, and is not close to the others. Contains its
+    /// distance from their median in microseconds, or `None` if too few clocks are known.
     Unwatched(Option<i64>),
-    /// The clock agrees with the others, but is not trusted yet, because it or our own clock has recently moved.
-    /// Contains its distance from the median in microseconds.
+    /// The clock agrees with the others, but is not trusted yet, because it or our own clock has
+    /// recently moved. Contains its distance from the median in microseconds.
     Settling(i64),
 }
 
@@ -141,10 +146,12 @@ pub(crate) enum ClockFault {
     None,
     /// Too few other clocks have been read since the move.
     Undecided,
-    /// The clocks of these nodes moved relative to ours, and we never found out which side was wrong. All locks held
-    /// at the time have now expired, so monitoring of these nodes starts over.
+    /// The clocks of these nodes moved relative to ours, and we never found out which side was
+    /// wrong. All locks held at the time have now expired, so monitoring of these nodes starts
+    /// over.
     Past(Vec<(usize, Moved)>),
-    /// Our own clock is wrong, because the clocks of a quorum of nodes appear to have moved in the same direction.
+    /// Our own clock is wrong, because the clocks of a quorum of nodes appear to have moved in the
+    /// same direction.
     Own,
     /// The clocks of these nodes.
     Nodes(Vec<(usize, Moved)>),
@@ -153,19 +160,21 @@ pub(crate) enum ClockFault {
 impl Clocks {
     /// Creates a watch for each node's clock. `window` is the longest TTL plus its drift allowance.
     ///
-    /// `ttl` is the default TTL. A jump within its drift allowance can go unnoticed, even if the jump exceeds the
-    /// allowance of a lock with a shorter TTL.
+    /// `ttl` is the default TTL. A jump within its drift allowance can go unnoticed, even if the
+    /// jump exceeds the allowance of a lock with a shorter TTL.
     pub(crate) fn new(quorum: Quorum, window: Duration, ttl: Ttl, drift: DriftFactor) -> Self {
         let budget = Budget { min_change: offset_micros(drift.allowance(ttl)), drift, window };
         let watches = vec![Watch::default(); quorum.nodes()];
         Self { quorum, window, budget, watches, median: Cell::new(None) }
     }
 
-    /// Records that the offset of a node's clock was between `min_offset` and `max_offset` at `taken`.
+    /// Records that the offset of a node's clock was between `min_offset` and `max_offset` at
+    /// `taken`.
     pub(crate) fn observe(&mut self, node: usize, min_offset: i64, max_offset: i64, taken: Instant) {
         let Some(watch) = self.watches.get_mut(node) else { return };
 
-        // Skip a reading that is already recorded. This is common, because all votes of a batch carry the same one.
+        // Skip a reading that is already recorded. This is common, because all votes of a batch
+        // carry the same one.
         let is_known = watch.latest.is_some_and(|slot| slot.is_reading(min_offset, max_offset, taken))
             && watch.previous.is_some_and(|slot| slot.is_reading(min_offset, max_offset, taken));
         if is_known {
@@ -207,13 +216,14 @@ impl Clocks {
 
     /// Whether this clock's latest reading is consistent with every stored reading of every clock.
     ///
-    /// This is a fallback for the comparison with the median. The median assumes that a node reads its clock halfway
-    /// through the round trip, so slow replies from other nodes can pull it away from a correct clock.
+    /// This is a fallback for the comparison with the median. The median assumes that a node reads
+    /// its clock halfway through the round trip, so slow replies from other nodes can pull it away
+    /// from a correct clock.
     ///
-    /// The tolerance grows with the age of the stored reading, because our own clock drifts. But it grows only for as
-    /// long as we have watched this clock. That is safe: a jump that we missed must have happened before we started
-    /// watching. Any lock that the jump shortened has lasted at least as long as our watch, so its drift allowance
-    /// covers that much time.
+    /// The tolerance grows with the age of the stored reading, because our own clock drifts. But it
+    /// grows only for as long as we have watched this clock. That is safe: a jump that we missed
+    /// must have happened before we started watching. Any lock that the jump shortened has lasted
+    /// at least as long as our watch, so its drift allowance covers that much time.
     fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
         if watch.is_suspect {
             return false;
@@ -232,10 +242,12 @@ impl Clocks {
         true
     }
 
-    /// The distance of a node's clock from the median, if it is more than `limit` in either direction.
+    /// The distance of a node's clock from the median, if it is more than `limit` in either
+    /// direction.
     ///
-    /// This matters because a node that loses a fencing counter restarts it from the current time. New tokens are
-    /// guaranteed to exceed the lost ones only if the node's clock was close to the others.
+    /// This matters because a node that loses a fencing counter restarts it from the current time.
+    /// New tokens are guaranteed to exceed the lost ones only if the node's clock was close to the
+    /// others.
     pub(crate) fn distance_if_above(&self, node: usize, now: Instant, limit: Duration) -> Option<i64> {
         let distance = self.distance_from_median(node, now)?;
         if distance == 0 || distance.abs() <= offset_micros(limit) {
@@ -245,11 +257,11 @@ impl Clocks {
         Some(distance)
     }
 
-    /// The minimum distance of a node's clock from the median of the known clocks, negative if it is behind. Returns
-    /// `None` if this clock is unknown, or fewer than a quorum are known.
+    /// The minimum distance of a node's clock from the median of the known clocks, negative if it
+    /// is behind. Returns `None` if this clock is unknown, or fewer than a quorum are known.
     ///
-    /// With an even number of clocks, this uses whichever of the two middle clocks is further away. Otherwise a wrong
-    /// clock could end up being compared with itself.
+    /// With an even number of clocks, this uses whichever of the two middle clocks is further away.
+    /// Otherwise a wrong clock could end up being compared with itself.
     fn distance_from_median(&self, node: usize, now: Instant) -> Option<i64> {
         let [low, high] = self.median(now)?.offsets;
         let reading = self.watches.get(node)?.latest?;
@@ -273,7 +285,8 @@ impl Clocks {
         self.compute_median(now)
     }
 
-    /// Computes and caches the median of the clocks that were read within the window. `None` without a quorum of them.
+    /// Computes and caches the median of the clocks that were read within the window. `None`
+    /// without a quorum of them.
     #[cold]
     fn compute_median(&self, now: Instant) -> Option<Median> {
         let latest = self.watches.iter().filter_map(|watch| watch.latest);
@@ -320,8 +333,8 @@ impl Clocks {
             return ClockFault::Nodes(moves);
         }
 
-        // We cannot tell which clock is wrong. Report only the moves that are at least a window old. Their cause no
-        // longer matters, because all locks held at the time have ended.
+        // We cannot tell which clock is wrong. Report only the moves that are at least a window
+        // old. Their cause no longer matters, because all locks held at the time have ended.
         moves.retain(|(_, moved)| now.saturating_since(moved.at) >= self.window);
         if moves.is_empty() {
             return ClockFault::Undecided;
@@ -330,14 +343,14 @@ impl Clocks {
         ClockFault::Past(moves)
     }
 
-    /// Marks a moved clock as handled. Until every lock that was held at `then` has ended, agreeing with the other
-    /// clocks is not enough for it to be trusted.
+    /// Marks a moved clock as handled. Until every lock that was held at `then` has ended, agreeing
+    /// with the other clocks is not enough for it to be trusted.
     pub(crate) fn forget(&mut self, node: usize, then: Instant) {
         self.median.set(None);
         let Some(watch) = self.watches.get_mut(node) else { return };
 
-        // Drop the readings from before the move. If this watch detected the move itself, `observe` has already done
-        // so.
+        // Drop the readings from before the move. If this watch detected the move itself, `observe`
+        // has already done so.
         if watch.moved.is_none() {
             *watch = Watch::default();
         }
@@ -355,7 +368,8 @@ impl Clocks {
 }
 
 impl Watch {
-    /// Adds a reading, unless a later one is known. Records a move if the reading contradicts an earlier one.
+    /// Adds a reading, unless a later one is known. Records a move if the reading contradicts an
+    /// earlier one.
     fn observe(&mut self, new: Slot, budget: &Budget) {
         let is_outdated = self.latest.is_some_and(|latest| new.to < latest.to);
         if is_outdated {
@@ -368,8 +382,8 @@ impl Watch {
         if let Some((by, before)) = self.jump(&new, budget) {
             let good_until = self.previous.map_or(new.from, |previous| previous.to);
 
-            // If the previous reading is older than the window, the jump may predate all current locks, so do not
-            // record it as a move.
+            // If the previous reading is older than the window, the jump may predate all current
+            // locks, so do not record it as a move.
             let is_recent = new.to.saturating_since(good_until) <= budget.window;
             if is_recent && self.moved.is_none() {
                 self.moved = Some(Moved { by, at: new.to, good_until, before });
@@ -384,7 +398,8 @@ impl Watch {
         self.is_suspect = self.may_have_jumped(budget);
     }
 
-    /// Merges a reading into the newest slot or begins another one, and drops the slots that are too old.
+    /// Merges a reading into the newest slot or begins another one, and drops the slots that are
+    /// too old.
     fn store(&mut self, new: Slot, window: Duration) {
         let slot_length = window / SLOTS_PER_WINDOW;
         match self.slots.back_mut() {
@@ -398,7 +413,8 @@ impl Watch {
         }
     }
 
-    /// Whether the clock has not moved, and has readings on both sides of the interval from `before` to `after`.
+    /// Whether the clock has not moved, and has readings on both sides of the interval from
+    /// `before` to `after`.
     fn was_steady_between(&self, before: Instant, after: Instant) -> bool {
         let was_read_before = self.slots.front().is_some_and(|slot| slot.from <= before);
         let was_read_after = self.latest.is_some_and(|latest| latest.from > after);
@@ -407,30 +423,32 @@ impl Watch {
 
     /// The earlier readings that a new one is compared with.
     fn earlier(&self) -> impl Iterator<Item = &Slot> {
-        // Include `previous` as well as the slots. A slot merges readings over some time, so a single recent reading
-        // can reveal a smaller jump.
+        // Include `previous` as well as the slots. A slot merges readings over some time, so a
+        // single recent reading can reveal a smaller jump.
         self.slots.iter().chain(&self.previous)
     }
 
-    /// Checks the new reading for a jump that normal drift cannot explain. Returns the minimum size of the jump, and
-    /// the offset before it.
+    /// Checks the new reading for a jump that normal drift cannot explain. Returns the minimum size
+    /// of the jump, and the offset before it.
     fn jump(&self, new: &Slot, budget: &Budget) -> Option<(i64, i64)> {
         self.earlier().find_map(|old| new.jump_since(old, budget))
     }
 
     /// Whether the clock may be so far ahead that locks which are held now are in danger.
     ///
-    /// This compares the latest reading with each earlier one, and allows only for the earlier reading's uncertainty.
-    /// The latest reading needs no such margin. If it underestimates the clock by 5 ms, for example, the node also
-    /// replied 5 ms earlier than we assume, and the two errors cancel out.
+    /// This compares the latest reading with each earlier one, and allows only for the earlier
+    /// reading's uncertainty. The latest reading needs no such margin. If it underestimates the
+    /// clock by 5 ms, for example, the node also replied 5 ms earlier than we assume, and the two
+    /// errors cancel out.
     fn may_have_jumped(&self, budget: &Budget) -> bool {
         let Some(new) = self.latest else { return true };
 
         self.earlier().any(|old| new.is_unsafely_ahead_of(old, budget))
     }
 
-    /// Whether the clock has been watched for long enough to reveal any jump that could shorten a current lock. The
-    /// first reading must be at least a window old, and the latest must lie within the window.
+    /// Whether the clock has been watched for long enough to reveal any jump that could shorten a
+    /// current lock. The first reading must be at least a window old, and the latest must lie
+    /// within the window.
     fn is_mature(&self, now: Instant, window: Duration) -> bool {
         let covers_window =
             self.slots.front().is_some_and(|first| now.saturating_since(first.from) >= window);
@@ -443,24 +461,28 @@ impl Slot {
         self.to == taken && self.min_offset == min_offset && self.max_offset == max_offset
     }
 
-    /// The amount by which this offset certainly exceeds the other one. Not positive if their bounds overlap.
+    /// The amount by which this offset certainly exceeds the other one. Not positive if their
+    /// bounds overlap.
     fn lead_over(&self, other: &Self) -> i64 {
         self.min_offset.saturating_sub(other.max_offset)
     }
 
-    /// The minimum distance from `offset`, negative if this reading is lower. Zero if the bounds include the offset.
+    /// The minimum distance from `offset`, negative if this reading is lower. Zero if the bounds
+    /// include the offset.
     fn distance_from(&self, offset: i64) -> i64 {
         let ahead = self.min_offset.saturating_sub(offset).max(0);
         let behind = self.max_offset.saturating_sub(offset).min(0);
         ahead + behind
     }
 
-    /// If drift cannot explain the change since `old`, returns the minimum size of the jump and the offset before it.
+    /// If drift cannot explain the change since `old`, returns the minimum size of the jump and the
+    /// offset before it.
     fn jump_since(&self, old: &Self, budget: &Budget) -> Option<(i64, i64)> {
         let ahead = self.lead_over(old);
         let behind = old.lead_over(self);
 
-        // Return early in the usual case of a small change. The limit computed below is never less than `min_change`.
+        // Return early in the usual case of a small change. The limit computed below is never less
+        // than `min_change`.
         if ahead.max(behind) <= budget.min_change {
             return None;
         }
@@ -476,12 +498,13 @@ impl Slot {
         None
     }
 
-    /// Whether the clock has gained enough since the reading `old` to endanger a lock. The less precise `old` is, the
-    /// smaller the gain that is tolerated.
+    /// Whether the clock has gained enough since the reading `old` to endanger a lock. The less
+    /// precise `old` is, the smaller the gain that is tolerated.
     fn is_unsafely_ahead_of(&self, old: &Self, budget: &Budget) -> bool {
         let ahead = self.lead_over(old);
 
-        // Return early in the usual case of a small change. The limit computed below is at least half of `min_change`.
+        // Return early in the usual case of a small change. The limit computed below is at least
+        // half of `min_change`.
         if ahead <= budget.min_change / 2 {
             return false;
         }
@@ -495,8 +518,8 @@ impl Slot {
         self.min_offset.saturating_add(self.max_offset.saturating_sub(self.min_offset) / 2)
     }
 
-    /// Merges a later reading. With drift, the lower bound can end up above the upper one, because they come from
-    /// different moments.
+    /// Merges a later reading. With drift, the lower bound can end up above the upper one, because
+    /// they come from different moments.
     fn narrow(&mut self, other: &Self) {
         self.min_offset = self.min_offset.max(other.min_offset);
         self.max_offset = self.max_offset.min(other.max_offset);

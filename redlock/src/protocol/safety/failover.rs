@@ -1,23 +1,27 @@
-//! Sentinel: decides whether a master's grant counts, given that a planned failover may be replacing that master.
+//! Sentinel: decides whether a master's grant counts, given that a planned failover may be
+//! replacing that master.
 //!
-//! After a planned failover promotes a replica, the old master keeps accepting writes for about 10 s, and most
-//! sentinels keep naming it for about 1 s. But the promoted replica disconnects from it immediately. To detect that,
-//! the client asks the master for its list of replicas after each grant:
+//! After a planned failover promotes a replica, the old master keeps accepting writes for about
+//! 10 s, and most sentinels keep naming it for about 1 s. But the promoted replica disconnects from
+//! it immediately. To detect that, the client asks the master for its list of replicas after each
+//! grant:
 //!
-//! 1. A replica that has left is a [suspect]. Grants wait until it or the sentinels show whether it was
-//!    promoted. After a promotion they fail.
-//! 2. A renewal also waits until each replica has acknowledged it, or has left. Otherwise a renewal at the moment of
-//!    the promotion would move the validity beyond the end of the key on the new master.
+//! 1. A replica that has left is a [suspect]. Grants wait until it or the sentinels show whether it
+//!    was promoted. After a promotion they fail.
+//! 2. A renewal also waits until each replica has acknowledged it, or has left. Otherwise a renewal
+//!    at the moment of the promotion would move the validity beyond the end of the key on the new
+//!    master.
 //!
-//! A failing replica must not stop a healthy master, so both waits are limited. If a grant is accepted although the
-//! evidence never arrived, the decision reports the remaining risk as a [`Gap`].
+//! A failing replica must not stop a healthy master, so both waits are limited. If a grant is
+//! accepted although the evidence never arrived, the decision reports the remaining risk as a
+//! [`Gap`].
 //!
 //! The type parameter `A` is the address of a server.
 //!
 //! # The cost of a failing replica
-//! Each renewal waits until every replica has acknowledged it, for up to a sixth of the lock's TTL and at most 1 s.
-//! For this purpose, the TTL includes any takeover delay or minimum hold time. A waiting renewal does not hold up
-//! other calls.
+//! Each renewal waits until every replica has acknowledged it, for up to a sixth of the lock's TTL
+//! and at most 1 s. For this purpose, the TTL includes any takeover delay or minimum hold time. A
+//! waiting renewal does not hold up other calls.
 //!
 //! | the replica | effect |
 //! |---|---|
@@ -80,8 +84,8 @@ pub(crate) struct Position {
     pub(crate) reached_at: Instant,
 }
 
-/// A grant from the master that this client has not accepted or refused yet. The master's latest list of replicas is
-/// newer than the grant.
+/// A grant from the master that this client has not accepted or refused yet. The master's latest
+/// list of replicas is newer than the grant.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PendingGrant {
     /// The lock's TTL, or zero for a release or a period record.
@@ -114,7 +118,8 @@ pub(crate) enum Objection<A> {
     Silent(A),
 }
 
-/// A gap in the protection against failovers: if this replica is promoted, the lock could get a second holder.
+/// A gap in the protection against failovers: if this replica is promoted, the lock could get a
+/// second holder.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Gap<A> {
     /// It has not acknowledged a renewal in time.
@@ -134,13 +139,13 @@ struct Follower<A> {
     outstanding: Option<Position>,
 }
 
-/// The replicas of one master. This state survives reconnects, so that a client that reconnects to an old master still
-/// knows about a promotion.
+/// The replicas of one master. This state survives reconnects, so that a client that reconnects to
+/// an old master still knows about a promotion.
 #[derive(Debug)]
 #[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 pub(crate) struct ReplicaSet<A> {
-    /// The replicas that the sentinels have reported since the master's last [`Listing`]. Each comes with the time
-    /// for which it had been silent.
+    /// The replicas that the sentinels have reported since the master's last [`Listing`]. Each
+    /// comes with the time for which it had been silent.
     announced: Vec<(A, Duration)>,
     followers: Vec<Follower<A>>,
     listed_at: Instant,
@@ -178,8 +183,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         let mut all_gaps = Vec::new();
         for decision in by_suspects.chain(by_followers) {
             match decision {
-                // Put this objection aside, in case another replica gives evidence of a promotion. That takes
-                // priority, because releases must then go to the new master.
+                // Put this objection aside, in case another replica gives evidence of a promotion.
+                // That takes priority, because releases must then go to the new master.
                 Decision::Refuse(objection @ Objection::Silent(_)) => silence = silence.or(Some(objection)),
                 Decision::Refuse(objection) => return Decision::Refuse(objection),
                 Decision::Wait => must_wait = true,
@@ -193,11 +198,12 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         if must_wait { Decision::Wait } else { Decision::Count(all_gaps) }
     }
 
-    /// Records a replica that a sentinel lists. This is how a new client learns about a replica that left before it
-    /// connected.
+    /// Records a replica that a sentinel lists. This is how a new client learns about a replica
+    /// that left before it connected.
     pub(crate) fn announce(&mut self, address: A, silence: Duration) {
         if let Some((_, known)) = self.announced.iter_mut().find(|(known, _)| *known == address) {
-            // Keep the shortest reported silence, because any sentinel that still reaches the replica can promote it.
+            // Keep the shortest reported silence, because any sentinel that still reaches the
+            // replica can promote it.
             *known = silence.min(*known);
             return;
         }
@@ -223,8 +229,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 
         let known_suspects = self.suspects.len();
         for follower in earlier_followers {
-            // The lag is reported in whole seconds and is often 1 for a healthy replica, so only a long lag counts as
-            // silence.
+            // The lag is reported in whole seconds and is often 1 for a healthy replica, so only a
+            // long lag counts as silence.
             let silence = if follower.has_stalled() { MAX_SILENCE } else { Duration::ZERO };
             self.suspect_if_missing(follower.listed.address, silence, now);
         }
@@ -246,13 +252,13 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.suspects.push(Suspect::new(address, silence, now));
     }
 
-    /// Starts waiting for the replicas to acknowledge `position`, the point in the replication stream that includes
-    /// the new renewals. Returns whether there is any replica to wait for.
+    /// Starts waiting for the replicas to acknowledge `position`, the point in the replication
+    /// stream that includes the new renewals. Returns whether there is any replica to wait for.
     pub(crate) fn await_acks(&mut self, position: Position) -> bool {
         let mut is_outstanding = false;
         for follower in &mut self.followers {
-            // Renewals do not wait for a replica that is still copying the master's data. `decide` reports a gap for
-            // it.
+            // Renewals do not wait for a replica that is still copying the master's data. `decide`
+            // reports a gap for it.
             if follower.listed.acknowledged.is_some_and(|offset| offset < position.offset) {
                 follower.outstanding.get_or_insert(position);
                 is_outstanding = true;
@@ -267,8 +273,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.update_suspect(address, |suspect| suspect.record_inquiry(inquiry));
     }
 
-    /// Records what each sentinel reports about a suspect. `waited` is how long the queries have been running. They
-    /// must have been sent after the replica left.
+    /// Records what each sentinel reports about a suspect. `waited` is how long the queries have
+    /// been running. They must have been sent after the replica left.
     pub(crate) fn record_sentinels(&mut self, address: &A, reports: &[SentinelReport], waited: Duration) {
         self.update_suspect(address, |suspect| suspect.record_sentinels(reports, waited));
     }
@@ -293,7 +299,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.suspects.iter().any(Suspect::needs_sentinels)
     }
 
-    /// How long ago the most recent suspect left its master, or `None` if there are no current suspects.
+    /// How long ago the most recent suspect left its master, or `None` if there are no current
+    /// suspects.
     pub(crate) fn suspected_for(&self, now: Instant) -> Option<Duration> {
         let current = self.suspects.iter().filter(|suspect| !suspect.has_expired(now));
         current.map(|suspect| suspect.age(now)).min()
@@ -301,8 +308,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 }
 
 impl<A: Clone + PartialEq> Follower<A> {
-    /// Creates a follower from an entry of a new listing. If the replica was behind on a renewal and still is, the
-    /// follower keeps that renewal's position.
+    /// Creates a follower from an entry of a new listing. If the replica was behind on a renewal
+    /// and still is, the follower keeps that renewal's position.
     fn new(listed: ListedReplica<A>, earlier_followers: &[Self]) -> Self {
         let earlier = earlier_followers.iter().find(|earlier| earlier.listed.address == listed.address);
         let outstanding = earlier.and_then(|earlier| earlier.outstanding);
@@ -330,11 +337,13 @@ impl<A: Clone + PartialEq> Follower<A> {
             return Decision::Count(Vec::new());
         }
 
-        // Measure from the oldest unacknowledged renewal, so that a hung replica delays only the first few renewals.
+        // Measure from the oldest unacknowledged renewal, so that a hung replica delays only the
+        // first few renewals.
         let oldest = self.outstanding.unwrap_or(position);
         let behind_since = oldest.reached_at.min(position.reached_at);
 
-        // Use the time of the listing rather than the current time, because this process may have been paused since.
+        // Use the time of the listing rather than the current time, because this process may have
+        // been paused since.
         let behind_for = listed_at.saturating_since(behind_since);
         if behind_for >= max_wait(grant.ttl) || self.has_stalled() {
             return Decision::Count(vec![Gap::Lagging(self.listed.address.clone())]);

@@ -1,15 +1,17 @@
-//! The life cycle of a lease, which is the use of one owner token from its first request until its last holder is done.
+//! The life cycle of a lease, which is the use of one owner token from its first request until its
+//! last holder is done.
 //!
 //! ```text
 //! Acquiring --Conclude--> Undelivered --Deliver--> Held --Release, Drop, LetExpire--> Released
 //!                              ^                     |
 //!                              +--Begin-- Offered <--+ Offer
 //! ```
-//! `SetAside` also moves an undelivered lease to `Offered`, if it was acquired for another waiter. An undelivered, held
-//! or offered lease can become `Lost`. A lost or released one never becomes valid again.
+//! `SetAside` also moves an undelivered lease to `Offered`, if it was acquired for another waiter.
+//! An undelivered, held or offered lease can become `Lost`. A lost or released one never becomes
+//! valid again.
 //!
-//! Callers in one process may use a lease in turn. Each turn is a *hold*, with its own fencing token. The acquisition
-//! reserves all these tokens up front, as a range called the *span*.
+//! Callers in one process may use a lease in turn. Each turn is a *hold*, with its own fencing
+//! token. The acquisition reserves all these tokens up front, as a range called the *span*.
 
 mod event;
 mod handoff;
@@ -28,11 +30,13 @@ pub(crate) use rounds::{Acquire, Extension, Length};
 
 /// The maximum number of handoffs of one lease.
 ///
-/// Each acquisition reserves a fencing token for every possible handoff, and counters follow the time in microseconds.
-/// With a larger limit, the counter of a busy lock would run ever further ahead of the clock.
+/// Each acquisition reserves a fencing token for every possible handoff, and counters follow the
+/// time in microseconds. With a larger limit, the counter of a busy lock would run ever further
+/// ahead of the clock.
 pub(crate) const MAX_HANDOFFS: u32 = 256;
 
-/// How long before the end of the validity an expiry is reported. This makes up for timers that fire slightly late.
+/// How long before the end of the validity an expiry is reported. This makes up for timers that
+/// fire slightly late.
 const LOSS_LEAD_TIME: Duration = Duration::from_millis(1);
 
 /// The terms on which a caller holds a lock.
@@ -65,7 +69,8 @@ pub(crate) enum State {
     /// The lease ended before its holder released it.
     Lost {
         reason: LostReason,
-        /// Whether a caller has received the guard. If so, the caller may still be working under the lock.
+        /// Whether a caller has received the guard. If so, the caller may still be working under
+        /// the lock.
         is_delivered: bool,
     },
     /// The last hold has ended, or the acquisition was given up.
@@ -131,14 +136,14 @@ pub(crate) struct LeaseMachine {
     top: Option<FencingToken>,
     /// How many more handoffs are allowed, or `None` if handoffs are disabled for this lease.
     handoffs: Option<u32>,
-    /// One entry for each earlier hold: the lease's `valid_until` at the moment when that hold was handed off. The
-    /// number of entries is therefore the index of the current hold.
+    /// One entry for each earlier hold: the lease's `valid_until` at the moment when that hold was
+    /// handed off. The number of entries is therefore the index of the current hold.
     former: Vec<Instant>,
 }
 
 impl LeaseMachine {
-    /// Applies an event. Read `now` while holding the machine's mutex, because an outdated time could revive a lost
-    /// lease.
+    /// Applies an event. Read `now` while holding the machine's mutex, because an outdated time
+    /// could revive a lost lease.
     pub(crate) fn step(&mut self, event: Event, now: Instant) -> Actions {
         let old_state = self.state;
         let old_token = self.token;
@@ -152,7 +157,8 @@ impl LeaseMachine {
         let change = self.change_since(old_state, old_held_since);
         let begins_release = !was_closing && self.session.is_closing();
 
-        // Collect the requests first. Otherwise a release that has not sent anything yet would count as stalled.
+        // Collect the requests first. Otherwise a release that has not sent anything yet would
+        // count as stalled.
         let requests = self.session.next_requests(now);
         let release = self.session.advance_release(now);
 
@@ -178,8 +184,8 @@ impl LeaseMachine {
         }
     }
 
-    /// Asserts that a step was legal, given the state, token and validity from before it. Does nothing in release
-    /// builds.
+    /// Asserts that a step was legal, given the state, token and validity from before it. Does
+    /// nothing in release builds.
     fn assert_invariants(&self, before: State, token: Option<FencingToken>, valid_until: Instant) {
         if self.state.has_ended() {
             debug_assert!(self.session.valid_until() == valid_until, "an ended lease is extended");
@@ -237,7 +243,8 @@ impl LeaseMachine {
         Outcome::Done
     }
 
-    /// Records that the caller has received the guard, and restarts the minimum hold time. A lost lease stays lost.
+    /// Records that the caller has received the guard, and restarts the minimum hold time. A lost
+    /// lease stays lost.
     fn deliver(&mut self, now: Instant) -> Outcome {
         self.state = match self.state {
             State::Undelivered | State::Held => State::Held,
@@ -274,8 +281,8 @@ impl LeaseMachine {
         self.session.close();
     }
 
-    /// Handles an explicit release, whose caller waits for the nodes' replies. Returns `Refused` if the hold ends but
-    /// the keys must stay on the nodes.
+    /// Handles an explicit release, whose caller waits for the nodes' replies. Returns `Refused` if
+    /// the hold ends but the keys must stay on the nodes.
     fn release(&mut self, now: Instant) -> Outcome {
         // Refuse a repeated release if the hold has already ended with its keys left on the nodes.
         let is_repeated = self.state == State::Released;
@@ -310,10 +317,11 @@ impl LeaseMachine {
         self.drop_guard(now);
     }
 
-    /// Ends the current hold. Returns whether the keys may be released. The minimum hold time applies only if the lease
-    /// was delivered to a caller.
+    /// Ends the current hold. Returns whether the keys may be released. The minimum hold time
+    /// applies only if the lease was delivered to a caller.
     fn end_hold(&mut self, now: Instant) -> bool {
-        // A hold that has outlived its validity ends as lost, even if no timer has noticed that yet.
+        // A hold that has outlived its validity ends as lost, even if no timer has noticed that
+        // yet.
         self.expire(now);
 
         let must_keep_keys = self.is_delivered() && self.is_kept(now);
@@ -359,12 +367,14 @@ impl LeaseMachine {
         if self.session.protections.takeover_delay() { self.terms.takeover_delay } else { Duration::ZERO }
     }
 
-    /// Whether the keys must stay on the nodes: they are left to expire, or the minimum hold time still runs.
+    /// Whether the keys must stay on the nodes: they are left to expire, or the minimum hold time
+    /// still runs.
     fn is_kept(&self, now: Instant) -> bool {
         self.removal == Removal::Expiry || (now < self.kept_until && self.session.protections.at_least())
     }
 
-    /// The reason to report when the validity has ended: renewals were stopped on purpose, or they have failed.
+    /// The reason to report when the validity has ended: renewals were stopped on purpose, or they
+    /// have failed.
     fn expiry_reason(&self, now: Instant) -> LostReason {
         if self.renewal == Renewal::Stalled {
             return LostReason::Stalled;
@@ -376,9 +386,11 @@ impl LeaseMachine {
         LostReason::Expired
     }
 
-    /// How a hold ended, or `None` while its holder may still act. Detects expiry even without an [`Event::Tick`].
+    /// How a hold ended, or `None` while its holder may still act. Detects expiry even without an
+    /// [`Event::Tick`].
     pub(crate) fn end_of(&self, hold: usize, now: Instant) -> Option<End> {
-        // Report a hold that was handed off as released, so that its holder cannot rely on the next holder's validity.
+        // Report a hold that was handed off as released, so that its holder cannot rely on the next
+        // holder's validity.
         let was_handed_off = hold < self.hold();
         if was_handed_off && self.session.protections.handoff_hold() {
             return Some(End::Released);

@@ -1,19 +1,23 @@
 //! Decides which servers are members of a client's node set.
 //!
-//! A fleet is the nodes that vote together. A node set is a numbered version of their list, and `epoch` is its number.
-//! A node's marker names both in its `charter`. A node is admitted once a client has ended its quarantine.
+//! A fleet is the nodes that vote together. A node set is a numbered version of their list, and
+//! `epoch` is its number. A node's marker names both in its `charter`. A node is admitted once a
+//! client has ended its quarantine.
 //!
-//! The proofs assume that each address is one distinct server with continuous data. These rules check that:
-//! * A server without a valid marker becomes a member only at an address in the [`Roster`]. Otherwise one edited
-//!   address gives two lists whose quorums do not intersect. An admitted server votes under any address.
-//! * During a change, the marker of the added or removed server is valid for both sets. Its roster records which set it
-//!   does not belong to, and it never votes in that set.
-//! * A server that returns to an address, after another one has served there, gets a quarantine. It lacks the locks
-//!   that were granted in the meantime.
+//! The proofs assume that each address is one distinct server with continuous data. These rules
+//! check that:
+//! * A server without a valid marker becomes a member only at an address in the [`Roster`].
+//!   Otherwise one edited address gives two lists whose quorums do not intersect. An admitted
+//!   server votes under any address.
+//! * During a change, the marker of the added or removed server is valid for both sets. Its roster
+//!   records which set it does not belong to, and it never votes in that set.
+//! * A server that returns to an address, after another one has served there, gets a quarantine. It
+//!   lacks the locks that were granted in the meantime.
 //! * A server with two addresses counts once for floors. `validate_reply` does the same for votes.
-//! * A node of another fleet means that our fleet is divided, that one member has strayed, or that the client's list
-//!   mixes two fleets ([`strays`]).
-//! * Each node set number identifies exactly one list ([`plan`]). [`change`] has the steps from one set to the next.
+//! * A node of another fleet means that our fleet is divided, that one member has strayed, or that
+//!   the client's list mixes two fleets ([`strays`]).
+//! * Each node set number identifies exactly one list ([`plan`]). [`change`] has the steps from one
+//!   set to the next.
 //!
 //! [`rosters`] decides what a client writes to the roster.
 
@@ -70,11 +74,11 @@ impl RosterCopy {
         self.roster().is_some_and(|roster| roster.fleet == fleet && roster.outside == Some(number))
     }
 
-    /// Whether the server's roster describes just this node set: its latest set has this `number` and exactly this
-    /// `list`, no change is planned, and the server itself is not excluded.
+    /// Whether the server's roster describes just this node set: its latest set has this `number`
+    /// and exactly this `list`, no change is planned, and the server itself is not excluded.
     ///
-    /// The roster's fleet id is ignored. When several clients create a fleet concurrently, a node keeps the first
-    /// client's marker but the last client's roster.
+    /// The roster's fleet id is ignored. When several clients create a fleet concurrently, a node
+    /// keeps the first client's marker but the last client's roster.
     pub(crate) fn is_only(&self, number: u64, list: &Members) -> bool {
         self.roster().is_some_and(|roster| roster.is_only(number, list))
     }
@@ -115,13 +119,15 @@ impl Entry<'_> {
         self.seen.status != MemoryStatus::Unknown
     }
 
-    /// Whether the server at this address was here earlier, was replaced by another server, and has now come back.
+    /// Whether the server at this address was here earlier, was replaced by another server, and has
+    /// now come back.
     fn has_returned(&self, protections: &Protections) -> bool {
         self.history.has_returned(self.seen.status.incarnation(), protections)
     }
 
-    /// Whether our copy of the node's roster may be outdated, because the node's incarnation or fleet has changed
-    /// since we read it. A change of the node set number alone does not make the copy stale.
+    /// Whether our copy of the node's roster may be outdated, because the node's incarnation or
+    /// fleet has changed since we read it. A change of the node set number alone does not make the
+    /// copy stale.
     fn has_stale_roster(&self) -> bool {
         let Some(present) = self.seen.status.marker() else { return false };
         let Some(probed) = self.probed else { return true };
@@ -139,16 +145,17 @@ pub(crate) struct Judgement {
     pub(crate) steps: Vec<Step>,
     /// For each node, why its replies must not count.
     pub(crate) exclusions: Vec<Option<ConfigMismatch>>,
-    /// Set if the client's list mixes two fleets, to the index of the node that revealed it. All replies are then
-    /// rejected.
+    /// Set if the client's list mixes two fleets, to the index of the node that revealed it. All
+    /// replies are then rejected.
     pub(crate) mixed: Option<usize>,
 }
 
-/// The state substituted for a non-member, so that it cannot influence the choice of fleet or a floor.
+/// The state substituted for a non-member, so that it cannot influence the choice of fleet or a
+/// floor.
 const UNREACHABLE: ObservedNode = ObservedNode { status: MemoryStatus::Unknown, counter_bound: None };
 
-/// Decides what to do about each node. `wanted` is the client's own configuration, and `home` is the fleet that it has
-/// used so far.
+/// Decides what to do about each node. `wanted` is the client's own configuration, and `home` is
+/// the fleet that it has used so far.
 pub(crate) fn judge(
     wanted: NodeSetConfig,
     home: Option<u64>,
@@ -157,15 +164,15 @@ pub(crate) fn judge(
 ) -> Judgement {
     let sets = NodeSets::of(protections);
 
-    // First hide nodes of other fleets, and servers that are back at an address after being replaced. They must not
-    // influence the steps below.
+    // First hide nodes of other fleets, and servers that are back at an address after being
+    // replaced. They must not influence the steps below.
     let mut seen = without_returned_servers(list, protections);
     let strays = strays::find(wanted, home, list, &seen, protections);
     let mixed = find_mixed(&strays, protections);
     hide_strays(&mut seen, &strays);
 
-    // Make a preliminary choice of fleet, because we need its roster to tell which servers are members. Non-members
-    // can still influence this choice, so it is repeated below.
+    // Make a preliminary choice of fleet, because we need its roster to tell which servers are
+    // members. Non-members can still influence this choice, so it is repeated below.
     let preliminary = restart::agree(wanted, &seen, sets);
     let preliminary_steps = restart::steps(&seen, preliminary, sets);
     let roster = RosterCheck::new(preliminary.ours, &preliminary_steps, list, protections);
@@ -175,8 +182,8 @@ pub(crate) fn judge(
     let mut agreed = restart::agree(wanted, &seen, sets);
     let awaits_roster = roster.is_missing && may_have_unread_roster(agreed.ours.fleet, list);
 
-    // Do not write markers while the client's list may be wrong: either it mixes two fleets, or we have yet to read
-    // the roster, which may exclude one of its addresses.
+    // Do not write markers while the client's list may be wrong: either it mixes two fleets, or we
+    // have yet to read the roster, which may exclude one of its addresses.
     if mixed.is_some() || awaits_roster {
         agreed.marks = None;
     }
@@ -188,8 +195,8 @@ pub(crate) fn judge(
     Judgement { seen, agreed, steps, exclusions, mixed }
 }
 
-/// The state of each node. A server that is back at its address after being replaced there is reported as
-/// unreachable.
+/// The state of each node. A server that is back at its address after being replaced there is
+/// reported as unreachable.
 fn without_returned_servers(list: &[Entry<'_>], protections: &Protections) -> Vec<ObservedNode> {
     list.iter().map(|entry| if entry.has_returned(protections) { UNREACHABLE } else { entry.seen }).collect()
 }
@@ -212,7 +219,8 @@ fn hide_strays(seen: &mut [ObservedNode], strays: &[Option<Stray>]) {
     }
 }
 
-/// Makes servers that the roster excludes appear unreachable. The same goes for duplicate addresses of one server.
+/// Makes servers that the roster excludes appear unreachable. The same goes for duplicate addresses
+/// of one server.
 fn hide_non_members(
     seen: &mut [ObservedNode],
     list: &[Entry<'_>],
@@ -230,17 +238,18 @@ fn hide_non_members(
 /// Compares the entries of the client's list with the roster of its fleet.
 struct RosterCheck {
     ours: NodeSetConfig,
-    /// The members that the roster lists for the client's node set. `None` if the client's addresses are not checked
-    /// against the roster.
+    /// The members that the roster lists for the client's node set. `None` if the client's
+    /// addresses are not checked against the roster.
     members: Option<Members>,
-    /// Set if the addresses need checking, but none of the rosters read so far contains the client's node set.
+    /// Set if the addresses need checking, but none of the rosters read so far contains the
+    /// client's node set.
     is_missing: bool,
 }
 
 impl RosterCheck {
     fn new(ours: NodeSetConfig, steps: &[Step], list: &[Entry<'_>], protections: &Protections) -> Self {
-        // Skip the check if no node needs action. Addresses do not matter then, because a server that is already
-        // admitted may vote under any address.
+        // Skip the check if no node needs action. Addresses do not matter then, because a server
+        // that is already admitted may vote under any address.
         let are_all_at_rest = steps.iter().all(|&step| step == Step::Rest);
         if !protections.roster() || are_all_at_rest {
             return Self { ours, members: None, is_missing: false };
@@ -255,8 +264,8 @@ impl RosterCheck {
         self.members.as_ref().is_some_and(|members| !members.has(entry.address))
     }
 
-    /// Whether the server is not a member, either because its own roster says so, or because it awaits admission at an
-    /// unlisted address.
+    /// Whether the server is not a member, either because its own roster says so, or because it
+    /// awaits admission at an unlisted address.
     fn excludes(&self, entry: &Entry<'_>, protections: &Protections) -> bool {
         if !protections.roster() || !entry.is_reachable() {
             return false;
@@ -269,13 +278,13 @@ impl RosterCheck {
     }
 }
 
-/// The members that the roster lists for node set `number`. Returns `None` if it lacks that set, or if the set has no
-/// address in common with the client's list.
+/// The members that the roster lists for node set `number`. Returns `None` if it lacks that set, or
+/// if the set has no address in common with the client's list.
 fn comparable_members<'r>(roster: &'r Roster, number: u64, list: &[Entry<'_>]) -> Option<&'r Members> {
     let members = roster.set(number)?;
 
-    // Skip the comparison if the roster has none of our addresses, as for a client behind proxies. Such a client could
-    // otherwise never readmit a restarted node.
+    // Skip the comparison if the roster has none of our addresses, as for a client behind proxies.
+    // Such a client could otherwise never readmit a restarted node.
     if !list.iter().any(|entry| members.has(entry.address)) {
         return None;
     }
@@ -305,13 +314,14 @@ struct Findings<'a> {
 }
 
 impl Findings<'_> {
-    /// Decides what to do about one node, and whether to exclude its replies. The first rule that applies wins.
+    /// Decides what to do about one node, and whether to exclude its replies. The first rule that
+    /// applies wins.
     fn decide(&self, node: usize) -> Decision {
         let entry = &self.list[node];
         let stray = self.strays[node];
 
-        // Check this before reachability, because a list still counts as mixed after the node that revealed it goes
-        // down.
+        // Check this before reachability, because a list still counts as mixed after the node that
+        // revealed it goes down.
         if let Some(Stray::Mixed(mismatch)) = stray {
             return exclude(mismatch);
         }
@@ -342,15 +352,15 @@ impl Findings<'_> {
 
         match self.member_steps[node] {
             Step::Foreign(mismatch) => exclude(mismatch),
-            // Let the server keep voting, but leave its floor provisional. Only an address in the roster may get a
-            // final floor.
+            // Let the server keep voting, but leave its floor provisional. Only an address in the
+            // roster may get a final floor.
             Step::Confirm if self.roster.lacks_address(entry) => (Step::Rest, None),
             step => (step, None),
         }
     }
 
-    /// Moves a node of a divided fleet into ours through a quarantine, but only if that cannot cost other clients their
-    /// quorum.
+    /// Moves a node of a divided fleet into ours through a quarantine, but only if that cannot cost
+    /// other clients their quorum.
     fn step_in_division(&self, node: usize) -> Step {
         let Some(config) = self.agreed.marks else { return Step::Wait };
         if !may_unite(node, &config, self.list) {
@@ -360,9 +370,11 @@ impl Findings<'_> {
         Step::Quarantine(config)
     }
 
-    /// Quarantines a server that has returned to its address. It lacks the locks that were granted there meanwhile.
+    /// Quarantines a server that has returned to its address. It lacks the locks that were granted
+    /// there meanwhile.
     fn step_after_return(&self, marker: Marker) -> Step {
-        // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would have the wrong length.
+        // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would
+        // have the wrong length.
         if marker.charter.max_ttl != self.agreed.ours.max_ttl {
             return Step::Wait;
         }
@@ -371,11 +383,12 @@ impl Findings<'_> {
     }
 }
 
-/// Whether it is safe to move `node` out of its part of a divided fleet. The move costs that part a vote, so the
-/// latest replies must prove that it has no quorum anyway. Silent nodes are assumed to belong to it, because other
-/// clients may still reach them.
+/// Whether it is safe to move `node` out of its part of a divided fleet. The move costs that part a
+/// vote, so the latest replies must prove that it has no quorum anyway. Silent nodes are assumed to
+/// belong to it, because other clients may still reach them.
 ///
-/// In addition, a quorum must be reachable, and our copy of each admitted node's roster must be up to date.
+/// In addition, a quorum must be reachable, and our copy of each admitted node's roster must be up
+/// to date.
 fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     let quorum = config.quorum as usize;
     let seen: Vec<_> = list.iter().map(|entry| entry.seen).collect();
@@ -395,13 +408,13 @@ fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     !awaits_probe
 }
 
-/// Whether the latest reply proves that this node does not vote for `fleet`. Always false for a second address of the
-/// same server, so that each server is ruled out only once.
+/// Whether the latest reply proves that this node does not vote for `fleet`. Always false for a
+/// second address of the same server, so that each server is ruled out only once.
 fn is_outside_fleet(node: usize, fleet: Option<u64>, seen: &[ObservedNode]) -> bool {
     let observed = &seen[node];
 
-    // Two kinds of node cannot be ruled out. A node without a counter bound has not just replied, so its status may
-    // be outdated. A node that does not keep markers votes for every fleet.
+    // Two kinds of node cannot be ruled out. A node without a counter bound has not just replied,
+    // so its status may be outdated. A node that does not keep markers votes for every fleet.
     if observed.counter_bound.is_none() || observed.status == MemoryStatus::Unguarded {
         return false;
     }
@@ -423,7 +436,8 @@ pub(super) fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
     Roster::merged(fleet, list.iter().filter_map(|entry| entry.copy.roster()))
 }
 
-/// Whether some nodes have a marker of this fleet, but we have not read the roster from any of them yet.
+/// Whether some nodes have a marker of this fleet, but we have not read the roster from any of them
+/// yet.
 fn may_have_unread_roster(fleet: u64, list: &[Entry<'_>]) -> bool {
     let mut marked = list
         .iter()
@@ -437,8 +451,8 @@ pub(super) fn is_same_member(one: &Marker, other: &Marker) -> bool {
     one.incarnation == other.incarnation && one.charter.fleet == other.charter.fleet
 }
 
-/// Whether this node is the same server as one that comes earlier in the list. Servers are compared by their
-/// incarnation, the random id of their data.
+/// Whether this node is the same server as one that comes earlier in the list. Servers are compared
+/// by their incarnation, the random id of their data.
 fn is_duplicate(node: usize, seen: &[ObservedNode]) -> bool {
     let own = seen[node].status.incarnation();
     own.is_some() && seen[..node].iter().any(|earlier| earlier.status.incarnation() == own)

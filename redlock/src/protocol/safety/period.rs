@@ -1,7 +1,7 @@
 //! The rules of `once_per`: which record counts, and which one a holder of the lock writes next.
 //!
-//! A record never changes, and a node keeps the one with the greatest version. So late, repeated and copied
-//! writes can neither prolong a period nor undo a reset.
+//! A record never changes, and a node keeps the one with the greatest version. So late, repeated
+//! and copied writes can neither prolong a period nor undo a reset.
 
 use std::time::Duration;
 
@@ -9,17 +9,19 @@ use crate::id::{FencingToken, PeriodRecord, micros};
 use crate::protections::Protections;
 use crate::protocol::{LostReason, Quorum};
 
-/// A reset is kept at least this long, so that it still overrides an older record on a node that was unreachable.
+/// A reset is kept at least this long, so that it still overrides an older record on a node that
+/// was unreachable.
 const RESET_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
-/// Whether `nodes` replies are enough to read or store a record. A quorum ensures that every read overlaps every
-/// earlier write.
+/// Whether `nodes` replies are enough to read or store a record. A quorum ensures that every read
+/// overlaps every earlier write.
 pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, protections: &Protections) -> bool {
     let needed = if protections.period_quorum() { quorum.size() } else { 1 };
     nodes >= needed
 }
 
-/// The nodes that a read waits for: all, because the slowest may be the only one that still has the record.
+/// The nodes that a read waits for: all, because the slowest may be the only one that still has the
+/// record.
 pub(crate) fn awaited_nodes(quorum: Quorum, protections: &Protections) -> Vec<usize> {
     if !protections.period_read_all() {
         return Vec::new();
@@ -28,8 +30,8 @@ pub(crate) fn awaited_nodes(quorum: Quorum, protections: &Protections) -> Vec<us
     (0..quorum.nodes()).collect()
 }
 
-/// Fails if the lock was lost. Callers check this after a read and after the last write. If the lock was lost before
-/// then, the next holder may have read the nodes without seeing our record.
+/// Fails if the lock was lost. Callers check this after a read and after the last write. If the
+/// lock was lost before then, the next holder may have read the nodes without seeing our record.
 pub(crate) fn validate_lock(lost: Option<LostReason>, protections: &Protections) -> Result<(), LostReason> {
     if let Some(reason) = lost
         && protections.period_recheck()
@@ -69,10 +71,11 @@ impl Reading {
         self.replies.iter().filter_map(|(_, record)| record.as_ref())
     }
 
-    /// The record with the greatest version, which overrides all others. It is either the start of a period or a
-    /// cancellation.
+    /// The record with the greatest version, which overrides all others. It is either the start of
+    /// a period or a cancellation.
     fn latest(&self) -> Option<&PeriodRecord> {
-        // With the safeguard switched off, pick the oldest record so that tests can observe the failure.
+        // With the safeguard switched off, pick the oldest record so that tests can observe the
+        // failure.
         if !self.protections.period_latest() {
             return self.records().min_by_key(|record| record.version);
         }
@@ -80,8 +83,8 @@ impl Reading {
         self.records().max_by_key(|record| record.version)
     }
 
-    /// The latest record, if its period is still running. Finding it on one node is enough, because the others may have
-    /// lost it.
+    /// The latest record, if its period is still running. Finding it on one node is enough, because
+    /// the others may have lost it.
     pub(crate) fn current(&self) -> Option<&PeriodRecord> {
         let latest = self.latest()?;
         if self.now >= latest.due {
@@ -97,8 +100,9 @@ impl Reading {
         others.map(|(node, _)| *node).collect()
     }
 
-    /// The latest record, and the nodes that replied without it and so need a copy. This includes the record of a
-    /// reset, because an older record could take effect again if the reset were lost.
+    /// The latest record, and the nodes that replied without it and so need a copy. This includes
+    /// the record of a reset, because an older record could take effect again if the reset were
+    /// lost.
     pub(crate) fn repair(&self) -> Option<(&PeriodRecord, Vec<usize>)> {
         if !self.protections.period_repair() {
             return None;
@@ -118,24 +122,26 @@ impl Reading {
         let version = self.next_version(token);
         let due = self.now.saturating_add(micros(length));
 
-        // Keep this record at least as long as all older ones, or they would take effect again when it expires.
+        // Keep this record at least as long as all older ones, or they would take effect again when
+        // it expires.
         let expires = self.records().map(|record| record.expires).fold(due, u64::max);
 
         PeriodRecord { version, started: self.now, due, expires, holder }
     }
 
-    /// The version for the record of a new period. Such records have even versions, and the next odd version is
-    /// reserved for cancelling them. For example, version 15 cancels version 14.
+    /// The version for the record of a new period. Such records have even versions, and the next
+    /// odd version is reserved for cancelling them. For example, version 15 cancels version 14.
     fn next_version(&self, token: Option<FencingToken>) -> u64 {
-        // Derive the version from the fencing token, so that it exceeds the versions of earlier holders even if we
-        // did not see their records. A lock with `once_per` always has a token, even with fencing turned off.
+        // Derive the version from the fencing token, so that it exceeds the versions of earlier
+        // holders even if we did not see their records. A lock with `once_per` always has a token,
+        // even with fencing turned off.
         let by_token = match token {
             Some(token) if self.protections.period_token() => token.get(),
             _ => 0,
         };
 
-        // Also stay above the latest stored version, in case the nodes have lost their counters. For example, if that
-        // version is 14 or 15, this gives 8, which is doubled to 16 below.
+        // Also stay above the latest stored version, in case the nodes have lost their counters.
+        // For example, if that version is 14 or 15, this gives 8, which is doubled to 16 below.
         let by_latest_record = self.latest().map_or(0, |latest| latest.version / 2 + 1);
 
         by_token.max(by_latest_record).saturating_mul(2)
@@ -147,18 +153,19 @@ impl Reading {
     }
 }
 
-/// Builds the record that cancels the period begun by `start`, without affecting later periods. It is used to roll
-/// back a failed start, or to end a period early.
+/// Builds the record that cancels the period begun by `start`, without affecting later periods. It
+/// is used to roll back a failed start, or to end a period early.
 ///
-/// It is derived from the holder's own record rather than from a read, so it does not need the lock and is safe however
-/// late it arrives.
+/// It is derived from the holder's own record rather than from a read, so it does not need the lock
+/// and is safe however late it arrives.
 pub(crate) fn cancellation(start: &PeriodRecord) -> PeriodRecord {
-    // Setting the lowest bit gives the next version, because starts have even versions. A `due` of 0 marks the period
-    // as over.
+    // Setting the lowest bit gives the next version, because starts have even versions. A `due` of
+    // 0 marks the period as over.
     PeriodRecord { version: start.version | 1, due: 0, ..start.clone() }
 }
 
-/// Whether a node confirms the end of `start`: it stores the cancellation, or the record of a later holder.
+/// Whether a node confirms the end of `start`: it stores the cancellation, or the record of a later
+/// holder.
 pub(crate) fn is_outranked(start: &PeriodRecord, stored: &PeriodRecord) -> bool {
     stored.version > start.version
 }
@@ -182,7 +189,8 @@ mod tests {
     fn cancellation_ends_only_its_own_start() {
         let own = start(None, 7, 100, 10);
         assert!(is_outranked(&own, &cancellation(&own)) && !is_outranked(&own, &own));
-        // The next holder has the next token, or has read the record after the nodes lost their counters.
+        // The next holder has the next token, or has read the record after the nodes lost their
+        // counters.
         for next in [start(None, 8, 200, 10), start(Some(&own), 1, 200, 10)] {
             assert!(is_outranked(&own, &next) && !is_outranked(&next, &cancellation(&own)));
         }

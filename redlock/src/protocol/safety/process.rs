@@ -1,5 +1,5 @@
-//! Tracks which server processes passed the preflight checks. A new process must be checked again, because a restart
-//! can change any setting.
+//! Tracks which server processes passed the preflight checks. A new process must be checked again,
+//! because a restart can change any setting.
 
 use crate::id::Incarnation;
 use crate::protections::Protections;
@@ -29,8 +29,9 @@ pub(crate) fn is_checked(
         return passed.incarnation == reply.incarnation;
     }
 
-    // Accept any subset of the checked processes, because a reply from a Cluster may come from just one of its
-    // masters. Ignore the incarnation, because a flush changes it without changing any setting.
+    // Accept any subset of the checked processes, because a reply from a Cluster may come from just
+    // one of its masters. Ignore the incarnation, because a flush changes it without changing any
+    // setting.
     reply.ids.iter().all(|id| passed.ids.contains(id))
 }
 

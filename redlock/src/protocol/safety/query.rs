@@ -54,20 +54,22 @@ impl NodeReply {
         self.keys().iter().copied().find(|key| key.owner.is_same_lease(owner))
     }
 
-    /// Whether the node may have granted the lock to a client with a different list of nodes. Our other nodes might
-    /// know nothing about such a holder.
+    /// Whether the node may have granted the lock to a client with a different list of nodes. Our
+    /// other nodes might know nothing about such a holder.
     fn may_serve_other_list(&self) -> bool {
         match self.rejection {
             // The node serves another fleet. We only assume a holder there if the node has a key.
             Some(Rejection::Foreign(mismatch)) if mismatch.hides_holders() => self.is_held,
-            // Assume a holder if the mismatch suggests that this client's own configuration is wrong.
+            // Assume a holder if the mismatch suggests that this client's own configuration is
+            // wrong.
             Some(Rejection::Foreign(mismatch)) => !mismatch.is_tolerable(),
             Some(Rejection::MixedList(_)) => true,
             _ => false,
         }
     }
 
-    /// Whether the node may have granted to this owner. `None` stands for an owner that does not appear in any reply.
+    /// Whether the node may have granted to this owner. `None` stands for an owner that does not
+    /// appear in any reply.
     fn may_have_granted(&self, owner: Option<OwnerId>) -> bool {
         let rules_out_nobody =
             self.rejection.is_some() || matches!(self.content, Content::Unknown | Content::Anonymous);
@@ -83,8 +85,8 @@ impl NodeReply {
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
     pub(crate) quorum: Quorum,
-    /// The number of nodes that must lack an owner's key to prove that it does not hold the lock, from
-    /// [`witnesses`](super::validation::witnesses).
+    /// The number of nodes that must lack an owner's key to prove that it does not hold the lock,
+    /// from [`witnesses`](super::validation::witnesses).
     pub(crate) witnesses: usize,
     pub(crate) nodes: Vec<NodeReply>,
 }
@@ -94,8 +96,8 @@ impl Snapshot {
         self.nodes.iter().filter(|node| is_counted(node)).count()
     }
 
-    /// The number of nodes that may have granted to this owner. `None` stands for an owner that does not appear in any
-    /// reply.
+    /// The number of nodes that may have granted to this owner. `None` stands for an owner that
+    /// does not appear in any reply.
     pub(crate) fn possible_votes(&self, owner: Option<OwnerId>) -> usize {
         self.count(|node| node.may_have_granted(owner))
     }
@@ -117,7 +119,8 @@ impl Snapshot {
             return false;
         }
 
-        // An owner that we have not seen could still have keys on the nodes whose content is unknown.
+        // An owner that we have not seen could still have keys on the nodes whose content is
+        // unknown.
         if self.could_hold(None) {
             return false;
         }

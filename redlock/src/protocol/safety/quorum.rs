@@ -1,4 +1,5 @@
-//! The arithmetic of a quorum: its size, its votes, the validity that it gives, and its fencing token.
+//! The arithmetic of a quorum: its size, its votes, the validity that it gives, and its fencing
+//! token.
 
 mod fencing;
 mod size;

@@ -1,8 +1,9 @@
-//! Detects data loss in stores that have no marker, so that a running client does not acquire a lock that the store has
-//! forgotten.
+//! Detects data loss in stores that have no marker, so that a running client does not acquire a
+//! lock that the store has forgotten.
 //!
-//! Detection relies on what the client saw earlier, so a newly started client cannot notice a loss. The old store may
-//! have granted locks right up to the moment the client notices, so the quarantine starts at that moment.
+//! Detection relies on what the client saw earlier, so a newly started client cannot notice a loss.
+//! The old store may have granted locks right up to the moment the client notices, so the
+//! quarantine starts at that moment.
 
 use std::time::Duration;
 
@@ -38,14 +39,14 @@ impl QuarantineTimer {
     }
 }
 
-/// Whether a store's id has changed or disappeared, which means that it lost its data. If it had no id earlier, it
-/// had never granted a lock, and so had nothing to lose.
+/// Whether a store's id has changed or disappeared, which means that it lost its data. If it had no
+/// id earlier, it had never granted a lock, and so had nothing to lose.
 pub(crate) fn has_lost_id(earlier: Option<&str>, current: Option<&str>) -> bool {
     earlier.is_some() && earlier != current
 }
 
-/// A store's id and its revision, which counts its writes. Both are needed to detect data loss, because an emptied
-/// etcd can keep its id while its revision restarts at 1.
+/// A store's id and its revision, which counts its writes. Both are needed to detect data loss,
+/// because an emptied etcd can keep its id while its revision restarts at 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Position<S> {
     pub(crate) store: S,
@@ -63,8 +64,8 @@ impl<S: Copy + PartialEq> Timeline<S> {
 
     /// Records a linearizable reply, and returns whether it shows a loss of data.
     ///
-    /// Replies can arrive out of order, so the revision is compared with `at_request`, a copy of this timeline from
-    /// before the request was sent.
+    /// Replies can arrive out of order, so the revision is compared with `at_request`, a copy of
+    /// this timeline from before the request was sent.
     pub(crate) fn record(&mut self, at_request: Self, reply: Position<S>, has_written: bool) -> bool {
         let found_revision = reply.revision.saturating_sub(i64::from(has_written));
         let has_fallen = at_request.latest.is_some_and(|known| found_revision < known.revision);

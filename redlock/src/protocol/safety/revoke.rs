@@ -1,9 +1,9 @@
 //! Decides which holders to revoke, which tombstones to write, and when the lock has ended.
 //!
-//! A revocation replaces the owner token on the nodes with a *tombstone*. The holder finds the tombstone at its next
-//! renewal. To other clients, the lock stays taken until the holder's validity has ended (docs/protocol.md,
-//! "Revoking"). Each reader of a shared lock is revoked in this way. The end of the lock is always confirmed by
-//! replies, never inferred from elapsed time.
+//! A revocation replaces the owner token on the nodes with a *tombstone*. The holder finds the
+//! tombstone at its next renewal. To other clients, the lock stays taken until the holder's
+//! validity has ended (docs/protocol.md, "Revoking"). Each reader of a shared lock is revoked in
+//! this way. The end of the lock is always confirmed by replies, never inferred from elapsed time.
 
 #[cfg(test)]
 mod tests;
@@ -14,8 +14,8 @@ use super::query::{Content, Key, NodeReply, Snapshot};
 use super::validation::Rejection;
 use crate::id::{Incarnation, Instant, OwnerId, OwnerToken};
 
-/// How many snapshots must show that the lock has ended. The nodes are not all read at the same instant, so a single
-/// snapshot can miss a late renewal.
+/// How many snapshots must show that the lock has ended. The nodes are not all read at the same
+/// instant, so a single snapshot can miss a late renewal.
 const CONFIRMATIONS: usize = 2;
 /// The shortest TTL for which it is worth writing a tombstone to a node that lacks the owner's key.
 const MIN_TOMBSTONE: Duration = Duration::from_millis(50);
@@ -29,7 +29,8 @@ pub(crate) enum Targets {
     Writer(OwnerId),
     /// Every reader that may have a quorum.
     Readers(Vec<OwnerId>),
-    /// Too few nodes replied to stop every owner and confirm that its lock ended. The caller must not write anything.
+    /// Too few nodes replied to stop every owner and confirm that its lock ended. The caller must
+    /// not write anything.
     TooFewNodes,
 }
 
@@ -55,7 +56,8 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
     let shared = snapshot.nodes.iter().filter(|node| matches!(node.content, Content::Readers(_)));
     let named = shared.flat_map(NodeReply::keys).map(|key| key.owner);
 
-    // Prefer the owner token, and use a tombstone only if none of the nodes still has the token itself.
+    // Prefer the owner token, and use a tombstone only if none of the nodes still has the token
+    // itself.
     let (tombstones, owners): (Vec<_>, Vec<_>) = named.partition(OwnerId::is_tombstone);
 
     let mut readers: Vec<OwnerId> = Vec::new();
@@ -71,10 +73,11 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
 
 /// Selects all these readers, or none if a holder could survive the revocation.
 ///
-/// It also selects none unless at least one reader may have a quorum in our node set. Readers that hold the lock in
-/// the previous or next set must be revoked with that set's list of nodes.
+/// It also selects none unless at least one reader may have a quorum in our node set. Readers that
+/// hold the lock in the previous or next set must be revoked with that set's list of nodes.
 ///
-/// `can_stop` only rules out a quorum in our set. `Revocation::has_ended` later checks the previous and next sets too.
+/// `can_stop` only rules out a quorum in our set. `Revocation::has_ended` later checks the previous
+/// and next sets too.
 fn target_readers(snapshot: &Snapshot, readers: Vec<OwnerId>) -> Targets {
     // We cannot write a tombstone for a reader that does not appear in any reply.
     let may_miss_reader = snapshot.could_hold(None);
@@ -92,8 +95,9 @@ fn target_writer(snapshot: &Snapshot) -> Targets {
     let exclusive = snapshot.nodes.iter().filter(|node| matches!(node.content, Content::Writer(_)));
     let writers = exclusive.flat_map(NodeReply::keys).map(|key| key.owner);
 
-    // If an earlier revocation replaced some of a writer's keys, the writer appears both as its owner token and as
-    // its tombstone, with equal counts. Prefer the owner token, because a tombstone contains only part of it.
+    // If an earlier revocation replaced some of a writer's keys, the writer appears both as its
+    // owner token and as its tombstone, with equal counts. Prefer the owner token, because a
+    // tombstone contains only part of it.
     let leading = writers.max_by_key(|&writer| {
         let votes = snapshot.count(|node| node.key_of(writer).is_some());
         (votes, !writer.is_tombstone())
@@ -107,7 +111,8 @@ fn target_writer(snapshot: &Snapshot) -> Targets {
     Targets::Writer(writer)
 }
 
-/// Whether enough nodes can store the owner's tombstone to keep its renewals from reaching a quorum.
+/// Whether enough nodes can store the owner's tombstone to keep its renewals from reaching a
+/// quorum.
 fn can_stop(snapshot: &Snapshot, owner: OwnerId, accepts_new_key: fn(&NodeReply) -> bool) -> bool {
     let tombstones = snapshot.count(|node| node.key_of(owner).is_some() || accepts_new_key(node));
     snapshot.quorum.blocked_by(tombstones)
@@ -123,8 +128,8 @@ fn accepts_reader(node: &NodeReply) -> bool {
     node.rejection.is_none() && matches!(node.content, Content::Vacant | Content::Readers(_))
 }
 
-/// Whether the owner may have a quorum among our nodes. An owner that holds the lock in another node set must be
-/// revoked with that set's list of nodes instead.
+/// Whether the owner may have a quorum among our nodes. An owner that holds the lock in another
+/// node set must be revoked with that set's list of nodes instead.
 fn may_hold_in_our_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
     snapshot.possible_votes(Some(owner)) >= snapshot.quorum.size()
 }
@@ -146,8 +151,9 @@ pub(crate) struct Revocation {
     pub(crate) token: OwnerToken,
     /// The latest expiry of the owner's key that was seen. Tombstones last until then.
     pub(crate) expires: Instant,
-    /// For each node, the incarnation that it had when we saw the owner's key there. If the key disappears while the
-    /// incarnation stays the same, we know that data loss was not the cause, even if the node is in quarantine.
+    /// For each node, the incarnation that it had when we saw the owner's key there. If the key
+    /// disappears while the incarnation stays the same, we know that data loss was not the cause,
+    /// even if the node is in quarantine.
     had_key: Vec<Option<Incarnation>>,
     confirmations: usize,
 }
@@ -181,7 +187,8 @@ impl Revocation {
         self.record_keys(snapshot, now, max_ttl);
 
         if !self.has_ended(snapshot) {
-            // Start counting again if the owner's key is seen, but not if replies are merely missing.
+            // Start counting again if the owner's key is seen, but not if replies are merely
+            // missing.
             if snapshot.nodes.iter().any(|node| self.key(node).is_some()) {
                 self.confirmations = 0;
             }
@@ -202,19 +209,21 @@ impl Revocation {
             let Some(key) = self.key(node) else { continue };
             self.had_key[index] = node.status.incarnation();
 
-            // Pick up the real owner token. Earlier snapshots may have shown only tombstones from a previous
-            // revocation.
+            // Pick up the real owner token. Earlier snapshots may have shown only tombstones from a
+            // previous revocation.
             if let Some(token) = key.owner.token() {
                 self.token = token;
             }
 
-            // Cap the remaining time at `max_ttl`, because a foreign client may have removed the key's expiry.
+            // Cap the remaining time at `max_ttl`, because a foreign client may have removed the
+            // key's expiry.
             let remaining = key.remaining.unwrap_or(max_ttl).min(max_ttl);
             self.expires = self.expires.max(now.saturating_add(remaining));
         }
     }
 
-    /// Whether the owner can no longer hold the lock, and its keys and tombstones no longer block others.
+    /// Whether the owner can no longer hold the lock, and its keys and tombstones no longer block
+    /// others.
     fn has_ended(&self, snapshot: &Snapshot) -> bool {
         let nodes = snapshot.nodes.iter().zip(&self.had_key);
         let confirming = nodes.filter(|&(node, &had_key)| self.confirms_end(node, had_key)).count();
@@ -224,15 +233,16 @@ impl Revocation {
             return false;
         }
 
-        // Also require a full quorum of nodes without the key or its tombstone. For example, two of four nodes are
-        // enough to stop the owner, but another client needs three to acquire the lock.
+        // Also require a full quorum of nodes without the key or its tombstone. For example, two of
+        // four nodes are enough to stop the owner, but another client needs three to acquire the
+        // lock.
         let quorum = snapshot.quorum.size();
         if snapshot.count(|node| self.is_clear(node)) < quorum {
             return false;
         }
 
-        // Wait until a quorum of nodes is both clear and admitted, so that the next holder can acquire the lock. If no
-        // key or tombstone is left, however, waiting is pointless.
+        // Wait until a quorum of nodes is both clear and admitted, so that the next holder can
+        // acquire the lock. If no key or tombstone is left, however, waiting is pointless.
         let can_grant = snapshot.count(|node| self.is_clear(node) && node.status.may_grant()) >= quorum;
         let is_nothing_left = snapshot.nodes.iter().all(|node| self.key_or_tombstone(node).is_none());
         can_grant || is_nothing_left
@@ -243,8 +253,8 @@ impl Revocation {
         !matches!(node.content, Content::Unknown) && self.key_or_tombstone(node).is_none()
     }
 
-    /// Whether the node proves that the owner's key and tombstone are gone. A node that may merely have lost its data
-    /// proves nothing.
+    /// Whether the node proves that the owner's key and tombstone are gone. A node that may merely
+    /// have lost its data proves nothing.
     fn confirms_end(&self, node: &NodeReply, had_key: Option<Incarnation>) -> bool {
         if !self.is_clear(node) {
             return false;
@@ -267,7 +277,8 @@ impl Revocation {
     }
 
     fn needs_tombstone(&self, node: &NodeReply, ttl: Duration) -> bool {
-        // Do not rewrite an existing tombstone, because stores that round to seconds would prolong it each time.
+        // Do not rewrite an existing tombstone, because stores that round to seconds would prolong
+        // it each time.
         if let Some(key) = self.key_or_tombstone(node) {
             return !key.owner.is_tombstone();
         }
@@ -277,7 +288,8 @@ impl Revocation {
             return false;
         }
 
-        // Write a tombstone even though the node lacks the key, because a renewal could otherwise restore it.
+        // Write a tombstone even though the node lacks the key, because a renewal could otherwise
+        // restore it.
         node.rejection.is_none_or(Rejection::keeps_keys) && ttl >= MIN_TOMBSTONE
     }
 }

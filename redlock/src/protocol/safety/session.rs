@@ -1,7 +1,8 @@
-//! Tracks one owner token on the nodes, from its first request until all its keys are known to be gone.
+//! Tracks one owner token on the nodes, from its first request until all its keys are known to be
+//! gone.
 //!
-//! The session does not send anything itself. It returns the requests that are due, records their replies, and decides
-//! each round. Methods that depend on the time take it as an argument.
+//! The session does not send anything itself. It returns the requests that are due, records their
+//! replies, and decides each round. Methods that depend on the time take it as an argument.
 
 mod account;
 mod release;
@@ -35,10 +36,12 @@ pub(crate) struct LockSession {
     /// Whether any extension was allowed to create a key.
     may_be_restored: bool,
     valid_until: Instant,
-    /// The furthest end of validity that any round has asked for, whether or not the round succeeded.
+    /// The furthest end of validity that any round has asked for, whether or not the round
+    /// succeeded.
     requested_until: Instant,
     release: ReleaseState,
-    /// The tally of the nodes' replies to the release. `None` unless a caller has asked for the outcome.
+    /// The tally of the nodes' replies to the release. `None` unless a caller has asked for the
+    /// outcome.
     releases: Option<Box<Releases>>,
 }
 
@@ -62,8 +65,8 @@ pub(crate) struct RoundRequest {
 pub(crate) enum NextRequest {
     /// Raises the name's fencing counter to at least `to`, before the deadline.
     Raise { node: usize, round: RoundId, to: u64, deadline: Instant },
-    /// Removes the owner's key. If earlier requests to this node got no reply, `unknown_until` is the latest time at
-    /// which they could still run.
+    /// Removes the owner's key. If earlier requests to this node got no reply, `unknown_until` is
+    /// the latest time at which they could still run.
     Release { node: usize, unknown_until: Option<Instant> },
 }
 
@@ -87,11 +90,11 @@ pub(crate) struct VoteEvent {
     pub(crate) vote: Option<Validated<Vote>>,
     /// The name's fencing counter on that node.
     pub(crate) counter: Option<Validated<u64>>,
-    /// Whether the node knows that `counter` was stored by a writer. This only matters when a reader extends its
-    /// lock.
+    /// Whether the node knows that `counter` was stored by a writer. This only matters when a
+    /// reader extends its lock.
     pub(crate) is_writers_counter: bool,
-    /// Whether the request left a key on the node, or `None` if it was not allowed to create one. This is separate
-    /// from `vote`, because a grant leaves a key even if its vote is rejected.
+    /// Whether the request left a key on the node, or `None` if it was not allowed to create one.
+    /// This is separate from `vote`, because a grant leaves a key even if its vote is rejected.
     pub(crate) key_effect: Option<KeyEffect>,
 }
 
@@ -121,14 +124,14 @@ impl LockSession {
         self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeMask::default() })
     }
 
-    /// Lets the next extension restore the key on nodes whose last grant has expired. The current validity does not
-    /// depend on them, so they can be treated like nodes that never voted.
+    /// Lets the next extension restore the key on nodes whose last grant has expired. The current
+    /// validity does not depend on them, so they can be treated like nodes that never voted.
     pub(crate) fn lapse_grants(&mut self, now: Instant) {
         self.nodes.iter_mut().for_each(|node| node.lapse(self.valid_until, now));
     }
 
-    /// Begins to extend: the caller sends a request to every node. `incarnations` are the current incarnations of the nodes.
-    /// Returns the nodes that may create the key.
+    /// Begins to extend: the caller sends a request to every node. `incarnations` are the current
+    /// incarnations of the nodes. Returns the nodes that may create the key.
     pub(crate) fn extend(
         &mut self,
         times: &RoundRequest,
@@ -159,7 +162,8 @@ impl LockSession {
         self.requested_until = self.requested_until.max(valid_until);
         let id = RoundId(self.begun);
 
-        // Reserve room for just one round. A session seldom has two, and a plain push would allocate for four.
+        // Reserve room for just one round. A session seldom has two, and a plain push would
+        // allocate for four.
         self.rounds.reserve_exact(1);
         self.rounds.push(Round {
             id,
@@ -178,7 +182,8 @@ impl LockSession {
         let VoteEvent { round, node, vote, counter, key_effect, .. } = reply;
         let vote = vote.map_or(Vote::Unknown, Validated::into_inner);
 
-        // Record the effect even if the round has ended, because a key that was created late must be released too.
+        // Record the effect even if the round has ended, because a key that was created late must
+        // be released too.
         let adopts_stragglers = self.protections.adopt_stragglers();
         if let Some(key_effect) = key_effect
             && (adopts_stragglers || self.round(round).is_some())
@@ -190,8 +195,9 @@ impl LockSession {
             self.record_key_effect(node, key_effect);
         }
 
-        // Record how long the lock may depend on this node's grant. A late reply's round may already be gone, so use
-        // the furthest validity that any round has requested as an upper bound.
+        // Record how long the lock may depend on this node's grant. A late reply's round may
+        // already be gone, so use the furthest validity that any round has requested as an upper
+        // bound.
         let has_key = vote == Vote::Granted || matches!(key_effect, Some(KeyEffect::Key(_)));
         if has_key && let Some(account) = self.nodes.get_mut(node) {
             account.record_grant(self.requested_until);
@@ -207,8 +213,8 @@ impl LockSession {
         }
     }
 
-    /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to raise a fencing
-    /// counter. A round counts each server once.
+    /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to
+    /// raise a fencing counter. A round counts each server once.
     pub(crate) fn validate_vote(
         &mut self,
         round: RoundId,
@@ -216,7 +222,8 @@ impl LockSession {
         reply: &Evidence,
     ) -> Result<Validated, Rejection> {
         let Some(round) = self.rounds.iter_mut().find(|open| open.id == round) else {
-            // The round has ended, so there is no need to detect duplicate servers. The other checks still apply.
+            // The round has ended, so there is no need to detect duplicate servers. The other
+            // checks still apply.
             return validate_reply(node, reply, &mut Servers::default(), &self.protections);
         };
 
@@ -233,7 +240,8 @@ impl LockSession {
         }
     }
 
-    /// Records a node's counter after a raise. A raise brings a granting node's counter up to the lock's token.
+    /// Records a node's counter after a raise. A raise brings a granting node's counter up to the
+    /// lock's token.
     pub(crate) fn on_raise(&mut self, round: RoundId, node: usize, counter: Option<u64>) {
         if let Some(round) = self.round(round) {
             round.record_reply(node, counter);
@@ -244,8 +252,8 @@ impl LockSession {
         self.rounds.iter_mut().find(|round| round.id == id)
     }
 
-    /// Returns the requests that are due, which raise fencing counters or release keys. The session records them as
-    /// sent, so the caller must send them.
+    /// Returns the requests that are due, which raise fencing counters or release keys. The session
+    /// records them as sent, so the caller must send them.
     #[inline]
     pub(crate) fn next_requests(&mut self, now: Instant) -> Vec<NextRequest> {
         let mut due = Vec::new();
@@ -275,8 +283,8 @@ impl LockSession {
         round.is_none_or(|round| round.conclusion(now, &self.protections).is_some())
     }
 
-    /// Ends a round and returns its result, or returns `None` if it is still undecided. This is the only method that
-    /// extends the validity, and it does so only if `may_hold` is true.
+    /// Ends a round and returns its result, or returns `None` if it is still undecided. This is the
+    /// only method that extends the validity, and it does so only if `may_hold` is true.
     pub(crate) fn conclude(&mut self, id: RoundId, may_hold: bool, now: Instant) -> Option<Conclusion> {
         // A round that was already cancelled or concluded cannot extend the validity.
         let Some(round) = self.rounds.iter().find(|round| round.id == id) else {
@@ -292,7 +300,8 @@ impl LockSession {
         self.forget(id);
         let Conclusion::Held { valid_until, token } = conclusion else { return Some(conclusion) };
 
-        // Fail if the caller may no longer hold the lock, or if the release has begun and may have removed the keys.
+        // Fail if the caller may no longer hold the lock, or if the release has begun and may have
+        // removed the keys.
         if !may_hold || self.is_closing() {
             return Some(Conclusion::Failed);
         }
@@ -307,8 +316,8 @@ impl LockSession {
             "a late quorum grants the lock"
         );
 
-        // An extension may request less time than remains. Nodes never shorten a key's TTL, so keep the longer
-        // validity.
+        // An extension may request less time than remains. Nodes never shorten a key's TTL, so keep
+        // the longer validity.
         self.valid_until = self.valid_until.max(valid_until);
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
@@ -324,8 +333,8 @@ impl LockSession {
         }
     }
 
-    /// Whether the lock has a single node, and an extension may have recreated the key there. Once true, this stays
-    /// true, because the reply to that extension can get lost.
+    /// Whether the lock has a single node, and an extension may have recreated the key there. Once
+    /// true, this stays true, because the reply to that extension can get lost.
     pub(super) fn may_be_restored_on_only_node(&self) -> bool {
         self.may_be_restored && self.quorum.nodes() == 1
     }

@@ -1,4 +1,5 @@
-//! Fixtures for the unit tests of the safety rules. `.ci/run mutation` measures what those tests catch.
+//! Fixtures for the unit tests of the safety rules. `.ci/run mutation` measures what those tests
+//! catch.
 
 use std::time::Duration;
 

@@ -19,12 +19,13 @@ pub(crate) enum Purpose {
     Vote,
     /// The state of a lock, or a list of locks.
     Query,
-    /// Reading or writing a period record of `once_per`. Unlike a lock, a record is valid whatever the node's
-    /// incarnation, and its period does not depend on a single node's clock.
+    /// Reading or writing a period record of `once_per`. Unlike a lock, a record is valid whatever
+    /// the node's incarnation, and its period does not depend on a single node's clock.
     Record,
 }
 
-/// Whether a node counts as a member, given the marker that it had when it replied. See `verdict::Verdicts::of`.
+/// Whether a node counts as a member, given the marker that it had when it replied. See
+/// `verdict::Verdicts::of`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Membership {
     /// The client has no verdict on this marker yet.
@@ -37,17 +38,20 @@ pub(crate) enum Membership {
     Unguarded,
     /// The server belongs to the client's fleet and node set.
     Member {
-        /// After the client has switched fleets, how much longer the locks of its previous fleet may be valid.
+        /// After the client has switched fleets, how much longer the locks of its previous fleet
+        /// may be valid.
         wait: Duration,
         /// No token of an earlier fleet exceeds this value.
         token_floor: u64,
     },
 }
 
-/// The known facts about a reply and its node. There are deliberately no defaults, so callers must supply every fact.
+/// The known facts about a reply and its node. There are deliberately no defaults, so callers must
+/// supply every fact.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Evidence {
-    /// Identifies the server that replied: its incarnation, or its process id if it does not keep a marker.
+    /// Identifies the server that replied: its incarnation, or its process id if it does not keep a
+    /// marker.
     pub(crate) server: Option<Incarnation>,
     pub(crate) facts: Facts,
 }
@@ -55,8 +59,8 @@ pub(crate) struct Evidence {
 /// The facts needed to validate a reply, which depend on the kind of reply.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Facts {
-    /// A reply that does not give the lock more time, and so needs no further facts. Refusals and releases are of this
-    /// kind, as are replies to requests that raise a fencing counter.
+    /// A reply that does not give the lock more time, and so needs no further facts. Refusals and
+    /// releases are of this kind, as are replies to requests that raise a fencing counter.
     NoValidity,
     /// A granted acquire or extension.
     Grant(GrantFacts),
@@ -76,7 +80,8 @@ pub(crate) struct GrantFacts {
     /// The node's fencing counter, if the grant has one.
     pub(crate) counter: Option<u64>,
     pub(crate) clock: Trust,
-    /// The distance of the clock from the others in microseconds, if it is too large for a fencing token.
+    /// The distance of the clock from the others in microseconds, if it is too large for a fencing
+    /// token.
     pub(crate) clock_too_far: Option<i64>,
 }
 
@@ -108,13 +113,16 @@ pub(crate) enum Rejection {
     Foreign(ConfigMismatch),
     /// The server was already counted for the node with this index.
     SameServer(usize),
-    /// The server at the address has changed during the request, so the sender of the reply is unknown.
+    /// The server at the address has changed during the request, so the sender of the reply is
+    /// unknown.
     ServerChanged,
     /// The clock has moved by this many microseconds.
     ClockMoved(i64),
-    /// The clock was not watched for long enough. Contains its distance from the others, if that is known.
+    /// The clock was not watched for long enough. Contains its distance from the others, if that is
+    /// known.
     ClockUnwatched(Option<i64>),
-    /// The node's clock or ours has recently moved, and locks granted before the move may still be held.
+    /// The node's clock or ours has recently moved, and locks granted before the move may still be
+    /// held.
     ClockSettling,
     /// The clock is too far from the others for fencing tokens.
     ClockTooFar(i64),
@@ -122,7 +130,8 @@ pub(crate) enum Rejection {
     Unchecked,
     /// The client has not yet decided whether the server, with its current marker, is a member.
     Unjudged,
-    /// The client's list mixes two fleets. Contains the index of the node that belongs to the other fleet.
+    /// The client's list mixes two fleets. Contains the index of the node that belongs to the other
+    /// fleet.
     MixedList(usize),
     /// The client has switched to another fleet. Locks of the old one may be valid for this long.
     NewFleet(Duration),
@@ -133,8 +142,8 @@ pub(crate) enum Rejection {
 }
 
 impl Rejection {
-    /// Whether the keys in a rejected query reply still count. If so, the reply proves that those keys exist, but not
-    /// that others are absent.
+    /// Whether the keys in a rejected query reply still count. If so, the reply proves that those
+    /// keys exist, but not that others are absent.
     pub(crate) fn keeps_keys(self) -> bool {
         matches!(
             self,
@@ -153,15 +162,16 @@ impl Rejection {
 pub(crate) struct Servers(SmallVec<[(Incarnation, usize); 5]>);
 
 impl Servers {
-    /// Records that `server` has replied as `node`. If the same server has already replied as a different node,
-    /// returns that node's index.
+    /// Records that `server` has replied as `node`. If the same server has already replied as a
+    /// different node, returns that node's index.
     fn insert(&mut self, server: Incarnation, node: usize) -> Option<usize> {
         let Some(&(_, first_node)) = self.0.iter().find(|&&(known, _)| known == server) else {
             self.0.push((server, node));
             return None;
         };
 
-        // The same node is not a duplicate. It may reply twice in a round: once to vote, and once to raise its counter.
+        // The same node is not a duplicate. It may reply twice in a round: once to vote, and once
+        // to raise its counter.
         if first_node == node {
             return None;
         }
@@ -170,10 +180,11 @@ impl Servers {
     }
 }
 
-/// A value from a reply that has passed [`validate_reply`]. `Validated<()>` is just the proof of validation.
+/// A value from a reply that has passed [`validate_reply`]. `Validated<()>` is just the proof of
+/// validation.
 ///
-/// Rounds and queries count only this type, and no other module can construct it. Code that skips the validation
-/// therefore does not compile.
+/// Rounds and queries count only this type, and no other module can construct it. Code that skips
+/// the validation therefore does not compile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Validated<T = ()>(T);
 
@@ -221,8 +232,8 @@ pub(crate) fn validate_reply(
         }
     }
 
-    // This check must come after the one for duplicate servers. A reply that fails it still has its keys counted, so
-    // a duplicate server's keys would otherwise be counted twice.
+    // This check must come after the one for duplicate servers. A reply that fails it still has its
+    // keys counted, so a duplicate server's keys would otherwise be counted twice.
     if let Facts::Query(query) = &reply.facts {
         validate_absence(query, protections)?;
     }
@@ -230,7 +241,8 @@ pub(crate) fn validate_reply(
     Ok(Validated(()))
 }
 
-/// Accepts a grant only from a member whose clock is trusted, and whose process has passed the preflight checks.
+/// Accepts a grant only from a member whose clock is trusted, and whose process has passed the
+/// preflight checks.
 fn validate_grant(grant: &GrantFacts, protections: &Protections) -> Result<(), Rejection> {
     validate_membership(grant, protections)?;
     validate_clock(grant)?;
@@ -247,8 +259,8 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
     match grant.membership {
         Membership::Excluded(mismatch) => Err(Rejection::Foreign(mismatch)),
         Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
-        // If the server is both unjudged and unchecked, report it as unchecked. That only affects the error message,
-        // because either rejection makes the engine examine the server.
+        // If the server is both unjudged and unchecked, report it as unchecked. That only affects
+        // the error message, because either rejection makes the engine examine the server.
         Membership::Unjudged if !grant.is_checked => Err(Rejection::Unchecked),
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Unjudged | Membership::Unguarded => Ok(()),
@@ -256,8 +268,8 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
     }
 }
 
-/// After a switch of fleets, accepts a new lock only once the old fleet's locks have expired, and only with a higher
-/// token.
+/// After a switch of fleets, accepts a new lock only once the old fleet's locks have expired, and
+/// only with a higher token.
 fn validate_after_earlier_fleet(
     grant: &GrantFacts,
     wait: Duration,
@@ -278,7 +290,8 @@ fn validate_after_earlier_fleet(
     Ok(())
 }
 
-/// Rejects a clock that may have expired another holder's key early, or may break the order of fencing tokens.
+/// Rejects a clock that may have expired another holder's key early, or may break the order of
+/// fencing tokens.
 fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
     // The order of these checks only affects which reason is reported.
     if let Trust::Moved(moved) = grant.clock {
@@ -297,8 +310,8 @@ fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
     Ok(())
 }
 
-/// Rejects the reply to a query if its server is excluded, if the client's list mixes two fleets, or if the server
-/// changed during the request.
+/// Rejects the reply to a query if its server is excluded, if the client's list mixes two fleets,
+/// or if the server changed during the request.
 fn validate_sender(
     query: &QueryFacts,
     server: Option<Incarnation>,
@@ -313,8 +326,8 @@ fn validate_sender(
         return Err(Rejection::MixedList(stray));
     }
 
-    // The server's identity is read before the request and after the reply. If it changed, we cannot tell which server
-    // replied.
+    // The server's identity is read before the request and after the reply. If it changed, we
+    // cannot tell which server replied.
     if let Some(before) = query.earlier_server
         && let Some(after) = server
         && before != after
@@ -325,8 +338,8 @@ fn validate_sender(
     Ok(())
 }
 
-/// Decides whether the reply can be trusted about missing keys, so that it counts as evidence that nobody holds the
-/// lock.
+/// Decides whether the reply can be trusted about missing keys, so that it counts as evidence that
+/// nobody holds the lock.
 fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(), Rejection> {
     // Only a clock that was set forward expires keys early.
     if let Trust::Moved(moved) = query.clock
@@ -349,8 +362,8 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
         return Err(Rejection::Forgetful);
     }
 
-    // Reject the reply if the node is not yet known to be a member, or if the client has just switched fleets. The
-    // holder may then have its keys on other servers.
+    // Reject the reply if the node is not yet known to be a member, or if the client has just
+    // switched fleets. The holder may then have its keys on other servers.
     match query.membership {
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Member { wait, .. } if !wait.is_zero() => Err(Rejection::NewFleet(wait)),
@@ -358,10 +371,11 @@ fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(),
     }
 }
 
-/// Whether a node may have lost locks that are still valid. `clock` is its own time in microseconds.
+/// Whether a node may have lost locks that are still valid. `clock` is its own time in
+/// microseconds.
 ///
-/// Any locks that the node lost have expired by the end of its quarantine. From then on this returns false, even if
-/// no client has admitted the node yet.
+/// Any locks that the node lost have expired by the end of its quarantine. From then on this
+/// returns false, even if no client has admitted the node yet.
 pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bool {
     match status {
         MemoryStatus::Unguarded => false,
@@ -372,10 +386,10 @@ pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bo
 
 /// How many nodes must lack an owner's key to prove that it does not hold the lock.
 ///
-/// If the node set can change, the holder may be using the previous or the next set, with one node more or less. For
-/// example, suppose that we have four nodes and the holder has five. Its quorum of three may include only two of
-/// ours, so three of our nodes must lack the key instead of two. The markers cannot rule this out, because a node can
-/// miss a change.
+/// If the node set can change, the holder may be using the previous or the next set, with one node
+/// more or less. For example, suppose that we have four nodes and the holder has five. Its quorum
+/// of three may include only two of ours, so three of our nodes must lack the key instead of two.
+/// The markers cannot rule this out, because a node can miss a change.
 pub(crate) fn witnesses(quorum: Quorum, has_markers: bool, protections: &Protections) -> usize {
     let majority = quorum.nodes() / 2 + 1;
 

@@ -1,9 +1,9 @@
-//! Decides whether the server behind each address is a member. This *verdict* is based on the server's marker, and
-//! applies only to replies that carry the same marker.
+//! Decides whether the server behind each address is a member. This *verdict* is based on the
+//! server's marker, and applies only to replies that carry the same marker.
 //!
-//! A probe reads a server's marker and roster. [`Verdicts::judge`] then applies the rules of the modules `membership`
-//! and `fleet` to all nodes. The same steps run at startup, when a node comes up late, and after a reconnect. A
-//! server cannot vote until it has been judged.
+//! A probe reads a server's marker and roster. [`Verdicts::judge`] then applies the rules of the
+//! modules `membership` and `fleet` to all nodes. The same steps run at startup, when a node comes
+//! up late, and after a reconnect. A server cannot vote until it has been judged.
 
 #[cfg(test)]
 mod tests;
@@ -26,22 +26,25 @@ pub(crate) fn marker_id(status: MemoryStatus) -> Option<MarkerId> {
 struct Subject {
     incarnation: Incarnation,
     fleet: u64,
-    /// The marker's node set number, or the client's if that is lower. A verdict thus survives when the node moves on
-    /// to a later set. `Verdicts::of` checks for each reply whether that set is still open to the client.
+    /// The marker's node set number, or the client's if that is lower. A verdict thus survives when
+    /// the node moves on to a later set. `Verdicts::of` checks for each reply whether that set is
+    /// still open to the client.
     set: u64,
 }
 
 /// The result of the latest judgement for one address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Verdict {
-    /// The server cannot vote yet. It has no marker, has not been probed, or has yet to join our fleet.
+    /// The server cannot vote yet. It has no marker, has not been probed, or has yet to join our
+    /// fleet.
     #[default]
     Unjudged,
     /// The node does not keep a marker, so there is nothing to judge.
     Unguarded,
     /// Replies count as long as the node has this marker.
     Member(Subject),
-    /// Replies do not count as long as the node has this marker. `None` stands for a server without a marker.
+    /// Replies do not count as long as the node has this marker. `None` stands for a server without
+    /// a marker.
     Excluded(Option<Subject>, ConfigMismatch),
 }
 
@@ -54,8 +57,8 @@ struct Record {
     probed: Option<ProbedMarker>,
     history: ServerHistory,
     verdict: Verdict,
-    /// The last server at this address that was judged to be a member. It is used to notice when a new server takes
-    /// over.
+    /// The last server at this address that was judged to be a member. It is used to notice when a
+    /// new server takes over.
     voter: Option<Subject>,
 }
 
@@ -65,8 +68,8 @@ pub(crate) struct Probe {
     /// The known status of the node before the request, and after the reply.
     pub(crate) status: (MemoryStatus, MemoryStatus),
     pub(crate) roster: RosterCopy,
-    /// An upper bound on the node's fencing counters. `None` if the server's marker differs from the one that the
-    /// client knows.
+    /// An upper bound on the node's fencing counters. `None` if the server's marker differs from
+    /// the one that the client knows.
     pub(crate) counter_bound: Option<u64>,
     pub(crate) sent: Instant,
     /// The node's own time at `sent`, in microseconds.
@@ -78,8 +81,9 @@ pub(crate) struct Probe {
 pub(crate) struct Effects {
     /// Whether the engine must end all leases, including those that are being acquired.
     pub(crate) ends_leases: bool,
-    /// Whether a member may now vote with a different incarnation, fleet or node set than before, for example after a
-    /// restart or a replacement. It may lack the keys of the locks that are currently held.
+    /// Whether a member may now vote with a different incarnation, fleet or node set than before,
+    /// for example after a restart or a replacement. It may lack the keys of the locks that are
+    /// currently held.
     pub(crate) has_new_voter: bool,
     /// Whether any verdict changed, in which case markers may need updating.
     pub(crate) has_changed: bool,
@@ -89,8 +93,8 @@ pub(crate) struct Effects {
 #[derive(Debug)]
 pub(crate) struct Verdicts {
     guard: RestartGuard,
-    /// Whether to detect servers that return to an address. This is off for read-only clients, which cannot quarantine
-    /// such a server and would exclude it forever.
+    /// Whether to detect servers that return to an address. This is off for read-only clients,
+    /// which cannot quarantine such a server and would exclude it forever.
     keeps_history: bool,
     nodes: Vec<Record>,
     /// The fleet whose votes count. A fleet is the nodes that vote together.
@@ -124,8 +128,8 @@ impl Verdicts {
             return Membership::Excluded(mismatch);
         }
 
-        // Check the marker's settings for every reply, because the client's node set may have been closed since the
-        // verdict.
+        // Check the marker's settings for every reply, because the client's node set may have been
+        // closed since the verdict.
         if let Some((_, theirs)) = &marker_id
             && let Some(mismatch) =
                 mismatch_except_fleet(theirs, &self.guard.wanted, NodeSets::of(protections))
@@ -140,7 +144,8 @@ impl Verdicts {
             return Membership::Unguarded;
         }
 
-        // A verdict covers only the marker that was judged, and only while the client stays with that fleet.
+        // A verdict covers only the marker that was judged, and only while the client stays with
+        // that fleet.
         let Verdict::Member(judged) = verdict else { return Membership::Unjudged };
         if Some(judged) != subject || Some(judged.fleet) != self.home.fleet {
             return Membership::Unjudged;
@@ -155,8 +160,9 @@ impl Verdicts {
         status.marker().is_some() && self.probed(node, status).is_none()
     }
 
-    /// Records the reply to a probe. The node's marker counts as probed only if it did not change during the probe,
-    /// because the roster in the reply could otherwise belong to a different marker.
+    /// Records the reply to a probe. The node's marker counts as probed only if it did not change
+    /// during the probe, because the roster in the reply could otherwise belong to a different
+    /// marker.
     pub(crate) fn record_probe(&mut self, node: usize, probe: Probe) {
         let (before, after) = probe.status;
 
@@ -165,8 +171,8 @@ impl Verdicts {
             return;
         }
 
-        // Check that the marker did not change during the probe. A probe that began without a connection passes,
-        // because there is no earlier marker to compare with.
+        // Check that the marker did not change during the probe. A probe that began without a
+        // connection passes, because there is no earlier marker to compare with.
         let is_steady = before == MemoryStatus::Unknown || self.has_same_subject(before, after);
         if is_steady
             && let Some(marker) = after.marker()
@@ -175,8 +181,8 @@ impl Verdicts {
             self.nodes[node].probed =
                 Some(ProbedMarker { marker, counter_bound, at: probe.sent, time: probe.time });
         } else {
-            // This probe did not confirm the node's marker. Keep the result of the previous probe if it matches the
-            // marker that the node has now, and discard it otherwise.
+            // This probe did not confirm the node's marker. Keep the result of the previous probe
+            // if it matches the marker that the node has now, and discard it otherwise.
             self.nodes[node].probed = self.probed(node, after);
         }
 
@@ -196,8 +202,8 @@ impl Verdicts {
         let candidate = self.candidate(seen, &judgement);
         let leases = self.home.follow(candidate, &self.guard, now);
 
-        // End all leases if the list turns out to mix two fleets, because others may hold the same locks in the other
-        // fleet.
+        // End all leases if the list turns out to mix two fleets, because others may hold the same
+        // locks in the other fleet.
         let has_become_mixed = self.mixed.is_none() && judgement.mixed.is_some();
         self.mixed = judgement.mixed;
         let ends_leases = leases == Leases::Lost || has_become_mixed;
@@ -245,8 +251,8 @@ impl Verdicts {
         Members::of(self.nodes.iter().map(|node| node.address.as_str()))
     }
 
-    /// The verdict on a reachable node. To be a member, it must have been probed, belong to the client's current fleet,
-    /// and not be excluded.
+    /// The verdict on a reachable node. To be a member, it must have been probed, belong to the
+    /// client's current fleet, and not be excluded.
     fn verdict(&self, node: usize, status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Verdict {
         let subject = self.subject(marker_id(status));
         if let Some(mismatch) = exclusion {
@@ -270,8 +276,8 @@ impl Verdicts {
             return Verdict::Unjudged;
         }
 
-        // If the node's roster is exactly our list, its fleet and ours were created from the same list. Report a
-        // divided fleet, which clients resolve by quarantining the node.
+        // If the node's roster is exactly our list, its fleet and ours were created from the same
+        // list. Report a divided fleet, which clients resolve by quarantining the node.
         let has_our_list = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
         if has_our_list {
             return Verdict::Excluded(Some(subject), ConfigMismatch::DividedFleet);
@@ -293,13 +299,13 @@ impl Verdicts {
             }
             markers[node] = Some(marker);
 
-            // Use the probe's data with the node's current marker, because the node may have been admitted since the
-            // probe.
+            // Use the probe's data with the node's current marker, because the node may have been
+            // admitted since the probe.
             nodes[node] = self.probed(node, member.status).map(|probed| ProbedMarker { marker, ..probed });
         }
 
-        // Nodes that do not keep markers count towards every fleet's quorum. At least one marker is still needed to
-        // identify the fleet.
+        // Nodes that do not keep markers count towards every fleet's quorum. At least one marker is
+        // still needed to identify the fleet.
         let unguarded = seen.iter().filter(|node| node.status == MemoryStatus::Unguarded).count();
         let needed = self.guard.quorum.size().saturating_sub(unguarded).max(1);
 
@@ -317,7 +323,8 @@ impl Verdicts {
         )
     }
 
-    /// Combines the current state of each node with the record of its address, as input for `membership`.
+    /// Combines the current state of each node with the record of its address, as input for
+    /// `membership`.
     pub(crate) fn list(&self, seen: &[ObservedNode]) -> Vec<Entry<'_>> {
         let entries = self.nodes.iter().zip(seen).enumerate().map(|(node, (record, &seen))| Entry {
             address: &record.address,
@@ -330,7 +337,8 @@ impl Verdicts {
         entries.collect()
     }
 
-    /// Forgets the previous fleet after this client has run `init`, whose caller guarantees that nobody holds a lock.
+    /// Forgets the previous fleet after this client has run `init`, whose caller guarantees that
+    /// nobody holds a lock.
     pub(crate) fn forget_home(&mut self) {
         self.home = Home::default();
     }
@@ -344,14 +352,14 @@ impl Verdicts {
         if let Verdict::Excluded(_, mismatch) = self.nodes[node].verdict { Some(mismatch) } else { None }
     }
 
-    /// Whether any node is excluded because the fleet is divided, which means that several fleets were created from
-    /// the client's list.
+    /// Whether any node is excluded because the fleet is divided, which means that several fleets
+    /// were created from the client's list.
     pub(crate) fn is_divided(&self) -> bool {
         (0..self.nodes.len()).any(|node| self.exclusion(node) == Some(ConfigMismatch::DividedFleet))
     }
 
-    /// The node set that a client should be configured with to resolve this node's mismatch, as its number and its
-    /// members.
+    /// The node set that a client should be configured with to resolve this node's mismatch, as its
+    /// number and its members.
     pub(crate) fn expected_set(&self, node: usize, mismatch: ConfigMismatch) -> Option<(u64, Members)> {
         let fleet_of_node = self.roster(node).roster().map(|roster| roster.fleet);
 
@@ -359,8 +367,8 @@ impl Verdicts {
             ConfigMismatch::LaterNodeSet { theirs, .. } => {
                 self.find_set(theirs, [fleet_of_node, self.judged_by])
             }
-            // Prefer our fleet's roster. Fall back on the node's own, in case none of our nodes is a member of that
-            // set.
+            // Prefer our fleet's roster. Fall back on the node's own, in case none of our nodes is
+            // a member of that set.
             ConfigMismatch::EarlierNodeSet { ours, .. } | ConfigMismatch::NotInRoster { ours } => {
                 self.find_set(ours, [self.judged_by, fleet_of_node])
             }
@@ -368,7 +376,8 @@ impl Verdicts {
         }
     }
 
-    /// Looks up node set `number` in the roster of each of the `fleets` in turn, and returns the first match.
+    /// Looks up node set `number` in the roster of each of the `fleets` in turn, and returns the
+    /// first match.
     fn find_set(&self, number: u64, fleets: [Option<u64>; 2]) -> Option<(u64, Members)> {
         for fleet in fleets.into_iter().flatten() {
             let copies = self.nodes.iter().filter_map(|node| node.roster.roster());
@@ -385,13 +394,14 @@ impl Verdicts {
         now < self.home.waits_until
     }
 
-    /// The minimum value for this node's fencing counters. It keeps new tokens above those of the client's previous
-    /// fleet, and is zero for a non-member.
+    /// The minimum value for this node's fencing counters. It keeps new tokens above those of the
+    /// client's previous fleet, and is zero for a non-member.
     pub(crate) fn token_floor(&self, node: usize) -> u64 {
         if matches!(self.nodes[node].verdict, Verdict::Member(_)) { self.home.token_floor } else { 0 }
     }
 
-    /// The result of the node's latest probe, or `None` if the probed marker does not match the one in `status`.
+    /// The result of the node's latest probe, or `None` if the probed marker does not match the one
+    /// in `status`.
     fn probed(&self, node: usize, status: MemoryStatus) -> Option<ProbedMarker> {
         let probed = self.nodes[node].probed?;
         if !self.has_same_subject(MemoryStatus::Marked(probed.marker), status) {
@@ -401,7 +411,8 @@ impl Verdicts {
         Some(probed)
     }
 
-    /// Whether the two statuses have the same incarnation, fleet and node set, so that one verdict applies to both.
+    /// Whether the two statuses have the same incarnation, fleet and node set, so that one verdict
+    /// applies to both.
     fn has_same_subject(&self, one: MemoryStatus, other: MemoryStatus) -> bool {
         self.subject(marker_id(one)) == self.subject(marker_id(other))
     }

@@ -1,21 +1,23 @@
-//! Distinguishes a node that may be reconnecting from one that is dead. A shutdown waits only for the former.
+//! Distinguishes a node that may be reconnecting from one that is dead. A shutdown waits only for
+//! the former.
 
 use std::time::Duration;
 
 use crate::id::Instant;
 
-/// The time allowed for a backend's backoff before it reconnects. The time for [`RECONNECT_ROUND_TRIPS`] is added to
-/// it.
+/// The time allowed for a backend's backoff before it reconnects. The time for
+/// [`RECONNECT_ROUND_TRIPS`] is added to it.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
-/// The round trips that a reconnect needs: for TCP, TLS, the store's handshake, and repeating the request.
+/// The round trips that a reconnect needs: for TCP, TLS, the store's handshake, and repeating the
+/// request.
 const RECONNECT_ROUND_TRIPS: u32 = 6;
 
 #[derive(Debug, Clone, Copy)]
 enum Presence {
     /// The time of the node's latest reply.
     RepliedAt(Instant),
-    /// All requests sent from `since` onwards went unanswered. The node gets a grace period to reconnect, which
-    /// starts at `awaited_from`.
+    /// All requests sent from `since` onwards went unanswered. The node gets a grace period to
+    /// reconnect, which starts at `awaited_from`.
     Absent { since: Instant, awaited_from: Instant },
 }
 
@@ -41,7 +43,8 @@ impl Absences {
         self.0[node] = Presence::RepliedAt(now);
         let Presence::Absent { since: failed_at, .. } = before else { return };
 
-        // Nodes that failed at the same time probably had the same cause, so give them another chance to reconnect.
+        // Nodes that failed at the same time probably had the same cause, so give them another
+        // chance to reconnect.
         for other in &mut self.0 {
             if let Presence::Absent { since, awaited_from } = other
                 && failed_at.saturating_since(*since) < RECONNECT_PAUSE

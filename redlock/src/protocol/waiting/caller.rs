@@ -28,7 +28,8 @@ impl Attempts {
         self != Self::Unlimited
     }
 
-    /// The number of attempts that may follow the `current` one, which counts from 1. `None` without a limit.
+    /// The number of attempts that may follow the `current` one, which counts from 1. `None`
+    /// without a limit.
     pub(crate) fn left_after(self, current: u32) -> Option<u32> {
         let retries_made = current.saturating_sub(1);
         match self {
@@ -46,10 +47,11 @@ pub(crate) enum CallerKind {
     Writer,
     /// Waits for a shared lock, concurrently with the other readers of its client.
     Reader,
-    /// Has a priority, so it needs its own entry in the wait queue, even while its client holds the lock.
+    /// Has a priority, so it needs its own entry in the wait queue, even while its client holds the
+    /// lock.
     Prioritized,
-    /// Has a retry limit. It does not wait in line behind local callers, because it would make no attempts there, and
-    /// so might never reach its limit.
+    /// Has a retry limit. It does not wait in line behind local callers, because it would make no
+    /// attempts there, and so might never reach its limit.
     Retrier,
     /// Makes a single attempt.
     Try,

@@ -1,14 +1,15 @@
 //! Classifies a failed round of acquire: a holder, earlier waiters, a split vote, or too few nodes.
 //!
-//! A failed round in which no owner has a quorum is a *split vote*. `try_acquire` and the last attempt of `retries(n)`
-//! repeat such a round several times, so that one of the contenders wins. They stop and report "busy" as soon as they
-//! find evidence of a holder.
+//! A failed round in which no owner has a quorum is a *split vote*. `try_acquire` and the last
+//! attempt of `retries(n)` repeat such a round several times, so that one of the contenders wins.
+//! They stop and report "busy" as soon as they find evidence of a holder.
 
 use std::time::Duration;
 
 use crate::protocol::Quorum;
 
-/// One node's vote in an acquire, with the details that decide how to wait. `O` identifies an owner.
+/// One node's vote in an acquire, with the details that decide how to wait. `O` identifies an
+/// owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AcquireVote<O> {
     /// The node has granted the name to this round.
@@ -28,11 +29,12 @@ pub(crate) enum AcquireVote<O> {
 pub(crate) enum RoundFailure {
     /// Another owner has the lock on a quorum.
     Held {
-        /// How long until the holder's keys have expired on a quorum, unless they are renewed. `None` if too few
-        /// refusals report an expiry.
+        /// How long until the holder's keys have expired on a quorum, unless they are renewed.
+        /// `None` if too few refusals report an expiry.
         remaining: Option<Duration>,
     },
-    /// No owner was seen on a quorum. Contenders have split the votes, or a holder is only partly visible.
+    /// No owner was seen on a quorum. Contenders have split the votes, or a holder is only partly
+    /// visible.
     Split,
     /// Too many nodes have earlier waiters in their queues for this caller to reach a quorum.
     Queued,
@@ -75,7 +77,8 @@ fn refusals<O: Copy>(votes: &[AcquireVote<O>]) -> impl Iterator<Item = (Option<O
 fn nodes_held_by<O: Copy + Eq>(candidate: Option<O>, votes: &[AcquireVote<O>]) -> usize {
     let named = refusals(votes).filter(|&(owner, _)| owner.is_some() && owner == candidate).count();
 
-    // Attribute keys with an unknown owner to the candidate, unless a grant shows that the lock was free on some node.
+    // Attribute keys with an unknown owner to the candidate, unless a grant shows that the lock was
+    // free on some node.
     if votes.contains(&AcquireVote::Granted) {
         return named;
     }
@@ -84,8 +87,8 @@ fn nodes_held_by<O: Copy + Eq>(candidate: Option<O>, votes: &[AcquireVote<O>]) -
     named + unnamed
 }
 
-/// Votes from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?` an unnamed
-/// owner, `<` queued, or the letter of an owner.
+/// Votes from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?`
+/// an unnamed owner, `<` queued, or the letter of an owner.
 #[cfg(test)]
 pub(crate) fn votes(text: &str) -> Vec<AcquireVote<char>> {
     let vote = |node| match node {

@@ -1,14 +1,15 @@
 //! Flow control: keeps a client's own traffic from delaying its renewals.
 //!
-//! Each node has an outbox and a window. A call or a renewal starts when a quorum of nodes has capacity. A slower node
-//! skips the requests that expire in its outbox, and a later renewal restores the lock there. A skipped request is
-//! a missing vote, so nothing here can grant a lock.
+//! Each node has an outbox and a window. A call or a renewal starts when a quorum of nodes has
+//! capacity. A slower node skips the requests that expire in its outbox, and a later renewal
+//! restores the lock there. A skipped request is a missing vote, so nothing here can grant a lock.
 //!
 //! A round that fails because of skipped requests does not count as an attempt.
 //!
-//! **Limit:** a busy client starts by sending a whole window of requests: 32 to a nearby node, and up to 200 to one
-//! that is 80 ms away. The node must answer these requests from all busy clients within one node timeout. A process
-//! that saturates the nodes delays all others by about an eighth of its node timeout.
+//! **Limit:** a busy client starts by sending a whole window of requests: 32 to a nearby node, and
+//! up to 200 to one that is 80 ms away. The node must answer these requests from all busy clients
+//! within one node timeout. A process that saturates the nodes delays all others by about an eighth
+//! of its node timeout.
 
 mod outbox;
 #[cfg(test)]
@@ -29,8 +30,8 @@ pub(crate) use outbox::{Departures, Envelope, RequestKind, Sent};
 
 /// How long a node's capacity is ignored after one of its votes was rejected.
 const ABSTENTION_TIME: Duration = Duration::from_secs(1);
-/// A node counts as too slow once it has been skipping requests for this long. Until then, its window may still be
-/// growing.
+/// A node counts as too slow once it has been skipping requests for this long. Until then, its
+/// window may still be growing.
 const MIN_LAG_TIME: Duration = Duration::from_secs(1);
 /// After this long without skipping a request, a node counts as having caught up.
 const LAG_RESET_TIME: Duration = Duration::from_secs(60);
@@ -38,8 +39,8 @@ const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
 /// Callers that lack the time for a round are shed only if at least this many are waiting.
 pub(crate) const MIN_WAITERS_TO_SHED: usize = 8;
-/// How many task wake-ups a call must have time for, in addition to its rounds. Shedding a caller costs one wake-up,
-/// so this allows for several callers being shed in a row.
+/// How many task wake-ups a call must have time for, in addition to its rounds. Shedding a caller
+/// costs one wake-up, so this allows for several callers being shed in a row.
 const WAKEUPS_IN_RESERVE: u32 = 16;
 
 /// How a sent request ended.
@@ -78,16 +79,17 @@ impl Budget {
         self.deadline.saturating_since(self.started) / self.locks.max(1)
     }
 
-    /// Whether the call has too little time left to get its locks. `round` is the typical duration of a round, and
-    /// `lag` is the runtime's delay in waking a task.
+    /// Whether the call has too little time left to get its locks. `round` is the typical duration
+    /// of a round, and `lag` is the runtime's delay in waking a task.
     pub(crate) fn is_too_late(self, round: Duration, lag: Duration, now: Instant) -> bool {
-        // Estimate generously: allow twice the typical round for each lock, and add one extra lock as a margin.
+        // Estimate generously: allow twice the typical round for each lock, and add one extra lock
+        // as a margin.
         let per_lock = round.saturating_mul(2).saturating_add(Duration::from_millis(1));
         let for_rounds = per_lock.saturating_mul(self.locks.saturating_add(1));
         let needed = for_rounds.saturating_add(lag.saturating_mul(WAKEUPS_IN_RESERVE));
 
-        // Cap the estimate, so that slow nodes cannot make a call late from the start. For example, a call for two
-        // locks within 1 s is never late in its first 250 ms.
+        // Cap the estimate, so that slow nodes cannot make a call late from the start. For example,
+        // a call for two locks within 1 s is never late in its first 250 ms.
         let wait_limit = self.deadline.saturating_since(self.started);
         let max_needed = wait_limit - wait_limit / 2 / self.locks.max(1);
 
@@ -112,8 +114,8 @@ struct NodeFlow<T> {
     unanswered_at: Option<Instant>,
     /// When the node last replied after an unusually long silence with requests outstanding.
     gap_ended_at: Instant,
-    /// The latest unusually long silence of the node. The range is empty if that silence closely followed another,
-    /// because repeated silences suggest load rather than a stall.
+    /// The latest unusually long silence of the node. The range is empty if that silence closely
+    /// followed another, because repeated silences suggest load rather than a stall.
     stall: Range<Instant>,
     abstains_until: Instant,
     lag: Option<Lag>,
@@ -126,7 +128,8 @@ pub(crate) struct Flow<T> {
     absences: Absences,
     /// A fixed limit for the open calls on a node, for tests.
     pub(crate) max_calls: usize,
-    /// When all locks were last renewed early, to restore their keys on a node that had skipped requests.
+    /// When all locks were last renewed early, to restore their keys on a node that had skipped
+    /// requests.
     restored_at: Instant,
 }
 
@@ -141,13 +144,14 @@ impl<T> Flow<T> {
         }
     }
 
-    /// Counts a request as sent if it can go out now. On `None`, the caller must [`push`](Self::push) it.
+    /// Counts a request as sent if it can go out now. On `None`, the caller must
+    /// [`push`](Self::push) it.
     pub(crate) fn try_send(&mut self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         self.nodes[node].outbox.try_send(envelope, now)
     }
 
-    /// Queues a request. If it is a release and the matching acquire has not been sent yet, neither is needed, so
-    /// both are returned as dropped.
+    /// Queues a request. If it is a release and the matching acquire has not been sent yet, neither
+    /// is needed, so both are returned as dropped.
     pub(crate) fn push(
         &mut self,
         node: usize,
@@ -173,8 +177,8 @@ impl<T> Flow<T> {
         self.nodes.iter().filter_map(|node| node.outbox.next_expiry()).min()
     }
 
-    /// Frees the capacity of a request. If the node has gone silent, returns its unsent releases as dropped, so that
-    /// their callers do not wait for a whole TTL.
+    /// Frees the capacity of a request. If the node has gone silent, returns its unsent releases as
+    /// dropped, so that their callers do not wait for a whole TTL.
     pub(crate) fn on_end(&mut self, node: usize, sent: Sent, end: RequestEnd, now: Instant) -> Departures<T> {
         // Read the count first, because the load that the window measures includes this request.
         let flow = &mut self.nodes[node];
@@ -201,7 +205,8 @@ impl<T> Flow<T> {
         dropped
     }
 
-    /// Records the reply to a probe. `round_trip` is `None` for a node that does not report its clock.
+    /// Records the reply to a probe. `round_trip` is `None` for a node that does not report its
+    /// clock.
     pub(crate) fn on_probe(&mut self, node: usize, round_trip: Option<Duration>, now: Instant) {
         self.absences.on_reply(node, now);
         if let Some(round_trip) = round_trip {
@@ -213,8 +218,8 @@ impl<T> Flow<T> {
         self.absences.on_failure(node, sent);
     }
 
-    /// The time from which all of `nodes` count as dead. Returns `None` if one of them is replying, or if the fleet
-    /// has too few replying nodes for a quorum.
+    /// The time from which all of `nodes` count as dead. Returns `None` if one of them is replying,
+    /// or if the fleet has too few replying nodes for a quorum.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
         if self.has_outage() {
             return None;
@@ -235,8 +240,8 @@ impl<T> Flow<T> {
         self.nodes[node].abstains_until = now.saturating_add(ABSTENTION_TIME);
     }
 
-    /// Records a skipped request. Returns `true` when it becomes clear that the node cannot keep up, once for each
-    /// period of lag.
+    /// Records a skipped request. Returns `true` when it becomes clear that the node cannot keep
+    /// up, once for each period of lag.
     pub(crate) fn on_skip(&mut self, node: usize, now: Instant) -> bool {
         let lag = self.nodes[node].lag.get_or_insert(Lag { first: now, latest: now, is_reported: false });
         let since_last_skip = now.saturating_since(lag.latest);
@@ -258,8 +263,9 @@ impl<T> Flow<T> {
         true
     }
 
-    /// Whether to renew all locks now. This is needed if node `failed` has stopped replying, and another node may
-    /// lack some keys because it recently skipped requests. A renewal restores those keys.
+    /// Whether to renew all locks now. This is needed if node `failed` has stopped replying, and
+    /// another node may lack some keys because it recently skipped requests. A renewal restores
+    /// those keys.
     pub(crate) fn must_restore(&mut self, failed: usize, now: Instant) -> bool {
         if self.nodes[failed].is_replying() || now.saturating_since(self.restored_at) < RESTORE_PAUSE {
             return false;
@@ -304,8 +310,8 @@ impl<T> Flow<T> {
 
     /// The number of acquires and queries that may start now.
     pub(crate) fn capacity_for_calls(&self, now: Instant) -> usize {
-        // Leave out nodes that are failing or whose votes do not count. They may have capacity, but cannot complete a
-        // quorum.
+        // Leave out nodes that are failing or whose votes do not count. They may have capacity, but
+        // cannot complete a quorum.
         let of_voters = self.of_quorum(
             |node| node.link != Link::Failing && !node.abstains(now),
             |outbox| self.limited_capacity(outbox),
@@ -323,8 +329,8 @@ impl<T> Flow<T> {
         outbox.capacity_for_calls().min(self.max_calls.saturating_sub(outbox.open_calls()))
     }
 
-    /// The number of renewals that may start now. There is no limit during an outage, so that every holder finds out
-    /// about it.
+    /// The number of renewals that may start now. There is no limit during an outage, so that every
+    /// holder finds out about it.
     pub(crate) fn capacity_for_renewals(&self, now: Instant) -> usize {
         let of_voters =
             self.of_quorum(|node| node.is_replying() && !node.abstains(now), Outbox::capacity_for_renewals);
@@ -338,8 +344,8 @@ impl<T> Flow<T> {
 
     /// Whether a call has too little time left for its rounds.
     ///
-    /// The head of a long queue is always close to its deadline. If every head sent its round anyway, none would get a
-    /// reply in time.
+    /// The head of a long queue is always close to its deadline. If every head sent its round
+    /// anyway, none would get a reply in time.
     pub(crate) fn is_too_late(&self, budget: Budget, now: Instant) -> bool {
         budget.is_too_late(self.typical_round(), Duration::ZERO, now)
     }
@@ -350,8 +356,9 @@ impl<T> Flow<T> {
         round_trip.map_or(Duration::ZERO, |Reverse(nanos)| Duration::from_nanos(nanos))
     }
 
-    /// The highest `value` that at least a quorum of the eligible nodes reaches. For example, the values 9, 5 and 2
-    /// give 5 if the quorum is two. Returns `None` if fewer than a quorum are eligible.
+    /// The highest `value` that at least a quorum of the eligible nodes reaches. For example, the
+    /// values 9, 5 and 2 give 5 if the quorum is two. Returns `None` if fewer than a quorum are
+    /// eligible.
     fn of_quorum<V: Ord + Copy>(
         &self,
         is_eligible: impl Fn(&NodeFlow<T>) -> bool,
@@ -394,7 +401,8 @@ impl<T> NodeFlow<T> {
         self.lag.is_some_and(|lag| lag.latest > since)
     }
 
-    /// Records a reply. If the node had been silent for unusually long, also records that as a stall.
+    /// Records a reply. If the node had been silent for unusually long, also records that as a
+    /// stall.
     fn on_reply(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
         let silent_since = self.unanswered_at.unwrap_or(sent.at).max(self.replied_at);
         if self.outbox.window.is_gap(now.nanos_since(silent_since)) {
@@ -417,7 +425,8 @@ impl<T> NodeFlow<T> {
         self.unanswered_at.get_or_insert(sent.at);
         self.outbox.window.on_timeout(sent, in_flight, now);
 
-        // Do not treat the node as silent if the request timed out early, for example because of a short wait limit.
+        // Do not treat the node as silent if the request timed out early, for example because of a
+        // short wait limit.
         let had_time = now.nanos_since(sent.at) >= sent.node_timeout / 2;
         let has_replied_meanwhile = self.replied_at > sent.at;
         if !had_time || has_replied_meanwhile {

@@ -1,9 +1,9 @@
 //! Remembers which slots of a contended semaphore this client has held before.
 //!
-//! Asking for a taken slot costs an inspection of all slots, during which a queue forms. Clients rarely collide if each
-//! returns to its previous slot. However, once a queue exists, every new ticket has to join it, so it would never
-//! empty. A client may therefore briefly reuse a [spare](super::spare) slot without a ticket, which lets the queue
-//! drain.
+//! Asking for a taken slot costs an inspection of all slots, during which a queue forms. Clients
+//! rarely collide if each returns to its previous slot. However, once a queue exists, every new
+//! ticket has to join it, so it would never empty. A client may therefore briefly reuse a
+//! [spare](super::spare) slot without a ticket, which lets the queue drain.
 
 use std::time::Duration;
 

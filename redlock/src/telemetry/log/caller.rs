@@ -12,7 +12,8 @@ const MAX_FIELDS: usize = 32;
 
 pub(in crate::telemetry) struct Caller {
     subscriber: Dispatch,
-    /// The explicit parent of the line. Entering it on the log thread would confuse layers that track the active span.
+    /// The explicit parent of the line. Entering it on the log thread would confuse layers that
+    /// track the active span.
     span: Span,
 }
 
@@ -24,8 +25,9 @@ impl Caller {
             return None;
         }
 
-        // The log thread may drop the span's last handle. A registry then closes the span's parent through that
-        // thread's default subscriber, which is only right for a span of the global one.
+        // The log thread may drop the span's last handle. A registry then closes the span's parent
+        // through that thread's default subscriber, which is only right for a span of the global
+        // one.
         let span = if is_global(&subscriber) { Span::current() } else { Span::none() };
         Some(Self { subscriber, span })
     }
@@ -49,7 +51,8 @@ impl Caller {
     }
 }
 
-/// `tracing` only reveals this through `Debug`. If that output changes, queued lines merely lose their parent.
+/// `tracing` only reveals this through `Debug`. If that output changes, queued lines merely lose
+/// their parent.
 fn is_global(subscriber: &Dispatch) -> bool {
     format!("{subscriber:?}").starts_with("Dispatch::Global")
 }

@@ -1,8 +1,8 @@
 use super::*;
 use crate::node::FindingKind;
 
-/// Runs a check every 15 s, each with the connections of the node's servers in percent. Returns the seconds at which
-/// the warning has begun or ended.
+/// Runs a check every 15 s, each with the connections of the node's servers in percent. Returns the
+/// seconds at which the warning has begun or ended.
 fn changes<'a>(checks: impl IntoIterator<Item = &'a [u64]>) -> Vec<u64> {
     let mut node = NodeWarnings::new("node");
     let mut changes = Vec::new();

@@ -23,7 +23,8 @@ checks! {
 
 /// The number of races in one check.
 const MAX_ROUNDS: u32 = 16;
-/// The number of races on a slow store: one that measures a request, and one for each moment within it.
+/// The number of races on a slow store: one that measures a request, and one for each moment within
+/// it.
 const MIN_ROUNDS: u32 = 1 + MOMENTS;
 /// No further race starts after this time. A slow store has wide gaps, so few races find them.
 const MAX_DURATION: Duration = Duration::from_secs(2);
@@ -125,8 +126,8 @@ async fn race_with_changes_of_owner(fixture: &Fixture, operation: Operation) -> 
     Ok(())
 }
 
-/// The longest time that the next owner may have left of `ttl`, unless the previous one has extended its
-/// lock.
+/// The longest time that the next owner may have left of `ttl`, unless the previous one has
+/// extended its lock.
 async fn max_remaining(fixture: &Fixture, ttl: Ttl) -> TestResult<Duration> {
     let client = fixture.one();
     let owner = fixture.claim()?;

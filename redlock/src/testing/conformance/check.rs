@@ -24,8 +24,8 @@ impl Violation {
     }
 }
 
-/// Fails the check unless the condition holds. Takes the expectation and, after a semicolon, the actual
-/// result.
+/// Fails the check unless the condition holds. Takes the expectation and, after a semicolon, the
+/// actual result.
 macro_rules! ensure {
     ($is_so:expr, $expected:expr; $($found:tt)+) => {
         if !$is_so {
@@ -44,7 +44,8 @@ pub struct Check {
     pub(super) body: fn(Fixture) -> LocalBoxFuture<'static, TestResult>,
 }
 
-/// The checks of a file, each a function of its name: when it applies, and the clause that it is about.
+/// The checks of a file, each a function of its name: when it applies, and the clause that it is
+/// about.
 macro_rules! checks {
     ($($body:ident $([$($need:ident),+])?: $clause:literal;)+) => {
         pub(super) fn checks() -> Vec<$crate::testing::conformance::check::Check> {
@@ -197,7 +198,8 @@ impl fmt::Display for Need {
 pub enum Outcome {
     /// The check has found no violation of the clause.
     Ok,
-    /// The clause does not apply to a node with these abilities, or the subject lacks a hook. The text says which.
+    /// The clause does not apply to a node with these abilities, or the subject lacks a hook. The
+    /// text says which.
     NotApplicable(String),
     /// The clause is broken.
     Failed {

@@ -60,7 +60,8 @@ impl Client {
         self.env.sleep_until(self.env.now().saturating_add(duration)).await;
     }
 
-    /// Repeats a check until it succeeds. `Ok(Err(_))` describes the state that it has found instead.
+    /// Repeats a check until it succeeds. `Ok(Err(_))` describes the state that it has found
+    /// instead.
     pub(super) async fn eventually(
         &self,
         expected: &str,
@@ -152,7 +153,8 @@ impl Client {
         reply
     }
 
-    /// A TTL that a slow store can still grant. A check still sees its end within [`EVENT_TIMEOUT`].
+    /// A TTL that a slow store can still grant. A check still sees its end within
+    /// [`EVENT_TIMEOUT`].
     fn ttl_after_stall(&self, ttl: Ttl) -> Ttl {
         let longest = self.node.abilities().longest_ttl.unwrap_or(Ttl::MAX);
         Ttl::new((EVENT_TIMEOUT / 2).min(longest).max(ttl.get())).unwrap_or(ttl)

@@ -334,7 +334,8 @@ async fn locks_outlive_a_restart(fixture: Fixture) -> TestResult {
     until_reply(&fixture, async || fixture.other().release(&rival).await).await.map(drop)
 }
 
-/// Repeats an idempotent request until it gets a reply. A store may reply to probes while it still recovers.
+/// Repeats an idempotent request until it gets a reply. A store may reply to probes while it still
+/// recovers.
 async fn until_reply<T>(fixture: &Fixture, request: impl AsyncFn() -> TestResult<T>) -> TestResult<T> {
     let deadline = fixture.now().saturating_add(MINUTE);
     loop {

@@ -105,14 +105,15 @@ impl Fixture {
         Ttl::new(ttl).unwrap_or_else(|_| Ttl::from_const(Ttl::MIN))
     }
 
-    /// Until when a grant of `ttl` that was asked for at `sent` must last, with the drift that the quorum
-    /// allows for.
+    /// Until when a grant of `ttl` that was asked for at `sent` must last, with the drift that the
+    /// quorum allows for.
     pub(super) fn lasts_until(&self, sent: Instant, ttl: Ttl) -> Instant {
         let drift = ttl.get() / 100 + Duration::from_millis(2);
         sent.saturating_add(ttl.get().saturating_sub(drift))
     }
 
-    /// Whether an entry that joined a wait queue at `since`, with a long TTL, may have expired by now.
+    /// Whether an entry that joined a wait queue at `since`, with a long TTL, may have expired by
+    /// now.
     pub(super) fn may_have_left_queue(&self, since: Instant) -> bool {
         self.now() >= self.lasts_until(since, self.ttl(QueuePlace::lifetime(self.long())))
     }
@@ -156,8 +157,8 @@ impl Fixture {
         }
     }
 
-    /// Checks that the name is held at least until the distant time `until`, by its remaining TTL. If the
-    /// node reports none, checks only that the name outlasts shorter TTLs.
+    /// Checks that the name is held at least until the distant time `until`, by its remaining TTL.
+    /// If the node reports none, checks only that the name outlasts shorter TTLs.
     pub(super) async fn held_for_long(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
         let inspection = self.other().inspect(&claim.name).await?;
         if inspection.value.held
@@ -173,7 +174,8 @@ impl Fixture {
         self.held_until(claim, short.min(until), expected).await
     }
 
-    /// Whether a reply has a remaining time that is possible for a long TTL that was requested at `sent`.
+    /// Whether a reply has a remaining time that is possible for a long TTL that was requested at
+    /// `sent`.
     pub(super) fn fits_long_ttl(
         &self,
         remaining: Option<Duration>,
@@ -203,7 +205,8 @@ impl Fixture {
         .await
     }
 
-    /// Repeats a check until it succeeds. `Ok(Err(_))` describes the state that it has found instead.
+    /// Repeats a check until it succeeds. `Ok(Err(_))` describes the state that it has found
+    /// instead.
     pub(super) async fn eventually(
         &self,
         expected: &str,

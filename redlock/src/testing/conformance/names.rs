@@ -18,8 +18,8 @@ checks! {
 /// The number of concurrent requests. It stays within a server's limit of pending requests.
 const BATCH_SIZE: usize = 40;
 
-/// With `|` between them: spaces, ends of lines, NUL, paths, patterns, escapes, commands, and bytes that are
-/// no UTF-8.
+/// With `|` between them: spaces, ends of lines, NUL, paths, patterns, escapes, commands, and bytes
+/// that are no UTF-8.
 const PLAIN: &[u8] = b"a|A|a | a|a\n|a\r\n|a\0|\0|\0a|a\t|/|//|a/|/a|a/b|a//b|.|..|../a|a/../b|%|%2F|a%2Fb|a:b|a::b|:|*|a*|?\
     |[a]|{a}|{}|}{|{a|\\|a\\b|'|\"|\xff|\xff\xfe|\x7f|\xc3\x28|\xc3\xa9|e\xcc\x81|\xf0\x9f\x94\x92|0|-1|1 2|get a|a noreply|#|~|@";
 

@@ -1,6 +1,7 @@
 //! Runs the requests of several clients at the same time.
 //!
-//! A blocking driver completes a request within one poll, so its requests overlap only on different threads.
+//! A blocking driver completes a request within one poll, so its requests overlap only on different
+//! threads.
 
 use std::sync::{Arc, Barrier};
 use std::thread;

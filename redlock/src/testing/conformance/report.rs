@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use super::{Check, Outcome};
 
-/// The results of the checks. Its `Display` is a table with one line per check, followed by the details of
-/// any failures.
+/// The results of the checks. Its `Display` is a table with one line per check, followed by the
+/// details of any failures.
 #[derive(Debug, Clone)]
 pub struct Report {
     pub(super) address: String,

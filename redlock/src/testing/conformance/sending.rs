@@ -1,4 +1,5 @@
-//! When requests are sent, in which order they run, and what becomes of those that nobody waits for.
+//! When requests are sent, in which order they run, and what becomes of those that nobody waits
+//! for.
 
 use futures::future::join_all;
 use futures::{FutureExt, try_join};

@@ -205,7 +205,8 @@ async fn what_waits_is_bounded(fixture: Fixture) -> TestResult {
     flooded.map_err(|found| Violation::new(expected, found))
 }
 
-/// Sends requests until one is refused without effect, and drops them all. `Err` says what happened instead.
+/// Sends requests until one is refused without effect, and drops them all. `Err` says what happened
+/// instead.
 fn flood(client: &Client, claim: &Claim) -> Result<(), String> {
     let mut waiting = Vec::new();
     for _ in 0..FLOOD_SIZE {

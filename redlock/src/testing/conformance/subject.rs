@@ -19,8 +19,8 @@ pub(super) type Hook = Arc<dyn Fn() + Send + Sync>;
 
 /// A store to be checked, as its clients see it, and what the test can do to it.
 ///
-/// Only a function that creates clients is required. Each optional hook enables more checks. Checks whose
-/// hook is missing are reported as not applicable, together with the name of that hook.
+/// Only a function that creates clients is required. Each optional hook enables more checks. Checks
+/// whose hook is missing are reported as not applicable, together with the name of that hook.
 #[derive(Clone)]
 pub struct Subject {
     pub(super) env: Arc<dyn Env>,
@@ -36,9 +36,9 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Creates a subject. Each call of `open` must return a new client, with separate keys for each namespace
-    /// (at most 32 characters of `a-z`, `0-9` and `-`). `open` may panic on any error; every check then fails
-    /// with that panic.
+    /// Creates a subject. Each call of `open` must return a new client, with separate keys for each
+    /// namespace (at most 32 characters of `a-z`, `0-9` and `-`). `open` may panic on any error;
+    /// every check then fails with that panic.
     ///
     /// `env` is the environment in which the nodes live, or one like it: see
     /// [`real_env`](crate::testing::real_env).
@@ -55,7 +55,8 @@ impl Subject {
         }
     }
 
-    /// The same on virtual time: nodes that live in `simulation`'s environment, or in those of its clients.
+    /// The same on virtual time: nodes that live in `simulation`'s environment, or in those of its
+    /// clients.
     pub fn on_virtual_time(
         simulation: Arc<VirtualEnv>,
         open: impl Fn(&str) -> Arc<dyn Node> + Send + Sync + 'static,
@@ -64,8 +65,9 @@ impl Subject {
         Self { simulation: Some(simulation), ..Self::new(env, open) }
     }
 
-    /// Sets hooks that pause the store for all of its clients, as SIGSTOP does, and resume it. Requests sent
-    /// in between queue up, and run when it resumes. Each hook must have taken effect when it returns.
+    /// Sets hooks that pause the store for all of its clients, as SIGSTOP does, and resume it.
+    /// Requests sent in between queue up, and run when it resumes. Each hook must have taken effect
+    /// when it returns.
     #[must_use]
     pub fn pausing(
         self,
@@ -108,8 +110,8 @@ impl Subject {
         self.simulation.is_some()
     }
 
-    /// The tokio runtime that runs the tasks of the environment, if any. `Locks` polls a node's futures there
-    /// too.
+    /// The tokio runtime that runs the tasks of the environment, if any. `Locks` polls a node's
+    /// futures there too.
     fn runtime(&self) -> Option<Handle> {
         let (sender, runtime) = oneshot::channel();
         self.env.spawn(Box::pin(async move { drop(sender.send(Handle::try_current().ok())) }));
@@ -122,7 +124,8 @@ impl Subject {
             return simulation.block_on(make());
         }
 
-        // Use a new thread, because the caller's may belong to a runtime, or already drive another future.
+        // Use a new thread, because the caller's may belong to a runtime, or already drive another
+        // future.
         thread::scope(|scope| {
             let driven = scope.spawn(|| {
                 let runtime = self.runtime();

@@ -48,7 +48,8 @@ async fn a_watch_tells_of_a_release(fixture: Fixture) -> TestResult {
             notified(waiter, watch).await?;
         }
 
-        // Again on a name that was watched already, and released by a client that did not acquire it.
+        // Again on a name that was watched already, and released by a client that did not acquire
+        // it.
         let (claim, _) = fixture.held_by(holder, fixture.long()).await?;
         let watch = set_watch(waiter, &claim.name).await?;
         waiter.release(&claim).await?;

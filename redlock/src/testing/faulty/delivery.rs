@@ -60,8 +60,8 @@ impl Subject {
         Self { op, name: name.cloned(), owner, judged: MemoryStatus::Unknown }
     }
 
-    /// Whether the request carries an outdated marker. A backend sends its validated marker with each
-    /// acquire, extension, raise and mark. A node without a marker decides by itself.
+    /// Whether the request carries an outdated marker. A backend sends its validated marker with
+    /// each acquire, extension, raise and mark. A node without a marker decides by itself.
     fn is_outdated(&self, now: MemoryStatus) -> bool {
         let names_marker = matches!(self.op, Op::Acquire | Op::Extend | Op::Raise | Op::Mark);
         names_marker && matches!(now, MemoryStatus::Marked(_)) && now != self.judged
@@ -224,7 +224,8 @@ impl FaultyNode {
     }
 }
 
-/// Polls a watch once as soon as it is set up. Returns its result, if it has one already, and the watch.
+/// Polls a watch once as soon as it is set up. Returns its result, if it has one already, and the
+/// watch.
 fn poll_new_watch(setup: NodeFuture<Watch>) -> NodeFuture<(Option<Result<(), NodeError>>, Watch)> {
     Box::pin(async move {
         let mut watch = setup.await?;

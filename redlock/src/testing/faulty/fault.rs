@@ -58,7 +58,8 @@ impl Fault {
         Self::of(Fate::Refuse)
     }
 
-    /// Fails with this error, and has no effect. With [`Effect::Unknown`] the caller cannot know that.
+    /// Fails with this error, and has no effect. With [`Effect::Unknown`] the caller cannot know
+    /// that.
     pub fn fail(kind: NodeErrorKind, effect: Effect) -> Self {
         Self::of(Fate::Fail(kind, effect))
     }
@@ -68,13 +69,14 @@ impl Fault {
         Self::of(Fate::FailAfterEffect(kind))
     }
 
-    /// Runs the request again after `later`, behind any requests that were sent meanwhile. With a delay of
-    /// zero, nothing runs in between. The caller gets the first reply.
+    /// Runs the request again after `later`, behind any requests that were sent meanwhile. With a
+    /// delay of zero, nothing runs in between. The caller gets the first reply.
     pub fn duplicate(later: impl Into<Delay>) -> Self {
         Self::of(Fate::Duplicate(later.into()))
     }
 
-    /// This fault, with delays: `before` until it arrives at the node, `after` until the reply is back.
+    /// This fault, with delays: `before` until it arrives at the node, `after` until the reply is
+    /// back.
     #[must_use]
     pub fn with_delay(self, before: impl Into<Delay>, after: impl Into<Delay>) -> Self {
         Self { before: before.into(), after: after.into(), ..self }

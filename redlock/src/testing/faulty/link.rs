@@ -116,7 +116,8 @@ impl Links {
         next
     }
 
-    /// The first request of a connection, which has arrived; `None` if the server has stopped meanwhile.
+    /// The first request of a connection, which has arrived; `None` if the server has stopped
+    /// meanwhile.
     fn take(&mut self, number: u64) -> Option<Job> {
         if self.hung {
             self.stop_carrying(number);

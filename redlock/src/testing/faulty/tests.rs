@@ -1,5 +1,5 @@
-//! Each fault, over a table in memory, on virtual time. That a link without faults keeps a node's contract is
-//! shown by the conformance suite.
+//! Each fault, over a table in memory, on virtual time. That a link without faults keeps a node's
+//! contract is shown by the conformance suite.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Gives a server its own wall clock. The clock is stored in a file that the server process maps.
 //!
-//! A library that is preloaded into the server reads the file whenever the server asks for the time. The
-//! layout must match `tests/kit/clock_shim/shim.rs`.
+//! A library that is preloaded into the server reads the file whenever the server asks for the
+//! time. The layout must match `tests/kit/clock_shim/shim.rs`.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -15,7 +15,8 @@ use rustix::time::{ClockId, clock_gettime};
 
 use crate::env::lock;
 
-/// A change of a server's wall clock; see [`RedisServer::step_clock`](super::RedisServer::step_clock).
+/// A change of a server's wall clock; see
+/// [`RedisServer::step_clock`](super::RedisServer::step_clock).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClockStep {
     /// Sets the clock forward by this much.
@@ -27,8 +28,9 @@ pub enum ClockStep {
 /// The environment variable that tells the preloaded library where the file is.
 const VARIABLE: &str = "REDLOCK_CLOCK_FILE";
 
-/// Counts the changes, modulo 256. The lowest bit selects the current reading. It is a single byte, so the
-/// server never sees a partly written value, and the selected reading was written completely before.
+/// Counts the changes, modulo 256. The lowest bit selects the current reading. It is a single byte,
+/// so the server never sees a partly written value, and the selected reading was written completely
+/// before.
 const GENERATION_AT: u64 = 0;
 /// The id of the process that has mapped the file, as a u32 that the library writes.
 const USER_AT: u64 = 4;
@@ -51,8 +53,8 @@ struct Current {
     reading: Reading,
 }
 
-/// The error of the clock, in nanoseconds. It was `offset` when the monotonic clock showed `base`, and has
-/// changed since by `rate_ppm` millionths of the passed time.
+/// The error of the clock, in nanoseconds. It was `offset` when the monotonic clock showed `base`,
+/// and has changed since by `rate_ppm` millionths of the passed time.
 #[derive(Debug, Clone, Copy, Default)]
 struct Reading {
     offset: i64,
@@ -107,7 +109,8 @@ impl ServerClock {
         })
     }
 
-    /// Sets the clock to the time and rate of another one. Later changes of that one have no effect here.
+    /// Sets the clock to the time and rate of another one. Later changes of that one have no effect
+    /// here.
     pub(super) fn copy(&self, other: &Self) -> io::Result<()> {
         let shown = lock(&other.current).reading;
         self.change(|reading| {

@@ -6,7 +6,8 @@ use super::{RedisOptions, RedisServer, ServerError};
 
 const SLOTS: u32 = 16_384;
 
-/// A Redis Cluster. The masters share the slots evenly, in order. The first master can have a replica.
+/// A Redis Cluster. The masters share the slots evenly, in order. The first master can have a
+/// replica.
 #[derive(Debug)]
 pub struct RedisCluster {
     masters: Vec<RedisServer>,
@@ -14,11 +15,12 @@ pub struct RedisCluster {
 }
 
 impl RedisCluster {
-    /// Starts a Cluster with this many masters, and waits until it serves all slots. Failovers need at least
-    /// three masters.
+    /// Starts a Cluster with this many masters, and waits until it serves all slots. Failovers need
+    /// at least three masters.
     ///
     /// # Errors
-    /// As [`RedisServer::start`], or [`ServerError::Io`] if the masters do not find each other in time.
+    /// As [`RedisServer::start`], or [`ServerError::Io`] if the masters do not find each other in
+    /// time.
     pub fn start(masters: usize) -> Result<Self, ServerError> {
         Self::start_with(masters, &RedisServer::options())
     }
@@ -125,8 +127,8 @@ impl RedisCluster {
         self.masters[from].command(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &self.id(to)?]).map(drop)
     }
 
-    /// Moves the remaining keys of a slot, and completes its migration. The old master now redirects clients
-    /// for all keys (MOVED).
+    /// Moves the remaining keys of a slot, and completes its migration. The old master now
+    /// redirects clients for all keys (MOVED).
     ///
     /// # Errors
     /// As [`RedisServer::command`].
@@ -156,7 +158,8 @@ impl RedisCluster {
         Ok(self.masters[master].command(&["CLUSTER", "MYID"])?.text().unwrap_or_default().to_owned())
     }
 
-    /// Lets a server meet the members that it does not list. A stall can make it drop an earlier handshake.
+    /// Lets a server meet the members that it does not list. A stall can make it drop an earlier
+    /// handshake.
     fn meet_unknown(&self, server: &RedisServer) -> Result<(), ServerError> {
         let known = server.command(&["CLUSTER", "NODES"])?;
         for member in self.masters.iter().chain(&self.replica) {
@@ -206,8 +209,8 @@ fn count_lines(text: &str, pattern: &str) -> usize {
 }
 
 fn member(options: &RedisOptions) -> RedisOptions {
-    // With TLS, the members must use it among themselves too. Otherwise they would not report their TLS ports
-    // to clients.
+    // With TLS, the members must use it among themselves too. Otherwise they would not report their
+    // TLS ports to clients.
     let mut options = options.clone();
     if options.tls.is_some() {
         options = options.arg("--tls-cluster", "yes");

@@ -67,7 +67,8 @@ pub enum ServerError {
 
 debug_as_message!(ServerError);
 
-/// How long servers may take to find each other. It is long because the machine may be busy with other tests.
+/// How long servers may take to find each other. It is long because the machine may be busy with
+/// other tests.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until a condition is true.

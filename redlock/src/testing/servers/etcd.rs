@@ -13,8 +13,8 @@ use super::{ServerError, error::eventually, home::failed, lock_user, port};
 
 /// An etcd ensemble for a test. Dropping it kills its members and removes their directories.
 ///
-/// Heartbeats take 50 ms and elections 500 ms, so that a failover is fast. The shortest lease is therefore
-/// one second.
+/// Heartbeats take 50 ms and elections 500 ms, so that a failover is fast. The shortest lease is
+/// therefore one second.
 pub struct EtcdEnsemble {
     members: Vec<EtcdMember>,
     options: EtcdOptions,
@@ -26,8 +26,8 @@ impl EtcdEnsemble {
     /// The user in [`url`](Self::url), with [`EtcdOptions::auth`].
     pub const USER: &'static str = "locker";
 
-    /// Starts an ensemble with this many members on free ports of 127.0.0.1, and waits until it accepts
-    /// requests.
+    /// Starts an ensemble with this many members on free ports of 127.0.0.1, and waits until it
+    /// accepts requests.
     ///
     /// # Errors
     /// As [`EtcdOptions::start`].
@@ -102,8 +102,8 @@ impl EtcdEnsemble {
         self.iter().map(|member| format!("{scheme}://{}", member.address())).collect()
     }
 
-    /// `etcd://[locker:PASSWORD@]127.0.0.1:PORT,...`, or `etcds://` with TLS. With [`EtcdOptions::auth`], the
-    /// user has exactly the permissions that the library documents.
+    /// `etcd://[locker:PASSWORD@]127.0.0.1:PORT,...`, or `etcds://` with TLS. With
+    /// [`EtcdOptions::auth`], the user has exactly the permissions that the library documents.
     pub fn url(&self) -> String {
         let scheme = if self.options.tls.is_some() { "etcds" } else { "etcd" };
         let user =

@@ -1,4 +1,5 @@
-//! The directory, log, clock and process of a test server. The process can be killed, paused and restarted.
+//! The directory, log, clock and process of a test server. The process can be killed, paused and
+//! restarted.
 
 use std::fs::{self, File};
 use std::io;
@@ -18,7 +19,8 @@ use crate::env::lock;
 /// How many lines of a log are shown in an error.
 const LOG_LINES: usize = 15;
 
-/// Dropping this kills the process and removes the directory. `server` is the name for error messages.
+/// Dropping this kills the process and removes the directory. `server` is the name for error
+/// messages.
 #[derive(Debug)]
 pub(super) struct Home {
     // Declared before the directory, so that the process ends before its files are removed.
@@ -81,8 +83,9 @@ impl Home {
         change(clock).map_err(|error| failed(server, "change its clock", error))
     }
 
-    /// Kills the process if it is running, starts `command` here with a new log, and waits until it is ready.
-    /// Other threads cannot kill or pause it meanwhile. After an error no process is running.
+    /// Kills the process if it is running, starts `command` here with a new log, and waits until it
+    /// is ready. Other threads cannot kill or pause it meanwhile. After an error no process is
+    /// running.
     pub(super) fn start(
         &self,
         server: &str,
@@ -195,14 +198,14 @@ macro_rules! impl_process_control {
                 self.home.is_running()
             }
 
-            /// Kills the process as in a crash (SIGKILL), and returns once it has ended. No effect if it is
-            /// not running.
+            /// Kills the process as in a crash (SIGKILL), and returns once it has ended. No effect
+            /// if it is not running.
             pub fn kill(&self) {
                 self.home.kill();
             }
 
-            /// Pauses the process (SIGSTOP), and returns once it has stopped. The kernel still accepts
-            /// connections for it.
+            /// Pauses the process (SIGSTOP), and returns once it has stopped. The kernel still
+            /// accepts connections for it.
             ///
             /// # Errors
             /// [`ServerError::NotRunning`] after a kill.

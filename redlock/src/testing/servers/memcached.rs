@@ -17,7 +17,8 @@ use super::{ServerError, port, program};
 
 pub use options::MemcachedOptions;
 
-/// How long a server may take to get ready. It is long because the machine may be busy with other tests.
+/// How long a server may take to get ready. It is long because the machine may be busy with other
+/// tests.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -70,8 +71,8 @@ impl MemcachedServer {
         format!("{}:{}", self.options.host, self.port)
     }
 
-    /// `memcached://127.0.0.1:PORT`, with the credentials of [`MemcachedOptions::user`]; `memcacheds://` with
-    /// [`MemcachedOptions::tls`].
+    /// `memcached://127.0.0.1:PORT`, with the credentials of [`MemcachedOptions::user`];
+    /// `memcacheds://` with [`MemcachedOptions::tls`].
     pub fn url(&self) -> String {
         let scheme = if self.options.tls.is_some() { "memcacheds" } else { "memcached" };
         let address = self.address();
@@ -99,8 +100,8 @@ impl MemcachedServer {
             .write_users(self.directory())
             .map_err(|error| self.failed("write its file of users", error))?;
 
-        // The server writes this file once it listens. Checking it needs no password, and another server on
-        // the port cannot be mistaken for this one.
+        // The server writes this file once it listens. Checking it needs no password, and another
+        // server on the port cannot be mistaken for this one.
         let ready_file = self.directory().join("ready");
         let _ = fs::remove_file(&ready_file);
 
@@ -110,12 +111,12 @@ impl MemcachedServer {
         self.home.start(&self.name(), &mut command, START_TIMEOUT, || ready_file.exists())
     }
 
-    /// Changes its wall clock. memcached reads this clock only when it starts, and then counts with a
-    /// monotonic one.
+    /// Changes its wall clock. memcached reads this clock only when it starts, and then counts with
+    /// a monotonic one.
     ///
     /// # Errors
-    /// [`ServerError::NoClock`] without [`MemcachedOptions::clock_shim`], [`ServerError::Io`] if the clock
-    /// cannot show this time.
+    /// [`ServerError::NoClock`] without [`MemcachedOptions::clock_shim`], [`ServerError::Io`] if
+    /// the clock cannot show this time.
     pub fn step_clock(&self, step: ClockStep) -> Result<(), ServerError> {
         self.home.with_clock(&self.name(), |clock| clock.step(step))
     }
@@ -128,8 +129,9 @@ impl MemcachedServer {
         self.home.with_clock(&self.name(), |clock| clock.set(at))
     }
 
-    /// Sends `request` unchanged on a new connection without TLS. Reads until the reply ends with `end` or
-    /// the server closes the connection, for up to 5 s. For example `talk("flush_all\r\n", "\r\n")`.
+    /// Sends `request` unchanged on a new connection without TLS. Reads until the reply ends with
+    /// `end` or the server closes the connection, for up to 5 s. For example
+    /// `talk("flush_all\r\n", "\r\n")`.
     ///
     /// # Errors
     /// [`ServerError::Io`] if there is no reply in time.

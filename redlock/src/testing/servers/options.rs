@@ -42,7 +42,8 @@ impl RedisOptions {
         self
     }
 
-    /// Adds a configuration directive with one value, for example `.arg("--requirepass", "secret")`.
+    /// Adds a configuration directive with one value, for example
+    /// `.arg("--requirepass", "secret")`.
     #[must_use]
     pub fn arg(self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.args([name.into(), value.into()])
@@ -56,8 +57,8 @@ impl RedisOptions {
         self
     }
 
-    /// Writes every change to disk before it replies (`appendonly yes`, `appendfsync always`). The default
-    /// [`rights`](Self::rights) then include those that `trust_aof` needs.
+    /// Writes every change to disk before it replies (`appendonly yes`, `appendfsync always`). The
+    /// default [`rights`](Self::rights) then include those that `trust_aof` needs.
     #[must_use]
     pub fn persistent(mut self) -> Self {
         self.persistent = true;
@@ -74,7 +75,8 @@ impl RedisOptions {
         self
     }
 
-    /// Listens on this IPv4 address instead of 127.0.0.1. On Linux, any address in 127.0.0.0/8 works.
+    /// Listens on this IPv4 address instead of 127.0.0.1. On Linux, any address in 127.0.0.0/8
+    /// works.
     #[must_use]
     pub fn bind(mut self, host: impl Into<String>) -> Self {
         self.host = host.into();
@@ -88,22 +90,22 @@ impl RedisOptions {
         self
     }
 
-    /// Gives the server its own wall clock. It starts with the machine's time, survives restarts, and is
-    /// changed by [`RedisServer::step_clock`], [`RedisServer::set_clock`] and [`RedisServer::slew_clock`].
-    /// Linux only.
+    /// Gives the server its own wall clock. It starts with the machine's time, survives restarts,
+    /// and is changed by [`RedisServer::step_clock`], [`RedisServer::set_clock`] and
+    /// [`RedisServer::slew_clock`]. Linux only.
     ///
-    /// `shim` is the library that implements it by `LD_PRELOAD`. The tests of this project compile it from
-    /// `tests/kit/clock_shim`. Its path must not contain a space or a colon. Starting the server fails if the
-    /// library is not loaded.
+    /// `shim` is the library that implements it by `LD_PRELOAD`. The tests of this project compile
+    /// it from `tests/kit/clock_shim`. Its path must not contain a space or a colon. Starting the
+    /// server fails if the library is not loaded.
     #[must_use]
     pub fn clock_shim(mut self, shim: impl Into<PathBuf>) -> Self {
         self.clock_shim = Some(shim.into());
         self
     }
 
-    /// Sets the permissions of the user in [`RedisServer::url`], in the syntax of `ACL SETUSER`. By default
-    /// they are those that a node with the restart guard needs in database 0 with the default prefix.
-    /// `RedisConfig::acl_rule` returns the permissions for other configurations.
+    /// Sets the permissions of the user in [`RedisServer::url`], in the syntax of `ACL SETUSER`. By
+    /// default they are those that a node with the restart guard needs in database 0 with the
+    /// default prefix. `RedisConfig::acl_rule` returns the permissions for other configurations.
     #[must_use]
     pub fn rights(mut self, rule: impl Into<String>) -> Self {
         self.permissions = Some(rule.into());
@@ -114,8 +116,9 @@ impl RedisOptions {
     /// Starts a server, and waits until it accepts commands.
     ///
     /// # Errors
-    /// [`ServerError::NotInstalled`] if Redis is not installed. [`ServerError::NotStarted`], with the end of
-    /// the server's log, if it did not accept its configuration or the port. [`ServerError::Io`] otherwise.
+    /// [`ServerError::NotInstalled`] if Redis is not installed. [`ServerError::NotStarted`], with
+    /// the end of the server's log, if it did not accept its configuration or the port.
+    /// [`ServerError::Io`] otherwise.
     pub fn start(&self) -> Result<RedisServer, ServerError> {
         port::retry_if_taken(self.port, || RedisServer::start_once(self))
     }
@@ -137,8 +140,8 @@ impl RedisOptions {
         }
     }
 
-    /// Options for a sentinel with this configuration, for servers with the options `of`. The sentinel
-    /// changes its configuration while it runs.
+    /// Options for a sentinel with this configuration, for servers with the options `of`. The
+    /// sentinel changes its configuration while it runs.
     pub(super) fn sentinel(configuration: String, of: &Self) -> Self {
         let program = of.program.clone();
         let tls = of.tls.clone();
@@ -152,7 +155,8 @@ impl RedisOptions {
     /// The file name of a sentinel's configuration.
     pub(super) const SENTINEL_FILE: &'static str = "sentinel.conf";
 
-    /// The arguments for the server, with its ports. Those of the user come last, and take precedence.
+    /// The arguments for the server, with its ports. Those of the user come last, and take
+    /// precedence.
     pub(super) fn command_line(&self, port: u16, tls_port: Option<u16>) -> Vec<String> {
         let Self { host, persistent, tls, sentinel, args, .. } = self;
         let port = port.to_string();

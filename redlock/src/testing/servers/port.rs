@@ -13,18 +13,18 @@ use rustix::process::{Pid, getuid, test_kill_process};
 
 use super::{ServerError, home};
 
-/// The range is below the ports that Linux and macOS use for outgoing connections, so none of those takes the
-/// port of a server that is down. It is also below 55535, because the cluster bus of Redis uses the port +
-/// 10000.
+/// The range is below the ports that Linux and macOS use for outgoing connections, so none of those
+/// takes the port of a server that is down. It is also below 55535, because the cluster bus of
+/// Redis uses the port + 10000.
 const MIN_PORT: u16 = 20_000;
 const MAX_PORT: u16 = 32_767;
 const MAX_ATTEMPTS: u32 = 100;
 
 /// Finds a port on which nobody listens, outside of the range for outgoing connections.
 ///
-/// No other test of this user gets the port while this process runs, even if its server is down. Otherwise
-/// clients that wait for that server could connect to another one. Unrelated programs may still take the port
-/// before it is used; try again then.
+/// No other test of this user gets the port while this process runs, even if its server is down.
+/// Otherwise clients that wait for that server could connect to another one. Unrelated programs may
+/// still take the port before it is used; try again then.
 ///
 /// # Errors
 /// If there is no free port, or no random number to choose one.
@@ -68,8 +68,8 @@ fn reports_taken_port(log: &str) -> bool {
     log.contains("already in use") || log.contains("Leaving listener")
 }
 
-/// Reserves a port for this process, unless another running process has it. If reservations cannot be stored,
-/// the port counts as free.
+/// Reserves a port for this process, unless another running process has it. If reservations cannot
+/// be stored, the port counts as free.
 fn reserve(port: u16) -> bool {
     // Another user could not write to a shared folder.
     let folder = std::env::temp_dir().join(format!("redlock-test-ports-{}", getuid().as_raw()));

@@ -33,7 +33,8 @@ impl PostgresServer {
     /// Creates an empty database, starts its server, and waits until it accepts connections.
     ///
     /// # Errors
-    /// [`ServerError::NotInstalled`] says what to install. [`ServerError::NotStarted`] has the server's log.
+    /// [`ServerError::NotInstalled`] says what to install. [`ServerError::NotStarted`] has the
+    /// server's log.
     pub fn start() -> Result<Self, ServerError> {
         let initdb = program::initdb()?;
         let server = Self { home: Home::create(NAME, None)? };

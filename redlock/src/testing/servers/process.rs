@@ -9,7 +9,8 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 use super::variables::hide_users_settings;
 
-/// The watchdog. Its stdin is a pipe from this program, which closes when this program ends, even by SIGKILL.
+/// The watchdog. Its stdin is a pipe from this program, which closes when this program ends, even
+/// by SIGKILL.
 const WATCHDOG: &str = r#"read -r pid; read -r end; [ -n "$pid" ] && kill -KILL "$pid"; rm -rf -- "$1""#;
 
 #[derive(Debug)]
@@ -55,8 +56,8 @@ impl ServerProcess {
         self.server.id()
     }
 
-    /// Whether the process has not ended. This does not collect the process, so its id stays reserved until
-    /// this value is dropped. No signal can ever hit an unrelated process.
+    /// Whether the process has not ended. This does not collect the process, so its id stays
+    /// reserved until this value is dropped. No signal can ever hit an unrelated process.
     pub(super) fn is_running(&self) -> bool {
         let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
         waitid(WaitId::Pid(Pid::from_child(&self.server)), options).is_ok_and(|end| end.is_none())

@@ -12,7 +12,8 @@ use super::home::{Home, failed, impl_process_control};
 use super::resp::Connection;
 use super::{RedisOptions, Reply, ServerError, lock_user, port};
 
-/// How long a server may take to get ready. It is long because the machine may be busy with other tests.
+/// How long a server may take to get ready. It is long because the machine may be busy with other
+/// tests.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -29,7 +30,8 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Starts a server on a free port of 127.0.0.1 without persistence, and waits until it accepts commands.
+    /// Starts a server on a free port of 127.0.0.1 without persistence, and waits until it accepts
+    /// commands.
     ///
     /// # Errors
     /// As [`RedisOptions::start`].
@@ -79,9 +81,9 @@ impl RedisServer {
         format!("{}:{}", self.options.host, self.port())
     }
 
-    /// `redis://locker:PASSWORD@127.0.0.1:PORT`: an ACL user with the permissions that the library needs
-    /// ([`RedisOptions::rights`]) and a random password. Without the cargo feature `redis`, and without given
-    /// permissions, it equals [`admin_url`](Self::admin_url).
+    /// `redis://locker:PASSWORD@127.0.0.1:PORT`: an ACL user with the permissions that the library
+    /// needs ([`RedisOptions::rights`]) and a random password. Without the cargo feature `redis`,
+    /// and without given permissions, it equals [`admin_url`](Self::admin_url).
     pub fn url(&self) -> String {
         format!("redis://{}{}", self.log_in(), self.address())
     }
@@ -91,8 +93,8 @@ impl RedisServer {
         self.tls_port.map(|port| format!("{}:{port}", self.options.host))
     }
 
-    /// `redis://127.0.0.1:PORT`: the default user, who may do everything, without a password unless one was
-    /// set. [`command`](Self::command) uses this user.
+    /// `redis://127.0.0.1:PORT`: the default user, who may do everything, without a password unless
+    /// one was set. [`command`](Self::command) uses this user.
     pub fn admin_url(&self) -> String {
         let address = self.address();
         let Some(password) = self.options.password() else { return format!("redis://{address}") };
@@ -131,7 +133,8 @@ impl RedisServer {
         let mut command = Command::new(&self.program);
         command.arg(&configuration).args(self.options.command_line(self.port(), self.tls_port));
 
-        // The log needs no password, and another server on the port cannot be mistaken for this one.
+        // The log needs no password, and another server on the port cannot be mistaken for this
+        // one.
         let ready = match self.options.sentinel {
             None => "Ready to accept connections",
             Some(_) => "+monitor master",
@@ -139,12 +142,12 @@ impl RedisServer {
         self.home.start(&self.name(), &mut command, START_TIMEOUT, || self.home.log().contains(ready))
     }
 
-    /// Changes its wall clock immediately. Expiry and TIME use the new time from the next command on. The
-    /// rate of the clock stays the same.
+    /// Changes its wall clock immediately. Expiry and TIME use the new time from the next command
+    /// on. The rate of the clock stays the same.
     ///
     /// # Errors
-    /// [`ServerError::NoClock`] without [`RedisOptions::clock_shim`], [`ServerError::Io`] if the clock cannot
-    /// show this time.
+    /// [`ServerError::NoClock`] without [`RedisOptions::clock_shim`], [`ServerError::Io`] if the
+    /// clock cannot show this time.
     pub fn step_clock(&self, step: ClockStep) -> Result<(), ServerError> {
         self.home.with_clock(&self.name(), |clock| clock.step(step))
     }
@@ -157,8 +160,9 @@ impl RedisServer {
         self.home.with_clock(&self.name(), |clock| clock.set(at))
     }
 
-    /// Makes its wall clock run faster by this many millionths. With 80,000 it gains 80 ms a second, and with
-    /// -80,000 it loses them. 0 restores the normal rate, and keeps the time that was gained.
+    /// Makes its wall clock run faster by this many millionths. With 80,000 it gains 80 ms a
+    /// second, and with -80,000 it loses them. 0 restores the normal rate, and keeps the time that
+    /// was gained.
     ///
     /// # Errors
     /// As [`step_clock`](Self::step_clock).
@@ -169,8 +173,8 @@ impl RedisServer {
     /// Sends one command on a new connection, and waits up to 5 s for the reply.
     ///
     /// # Errors
-    /// [`ServerError::Refused`] if the server replies with an error, [`ServerError::Io`] if there is no
-    /// reply in time.
+    /// [`ServerError::Refused`] if the server replies with an error, [`ServerError::Io`] if there
+    /// is no reply in time.
     pub fn command(&self, command: &[&str]) -> Result<Reply, ServerError> {
         self.command_within(COMMAND_TIMEOUT, command)
     }
@@ -222,8 +226,8 @@ impl RedisServer {
         connection.call(command)
     }
 
-    /// Writes the configuration file, and returns its path. A sentinel changes its file, so an existing one
-    /// is kept.
+    /// Writes the configuration file, and returns its path. A sentinel changes its file, so an
+    /// existing one is kept.
     fn configure(&self) -> io::Result<PathBuf> {
         if let Some(text) = &self.options.sentinel {
             let path = self.directory().join(RedisOptions::SENTINEL_FILE);

@@ -7,12 +7,12 @@ use super::sentinel::field;
 use super::{RedisServer, ServerError};
 
 impl RedisServer {
-    /// Starts a replica of this server on a free port, and waits until it has all data. If it is persistent,
-    /// also waits until the data is on disk. The replica has the same options, the same password of the lock
-    /// user, and the same time on its clock.
+    /// Starts a replica of this server on a free port, and waits until it has all data. If it is
+    /// persistent, also waits until the data is on disk. The replica has the same options, the same
+    /// password of the lock user, and the same time on its clock.
     ///
-    /// The server must not require a password. With `repl-diskless-sync-delay 0` in its options, this is 5 s
-    /// faster.
+    /// The server must not require a password. With `repl-diskless-sync-delay 0` in its options,
+    /// this is 5 s faster.
     ///
     /// # Errors
     /// As [`RedisOptions::start`](super::RedisOptions::start) and [`command`](Self::command), or
@@ -29,7 +29,8 @@ impl RedisServer {
             copy.copy(clock).map_err(|error| replica.failed("set its clock", error))?;
         }
 
-        // Do not put this into its options, because it must not follow a master again after a restart.
+        // Do not put this into its options, because it must not follow a master again after a
+        // restart.
         replica.command(&["REPLICAOF", &self.options.host, &self.port().to_string()])?;
         eventually("it follows its master", &replica.address(), || replica.is_in_sync())?;
         Ok(replica)
@@ -60,8 +61,9 @@ impl RedisServer {
         self.command(&["REPLICAOF", "NO", "ONE"]).map(drop)
     }
 
-    /// Kills the other server, and listens on its port from now on, even after restarts. The process of this
-    /// server continues, so clients of the other one find a different `run_id`. Needs Redis 7.0 or later.
+    /// Kills the other server, and listens on its port from now on, even after restarts. The
+    /// process of this server continues, so clients of the other one find a different `run_id`.
+    /// Needs Redis 7.0 or later.
     ///
     /// # Errors
     /// As [`command`](Self::command). Redis 6.2 cannot change its port.

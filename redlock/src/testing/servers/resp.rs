@@ -1,4 +1,5 @@
-//! A small blocking Redis client for assertions. It speaks RESP2 and uses a new connection for each command.
+//! A small blocking Redis client for assertions. It speaks RESP2 and uses a new connection for each
+//! command.
 
 use std::io::{self, BufRead, BufReader, Read as _, Write as _};
 use std::net::TcpStream;

@@ -4,8 +4,8 @@ use std::time::Duration;
 use super::error::eventually;
 use super::{RedisOptions, RedisServer, ServerError, TlsFiles};
 
-/// How long a server must be silent before a sentinel considers it dead. With a shorter time, servers on a
-/// busy machine would look dead.
+/// How long a server must be silent before a sentinel considers it dead. With a shorter time,
+/// servers on a busy machine would look dead.
 const DOWN_AFTER: Duration = Duration::from_millis(1_000);
 const REPLICAS: usize = 2;
 const SENTINELS: usize = 3;
@@ -21,7 +21,8 @@ impl RedisSentinels {
     /// The name of the master in the configuration of the sentinels.
     pub const MASTER_NAME: &'static str = "mymaster";
 
-    /// Starts all servers without passwords, and waits until the sentinels know each other and the replicas.
+    /// Starts all servers without passwords, and waits until the sentinels know each other and the
+    /// replicas.
     ///
     /// # Errors
     /// As [`RedisServer::start`], or [`ServerError::Io`] if they do not find each other in time.
@@ -29,8 +30,8 @@ impl RedisSentinels {
         Self::start_with(&RedisServer::options())
     }
 
-    /// As [`start`](Self::start), with further options for every server, which must not set a port. The
-    /// sentinels run the same program.
+    /// As [`start`](Self::start), with further options for every server, which must not set a port.
+    /// The sentinels run the same program.
     ///
     /// # Errors
     /// As [`start`](Self::start).
@@ -147,7 +148,8 @@ impl RedisSentinels {
         self.servers.iter().find(|server| server.port() == *port)
     }
 
-    /// Makes the sentinels promote a replica although the master is alive. The master becomes a replica.
+    /// Makes the sentinels promote a replica although the master is alive. The master becomes a
+    /// replica.
     ///
     /// # Errors
     /// As [`RedisServer::command`].

@@ -1,6 +1,7 @@
 //! Keeps the user's locale, and the settings for the user's own servers, away from a test server.
 //!
-//! All other variables arrive, because a server may need one such as `LD_LIBRARY_PATH` or `JAVA_HOME`.
+//! All other variables arrive, because a server may need one such as `LD_LIBRARY_PATH` or
+//! `JAVA_HOME`.
 
 use std::env;
 use std::process::Command;
@@ -8,7 +9,8 @@ use std::process::Command;
 /// Redis 8 refuses to start with a locale that is not installed.
 const NAMES: &[&str] = &["LANG", "LANGUAGE"];
 
-/// Some machines need options for Java. Only a choice of collector or heap size conflicts with ours.
+/// Some machines need options for Java. Only a choice of collector or heap size conflicts with
+/// ours.
 const JAVA_OPTIONS: &[&str] = &["JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"];
 
 /// etcd refuses to start if a variable repeats one of its arguments.

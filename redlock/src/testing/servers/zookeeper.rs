@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use super::{ServerError, port, program};
 pub use member::ZooKeeperMember;
 
-/// How long an ensemble may take to get ready. It is long because the machine may be busy with other tests.
+/// How long an ensemble may take to get ready. It is long because the machine may be busy with
+/// other tests.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where distributions install the jars. `ZOOKEEPER_HOME` takes precedence.
@@ -32,7 +33,8 @@ pub struct ZooKeeperOptions {
 }
 
 impl ZooKeeperOptions {
-    /// Sets `tickTime`, in whole milliseconds. The default is 200 ms. Sessions end at multiples of it.
+    /// Sets `tickTime`, in whole milliseconds. The default is 200 ms. Sessions end at multiples of
+    /// it.
     #[must_use]
     pub fn tick(mut self, tick: Duration) -> Self {
         self.tick = tick;
@@ -56,8 +58,9 @@ impl ZooKeeperOptions {
     /// Starts 1 or 3 members, and waits until they accept clients.
     ///
     /// # Errors
-    /// [`ServerError::NotInstalled`] if Java or ZooKeeper is not installed. [`ServerError::NotStarted`], with
-    /// the end of the log, if a member ends or is not ready in time. [`ServerError::Io`] otherwise.
+    /// [`ServerError::NotInstalled`] if Java or ZooKeeper is not installed.
+    /// [`ServerError::NotStarted`], with the end of the log, if a member ends or is not ready in
+    /// time. [`ServerError::Io`] otherwise.
     pub fn start(&self, members: usize) -> Result<ZooKeeperEnsemble, ServerError> {
         port::retry_if_taken(None, || self.start_once(members))
     }
@@ -191,8 +194,8 @@ impl ZooKeeperEnsemble {
         Ok(paths)
     }
 
-    /// Asks the members one after the other, starting with the leader, until one replies. After a kill this
-    /// can take a moment.
+    /// Asks the members one after the other, starting with the leader, until one replies. After a
+    /// kill this can take a moment.
     fn query<T>(
         &self,
         question: impl Fn(&ZooKeeperMember) -> Result<T, ServerError>,

@@ -17,7 +17,8 @@ use crate::node::Node;
 /// The error of a client's clock.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ClientClock {
-    /// The rate error in parts per million. With 5,000 the clock gains 5 ms a second. At least -900,000.
+    /// The rate error in parts per million. With 5,000 the clock gains 5 ms a second. At least
+    /// -900,000.
     pub rate_ppm: i32,
     /// How far the clock is ahead at the start of the simulation.
     pub offset: Duration,
@@ -58,7 +59,8 @@ impl ClientClock {
 #[derive(Debug)]
 pub(super) struct StoppableClock {
     clock: ClientClock,
-    /// The periods in which the clock stood still, in true time. They are in order and do not overlap.
+    /// The periods in which the clock stood still, in true time. They are in order and do not
+    /// overlap.
     stops: Vec<(Instant, Instant)>,
 }
 
@@ -67,8 +69,8 @@ impl StoppableClock {
         Self { clock, stops: Vec::new() }
     }
 
-    /// Stops the clock from `now` until `until`. If it is stopped already, the later end counts. `now` must
-    /// never go backwards.
+    /// Stops the clock from `now` until `until`. If it is stopped already, the later end counts.
+    /// `now` must never go backwards.
     pub(super) fn stop(&mut self, now: Instant, until: Instant) {
         match self.stops.last_mut() {
             Some((_, end)) if now <= *end => *end = until.max(*end),
@@ -100,8 +102,8 @@ fn instant(nanos: i128) -> Instant {
 
 /// The environment of one client: a process that can be paused and killed.
 ///
-/// Pauses and crashes affect the tasks of the client, but not code that the main future of the test polls
-/// itself. Use [`ClientEnv::run`] to run code inside the client.
+/// Pauses and crashes affect the tasks of the client, but not code that the main future of the test
+/// polls itself. Use [`ClientEnv::run`] to run code inside the client.
 pub struct ClientEnv {
     executor: Arc<Executor>,
     number: usize,
@@ -113,8 +115,8 @@ impl ClientEnv {
         Arc::new(Self { executor, number })
     }
 
-    /// Runs `future` as a task of this client. Returns its result once it has ended, or `None` if the client
-    /// crashed. Dropping the returned future does not stop the task.
+    /// Runs `future` as a task of this client. Returns its result once it has ended, or `None` if
+    /// the client crashed. Dropping the returned future does not stop the task.
     pub fn run<T: Send + 'static>(
         &self,
         future: impl Future<Output = T> + Send + 'static,
@@ -127,18 +129,19 @@ impl ClientEnv {
         Box::pin(async { receiver.await.ok() })
     }
 
-    /// Pauses all tasks of the client until the true time `at`. Its clock and timers continue. Replaces a
-    /// current pause. With the largest [`Instant`] the pause lasts until [`ClientEnv::resume`].
+    /// Pauses all tasks of the client until the true time `at`. Its clock and timers continue.
+    /// Replaces a current pause. With the largest [`Instant`] the pause lasts until
+    /// [`ClientEnv::resume`].
     pub fn pause_until(&self, at: Instant) {
         self.executor.pause(self.number, at);
     }
 
-    /// Stops the clock of the client until the true time `at`, whether the client is paused or not. Extends a
-    /// current stop.
+    /// Stops the clock of the client until the true time `at`, whether the client is paused or not.
+    /// Extends a current stop.
     ///
-    /// Together with a pause of the same length, this simulates a sleeping machine whose clock does not count
-    /// suspend time (`CLOCK_MONOTONIC` on Linux). The library uses a clock that does count it, and a test
-    /// shows why. To simulate a sleep with that clock, use only a pause.
+    /// Together with a pause of the same length, this simulates a sleeping machine whose clock does
+    /// not count suspend time (`CLOCK_MONOTONIC` on Linux). The library uses a clock that does
+    /// count it, and a test shows why. To simulate a sleep with that clock, use only a pause.
     pub fn stop_clock_until(&self, at: Instant) {
         self.executor.stop_clock(self.number, at);
     }
@@ -168,8 +171,8 @@ impl ClientEnv {
         self.executor.with_clock(self.number, |clock| clock.true_time(local))
     }
 
-    /// Returns `node`, which uses the true clock, as this client sees it. Deadlines are translated from the
-    /// client's clock, as a backend does for a remote server.
+    /// Returns `node`, which uses the true clock, as this client sees it. Deadlines are translated
+    /// from the client's clock, as a backend does for a remote server.
     pub fn reach(&self, node: Arc<dyn Node>) -> Arc<dyn Node> {
         Arc::new(SkewedNode::new(node, Arc::clone(&self.executor), self.number))
     }

@@ -20,7 +20,8 @@ type TaskId = u64;
 /// The true time at which a timer fires, with its number.
 type TimerKey = (Instant, u64);
 
-/// The id of the future given to `block_on`. That future is on the caller's stack, not in the list of tasks.
+/// The id of the future given to `block_on`. That future is on the caller's stack, not in the list
+/// of tasks.
 const MAIN: TaskId = 0;
 /// More polls than this without time passing count as an endless loop.
 const MAX_POLLS_PER_INSTANT: u32 = 1_000_000;
@@ -39,8 +40,8 @@ struct State {
     tasks: BTreeMap<TaskId, Task>,
     timers: BTreeMap<TimerKey, Timer>,
     clients: Vec<Client>,
-    /// Tokens from this generator are predictable. That is intended: a simulation has no attackers, and a
-    /// failure must be reproducible from its seed.
+    /// Tokens from this generator are predictable. That is intended: a simulation has no attackers,
+    /// and a failure must be reproducible from its seed.
     rng: StdRng,
     running: bool,
     closed: bool,
@@ -334,8 +335,8 @@ impl State {
         self.ready.push_back(id);
     }
 
-    /// Takes the future of a task to poll it. `None` if the task does not exist, or if its client is paused;
-    /// the task is then held back.
+    /// Takes the future of a task to poll it. `None` if the task does not exist, or if its client
+    /// is paused; the task is then held back.
     fn take_for_poll(&mut self, id: TaskId) -> Option<(BoxFuture<'static, ()>, Waker)> {
         let task = self.tasks.get_mut(&id)?;
         if let Some(pause) = task.owner.and_then(|client| self.clients[client].paused.as_mut()) {
@@ -395,10 +396,12 @@ impl Future for Sleep {
             return Poll::Pending;
         }
 
-        // If the clock is stopped later, this time is too early. The sleep checks again when it is woken.
+        // If the clock is stopped later, this time is too early. The sleep checks again when it is
+        // woken.
         let at = this.owner.map_or(this.at, |client| state.clients[client].clock.true_time(this.at));
 
-        // The end of time is never reached, so a sleep until then must not keep the simulation running.
+        // The end of time is never reached, so a sleep until then must not keep the simulation
+        // running.
         if at < Instant::from_nanos(u64::MAX) && !state.closed {
             let key = (at, state.next_number());
             state.timers.insert(key, Timer::Wake(context.waker().clone()));

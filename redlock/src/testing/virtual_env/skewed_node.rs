@@ -16,8 +16,8 @@ use crate::node::{
     NodeFuture, PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
 };
 
-/// Translates the deadlines of one client into the node's time. It estimates the node's clock from replies,
-/// with the same code as the real backends.
+/// Translates the deadlines of one client into the node's time. It estimates the node's clock from
+/// replies, with the same code as the real backends.
 pub(super) struct SkewedNode {
     node: Arc<dyn Node>,
     executor: Arc<Executor>,
@@ -68,7 +68,8 @@ impl SkewedNode {
             return reply;
         }
 
-        // A task stands in for the I/O thread, because the caller may poll late. It ends with this future.
+        // A task stands in for the I/O thread, because the caller may poll late. It ends with this
+        // future.
         let (_waiting, dropped) = oneshot::channel::<()>();
         self.executor.spawn(Some(self.client), select(reply.clone(), dropped).map(drop).boxed());
         reply.await

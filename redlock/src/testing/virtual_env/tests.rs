@@ -57,7 +57,8 @@ fn timers_fire_by_deadline_then_creation_order() {
     assert_eq!(sim.tasks(), 0);
 }
 
-/// Runs three clients that draw random numbers and sleep for random times. Returns what they did, in order.
+/// Runs three clients that draw random numbers and sleep for random times. Returns what they did,
+/// in order.
 fn trace(seed: u64) -> Vec<(Instant, usize, u64)> {
     let sim = VirtualEnv::new(seed);
     let notes = Notes::default();

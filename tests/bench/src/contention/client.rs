@@ -1,6 +1,7 @@
 //! A client process that reads orders from stdin, and writes results to stdout.
 //!
-//! Each message is a line of JSON. The process connects before it reports ready, so its start is not measured.
+//! Each message is a line of JSON. The process connects before it reports ready, so its start is
+//! not measured.
 
 use std::cell::Cell;
 use std::ops::Range;
@@ -116,7 +117,8 @@ pub(crate) struct Account {
     pub(crate) holds: Vec<Range<u64>>,
     /// The rounds of each acquisition that needed any.
     pub(super) rounds: Vec<u64>,
-    /// When it was acquired, the release began, or the last cycle ended: nanoseconds of the machine's clock.
+    /// When it was acquired, the release began, or the last cycle ended: nanoseconds of the
+    /// machine's clock.
     pub(crate) at: u64,
 }
 
@@ -312,7 +314,8 @@ impl Client {
         Ok(if strategy == Strategy::TryAcquire { Self::TryAcquire(locks) } else { Self::Ours(locks) })
     }
 
-    /// Tasks share a client. On etcd each needs its own, because users of one lease do not exclude each other.
+    /// Tasks share a client. On etcd each needs its own, because users of one lease do not exclude
+    /// each other.
     async fn for_task(self: &Arc<Self>, options: &Options) -> Result<Arc<Self>> {
         let is_shared = matches!(**self, Self::Ours(_) | Self::TryAcquire(_) | Self::Rslock(_));
         Ok(if is_shared { Arc::clone(self) } else { Arc::new(Self::connect(options).await?) })
@@ -334,7 +337,8 @@ impl Client {
     }
 }
 
-/// Repeats an attempt with random pauses until it gets the lock. Also returns the number of attempts.
+/// Repeats an attempt with random pauses until it gets the lock. Also returns the number of
+/// attempts.
 async fn poll<F: Future<Output = Result<Option<Held>>>>(
     attempt: impl Fn() -> F,
 ) -> Result<(Held, Option<u64>)> {

@@ -50,7 +50,8 @@ impl Stage<'_> {
     fn flood(&self, locks: &Locks) -> Result<String> {
         let counts = [self.usual_count().min(self.effort.flood), self.effort.flood];
         let program = std::env::current_exe()?;
-        // At the same priority, each server would get the share of one client: too little to reply in time.
+        // At the same priority, each server would get the share of one client: too little to reply
+        // in time.
         let mut crowd = Crowd::start_with(
             &program,
             Strategy::Queue,
@@ -89,7 +90,8 @@ impl Stage<'_> {
         ))
     }
 
-    /// Lets processes wait behind a holder, and measures from its release until each has had the lock.
+    /// Lets processes wait behind a holder, and measures from its release until each has had the
+    /// lock.
     fn drain(&self, locks: &Locks, waiters: &mut [JsonProcess]) -> Result<TurnCost> {
         let guard = block_on(locks.lock("flood").acquire())?;
         let order = Order::Together { name: "flood".into(), tasks: 1, counter: self.reset_counter()? };

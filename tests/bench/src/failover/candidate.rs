@@ -1,6 +1,8 @@
-//! A candidate in a process of its own: it leads whenever it can, and says on stdout when it began and stopped.
+//! A candidate in a process of its own: it leads whenever it can, and says on stdout when it began
+//! and stopped.
 //!
-//! Each message is a line of JSON. Times are those of the machine's clock, which all processes share.
+//! Each message is a line of JSON. Times are those of the machine's clock, which all processes
+//! share.
 
 use std::ops::ControlFlow;
 use std::time::Duration;

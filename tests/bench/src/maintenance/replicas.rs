@@ -63,7 +63,8 @@ impl Replicas {
         thread::sleep(self.ttl.mul_f64(rand::random_range(0.3..0.65)));
     }
 
-    /// Waits for the first lock since the nodes have `returned`, and for one TTL, in which a failed renewal shows.
+    /// Waits for the first lock since the nodes have `returned`, and for one TTL, in which a failed
+    /// renewal shows.
     pub(super) fn finish(mut self, returned: Instant) -> Result<Outcome> {
         until("a request gets its lock", || Ok(self.recorder.history().next_lock(returned).is_some()))?;
         thread::sleep(self.ttl);

@@ -59,7 +59,8 @@ impl Bystanders {
     }
 }
 
-/// Runs the other process. It says when it leads, and says its results after the first line on stdin.
+/// Runs the other process. It says when it leads, and says its results after the first line on
+/// stdin.
 pub fn run(options: &Options) -> Result<()> {
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
         let locks = Locks::builder().nodes(&options.urls).node_timeout(NODE_TIMEOUT).build().await?;

@@ -13,7 +13,8 @@ use crate::Result;
 
 /// The number of `Locks` in the load that has several. The nodes see each as a process.
 pub(super) const CLIENTS: usize = 8;
-/// Distinct names repeat after this many calls. Otherwise their counters would slow the nodes down from rate to rate.
+/// Distinct names repeat after this many calls. Otherwise their counters would slow the nodes down
+/// from rate to rate.
 const NAMES: u64 = 100_000;
 const PERMITS: u32 = 8;
 const RETRIES: u32 = 20;
@@ -21,7 +22,8 @@ const RETRIES: u32 = 20;
 const TASKS: usize = 256;
 /// The interval at which calls are started.
 const TICK: Duration = Duration::from_millis(1);
-/// Calls that are overdue by more than this are left out, so that tasks do not pile up before their first poll.
+/// Calls that are overdue by more than this are left out, so that tasks do not pile up before their
+/// first poll.
 const MAX_LAG: Duration = Duration::from_millis(20);
 
 /// A kind of call.
@@ -120,7 +122,8 @@ impl Load {
         guard.finish().await;
     }
 
-    /// The calls a second that are served if each task calls again at once. Tasks that wait set it for all loads.
+    /// The calls a second that are served if each task calls again at once. Tasks that wait set it
+    /// for all loads.
     pub(super) async fn capacity(self, clients: &[Locks], lasts: Duration) -> Result<f64> {
         let load = match self {
             Self::NamesTry => Self::Names,
@@ -142,7 +145,8 @@ impl Load {
         Ok(counts.served.load(Ordering::Relaxed).max(1) as f64 / started.elapsed().as_secs_f64())
     }
 
-    /// Starts `rate` calls a second. Measures for `lasts`, after the queues have had one wait limit to fill.
+    /// Starts `rate` calls a second. Measures for `lasts`, after the queues have had one wait limit
+    /// to fill.
     pub(super) async fn offer(
         self,
         clients: &[Locks],
@@ -181,7 +185,8 @@ async fn pace(rate: f64, lasts: Duration, start: &impl Fn(usize) -> tokio::task:
     let began = Instant::now();
     let (mut last, mut due, mut started) = (began, 0.0, 0);
     while began.elapsed() < lasts {
-        // A task of its own runs behind those that were started, so a busy runtime slows this loop down.
+        // A task of its own runs behind those that were started, so a busy runtime slows this loop
+        // down.
         let _ = tokio::spawn(tokio::time::sleep(TICK)).await;
         let now = Instant::now();
         due += rate * (now - std::mem::replace(&mut last, now)).min(MAX_LAG).as_secs_f64();

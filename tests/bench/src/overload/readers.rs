@@ -1,6 +1,7 @@
 //! A burst of readers on one name.
 //!
-//! It runs in a new process. Otherwise the readers would reuse memory that earlier benchmarks have freed, and seem to need none.
+//! It runs in a new process. Otherwise the readers would reuse memory that earlier benchmarks have
+//! freed, and seem to need none.
 
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};

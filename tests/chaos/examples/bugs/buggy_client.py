@@ -12,8 +12,9 @@ import signal
 import socket
 import time
 
-# The workload and the description of each variant. A job holds the lock briefly, a fenced job also has a
-# token, and a mixed one sometimes keeps the lock for several TTLs. With --leader, all keep it until SIGTERM.
+# The workload and the description of each variant. A job holds the lock briefly, a fenced job also
+# has a token, and a mixed one sometimes keeps the lock for several TTLs. With --leader, all keep it
+# until SIGTERM.
 CORRECT = {
     "correct-job": ("job", "no bug: short holds"),
     "correct-fenced": ("fenced", "no bug: short holds with tokens"),

@@ -1,4 +1,5 @@
-//! The clients in Rust. They do the same work as `clients.py` and `client.mjs`: each trusts the lock that it gets.
+//! The clients in Rust. They do the same work as `clients.py` and `client.mjs`: each trusts the
+//! lock that it gets.
 
 use std::env;
 use std::time::Duration;

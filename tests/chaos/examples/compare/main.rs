@@ -1,10 +1,12 @@
-//! Runs six lock libraries against several kinds of faults, and prints the table of `tests/chaos/README.md`.
+//! Runs six lock libraries against several kinds of faults, and prints the table of
+//! `tests/chaos/README.md`.
 //!
 //! ```sh
 //! cargo run -p redlock-chaos --example compare -- table --write tests/chaos/README.md
 //! ```
 //!
-//! One executable has three roles: it makes the table, it is the two clients in Rust, and it is the tool.
+//! One executable has three roles: it makes the table, it is the two clients in Rust, and it is the
+//! tool.
 
 mod clients;
 mod table;

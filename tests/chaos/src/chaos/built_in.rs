@@ -108,8 +108,8 @@ fn outlast_wrong_clocks(fleet: &dyn Fleet, injections: &[Injection]) -> Result<(
 
 /// The lock keys that remain after all locks must have expired.
 fn keys_left(fleet: &dyn Fleet, options: &Options, granularity: Duration) -> Result<Vec<(usize, String)>> {
-    // Killed clients release nothing. Their keys last longer on a node with a slow clock, and up to three
-    // seconds longer on a node that counts in seconds.
+    // Killed clients release nothing. Their keys last longer on a node with a slow clock, and up to
+    // three seconds longer on a node that counts in seconds.
     let timeout = 2 * options.longest_ttl() + 3 * granularity + Duration::from_secs(5);
     let started = Instant::now();
 

@@ -1,5 +1,5 @@
-//! Counts the Redis commands that pass the proxies. They are the only sign of work of a program without
-//! reports.
+//! Counts the Redis commands that pass the proxies. They are the only sign of work of a program
+//! without reports.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -101,7 +101,8 @@ impl<'a> Program<'a> {
         Self { session, copies, commands: CommandCounter::default(), refusals: OnceLock::new() }
     }
 
-    /// Runs a phase, while other threads restart the copies, and measure their waits for a CPU and their TTLs.
+    /// Runs a phase, while other threads restart the copies, and measure their waits for a CPU and
+    /// their TTLs.
     fn supervised(&self, sampler: &mut Sampler, phase: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
         thread::scope(|scope| {
             let (_running, finished) = mpsc::channel();
@@ -128,7 +129,8 @@ impl<'a> Program<'a> {
         }
     }
 
-    /// Counts the clients that have ever connected to a node. A directory has no connections to observe.
+    /// Counts the clients that have ever connected to a node. A directory has no connections to
+    /// observe.
     fn connected(&self) -> usize {
         let Session { network, plan, .. } = self.session;
         if plan.nodes == 0 {
@@ -212,8 +214,8 @@ impl<'a> Program<'a> {
         }
     }
 
-    /// Adds the last exit code and output of the first client to an error, and advice if no client has
-    /// connected.
+    /// Adds the last exit code and output of the first client to an error, and advice if no client
+    /// has connected.
     fn explain(&self, problem: &str) -> String {
         let last = self.copies.exits().swap_remove(0).last;
         let may_be_network = last.as_ref().is_none_or(|(code, output)| may_be_network_error(*code, output));
@@ -241,7 +243,8 @@ impl<'a> Program<'a> {
         text
     }
 
-    /// Whether --fail-fast has its violation, so that the run need not wait for the clients to recover.
+    /// Whether --fail-fast has its violation, so that the run need not wait for the clients to
+    /// recover.
     fn fails_fast(&self) -> Result<bool> {
         if !self.session.options.fail_fast {
             return Ok(false);
@@ -328,20 +331,21 @@ impl Clients for Program<'_> {
     }
 }
 
-/// A program that fails for a reason of its own, such as a missing script, needs no advice on the network.
+/// A program that fails for a reason of its own, such as a missing script, needs no advice on the
+/// network.
 fn may_be_network_error(code: u8, output: &str) -> bool {
     let output = output.to_lowercase();
     match code {
         0 => true,
-        // Shells and Docker use these codes for a program that they could not start, or that a signal has
-        // ended.
+        // Shells and Docker use these codes for a program that they could not start, or that a
+        // signal has ended.
         125..=127 | 129..=159 => false,
         _ => output.is_empty() || NETWORK_WORDS.iter().any(|word| output.contains(word)),
     }
 }
 
-/// Returns `None` if a signal ends the check. After an earlier signal, the check is part of finishing the
-/// run.
+/// Returns `None` if a signal ends the check. After an earlier signal, the check is part of
+/// finishing the run.
 fn check(session: &Session<'_>, command: &str) -> Result<Option<RunEvent>> {
     let was_interrupted = session.is_interrupted();
     session.progress.phase("running --check");

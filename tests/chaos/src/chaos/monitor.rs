@@ -117,7 +117,8 @@ impl<'a> RunMonitor<'a> {
     }
 
     fn print_new(&self, violations: &[&Violation]) {
-        // A later report can withdraw a violation, or reveal an earlier one. So positions identify none.
+        // A later report can withdraw a violation, or reveal an earlier one. So positions identify
+        // none.
         let mut printed = self.printed_violations.borrow_mut();
 
         for &violation in violations.iter().take(MAX_PRINTED) {
@@ -154,8 +155,8 @@ impl Monitor for RunMonitor<'_> {
     }
 
     fn needs_evidence(&self) -> bool {
-        // A lock may return to the same client, or pass on between two faults. So handovers get more time
-        // than holds.
+        // A lock may return to the same client, or pass on between two faults. So handovers get
+        // more time than holds.
         self.missing_evidence.get() > 0 && self.last_progress.get().elapsed() < 2 * self.idle_timeout()
     }
 
@@ -178,8 +179,8 @@ impl Monitor for RunMonitor<'_> {
     }
 }
 
-/// The violations that already count in an unfinished run, in the order of time. Events that are not written
-/// yet may still excuse those of other rules.
+/// The violations that already count in an unfinished run, in the order of time. Events that are
+/// not written yet may still excuse those of other rules.
 pub(super) fn final_violations<'v>(options: &Options, verdict: &'v Verdict) -> Vec<&'v Violation> {
     let mut violations: Vec<_> = verdict.violations.iter().collect();
     violations.retain(|violation| match violation.rule {

@@ -64,8 +64,8 @@ all           every fault that the fleet supports";
 
 #[derive(Debug, Clone, Args)]
 pub struct Options {
-    /// The program to test, with its arguments, or `docker run [OPTIONS] IMAGE`. Without one, built-in
-    /// clients test this library
+    /// The program to test, with its arguments, or `docker run [OPTIONS] IMAGE`. Without one,
+    /// built-in clients test this library
     #[arg(last = true, conflicts_with_all = ["tasks", "names", "no_election", "without"])]
     pub program: Vec<OsString>,
     /// The faults to inject, separated by commas; --help lists them
@@ -82,9 +82,11 @@ pub struct Options {
     /// A complete run takes about 80 s with a TTL of 2 s, 3 min with 10 s, and 8 min with 30 s.
     #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
     pub length: Option<Duration>,
-    /// The TTL of the locks. The length of the faults depends on it [default: 2s; with --fleet sentinel: 5s]
+    /// The TTL of the locks. The length of the faults depends on it
+    /// [default: 2s; with --fleet sentinel: 5s]
     ///
-    /// Without this option, the faults grow to fit a longer validity that the PROGRAM reports at startup.
+    /// Without this option, the faults grow to fit a longer validity that the PROGRAM reports at
+    /// startup.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// The seed of the fault schedule [default: random]
@@ -119,14 +121,14 @@ pub struct Options {
     pub show_output: bool,
     /// The IPv4 address on which the proxies and the report endpoint listen
     ///
-    /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1. Anyone who can
-    /// reach the address can use the nodes during the run.
+    /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1.
+    /// Anyone who can reach the address can use the nodes during the run.
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST, value_name = "IP", help_heading = "Your program")]
     #[arg(value_parser = Lenient(str::parse::<Ipv4Addr>))]
     pub listen: Ipv4Addr,
 
-    /// process (local Redis), docker, sentinel, memcached, etcd, zookeeper, file, or URLs of running Redis
-    /// servers
+    /// process (local Redis), docker, sentinel, memcached, etcd, zookeeper, file, or URLs of
+    /// running Redis servers
     ///
     /// sentinel is one master with two replicas and three sentinels.
     /// URLs are separated by commas. With them, only the network and the clients fail.

@@ -1,4 +1,5 @@
-//! Shows the progress of a run on stderr: a bar on a terminal, otherwise a line for each phase and fault.
+//! Shows the progress of a run on stderr: a bar on a terminal, otherwise a line for each phase and
+//! fault.
 
 use std::io::{self, Write as _};
 use std::sync::OnceLock;

@@ -134,15 +134,16 @@ impl<'a> Session<'a> {
 
     /// Plans the faults as `--ttl` would, so that the command of the run repeats them.
     ///
-    /// The clients keep the settings of the options, because the nodes have stored that `maxExpiration`.
+    /// The clients keep the settings of the options, because the nodes have stored that
+    /// `maxExpiration`.
     pub(super) fn resize_faults(&mut self, ttl: Duration) {
         self.plan.ttl = ttl;
         self.plan.max_ttl = self.plan.max_ttl.max(ttl);
         self.plan.interval = self.options.fault_interval(ttl);
     }
 
-    /// Writes a configuration of this library. Its timeout is long, because servers on a busy machine are
-    /// slow.
+    /// Writes a configuration of this library. Its timeout is long, because servers on a busy
+    /// machine are slow.
     pub(super) fn write_config(&self, name: &str, addresses: &[String]) -> Result<PathBuf> {
         let ttl = millis(self.options.ttl());
         let max_ttl = millis(self.options.longest_ttl());

@@ -12,7 +12,8 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 #[derive(Clone, Copy)]
 pub(super) struct Interruption {
     pub(super) after: Duration,
-    /// Whether a user has asked for the result so far. Other signals come from a timeout or a cancelled job.
+    /// Whether a user has asked for the result so far. Other signals come from a timeout or a
+    /// cancelled job.
     pub(super) is_ctrl_c: bool,
 }
 

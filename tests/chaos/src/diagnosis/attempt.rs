@@ -174,7 +174,8 @@ impl<'t> CommandsBeforeEntry<'t> {
         Self { accesses, previous_entry, entered: hold.entered }
     }
 
-    /// The position of each node's part in the attempt: its latest usable grant, or else its latest request.
+    /// The position of each node's part in the attempt: its latest usable grant, or else its latest
+    /// request.
     fn attempt_by_node(&self) -> BTreeMap<usize, usize> {
         let Some(anchor) = self.anchor() else { return BTreeMap::new() };
         let has_value_per_node = self.has_value_per_node();
@@ -198,7 +199,8 @@ impl<'t> CommandsBeforeEntry<'t> {
 
     /// The request whose value identifies the attempt.
     fn anchor(&self) -> Option<&'t Access<'t>> {
-        // The latest usable grant comes first, because other tasks of the process may have tried since.
+        // The latest usable grant comes first, because other tasks of the process may have tried
+        // since.
         if let Some(position) = (0..self.accesses.len()).rfind(|&position| self.is_usable_grant(position)) {
             return Some(self.accesses[position]);
         }
@@ -218,7 +220,8 @@ impl<'t> CommandsBeforeEntry<'t> {
         last.node != previous.node && last.operation.value != previous.operation.value
     }
 
-    /// Whether a command is a grant that the client had received, and not released, when it entered.
+    /// Whether a command is a grant that the client had received, and not released, when it
+    /// entered.
     fn is_usable_grant(&self, position: usize) -> bool {
         let access = self.accesses[position];
         if !access.is_grant() || !access.is_delivered_by(self.entered) {

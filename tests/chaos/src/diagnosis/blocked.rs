@@ -1,5 +1,5 @@
-//! Tells a blocked lock from one that is no longer used: clients keep requesting it, and the nodes have its
-//! key.
+//! Tells a blocked lock from one that is no longer used: clients keep requesting it, and the nodes
+//! have its key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -76,8 +76,8 @@ fn may_be_refused_request(access: &Access<'_>) -> bool {
     }
 }
 
-/// The lock that a key belongs to. Its name is made of whole words of the key. The last and then longest
-/// match counts.
+/// The lock that a key belongs to. Its name is made of whole words of the key. The last and then
+/// longest match counts.
 pub(super) fn lock_of<'n>(key: &str, names: &BTreeSet<&'n str>) -> Option<&'n str> {
     // This library's counters and markers exist without a holder.
     if key.starts_with("#redlock:") {

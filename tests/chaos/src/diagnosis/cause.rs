@@ -68,7 +68,8 @@ pub(super) fn find<'t>(
     finding.unwrap_or_default()
 }
 
-/// The time between two events, in words. `None` if their order is the reverse, which refutes the cause.
+/// The time between two events, in words. `None` if their order is the reverse, which refutes the
+/// cause.
 fn elapsed(from: u64, to: u64) -> Option<String> {
     if from > to {
         return None;

@@ -1,6 +1,7 @@
 //! The explanation of one violation, as the terminal, the JSON and the page show it.
 //!
-//! Its texts contain no passwords and no control characters. Times are seconds since the start of the run.
+//! Its texts contain no passwords and no control characters. Times are seconds since the start of
+//! the run.
 
 use std::time::Duration;
 

@@ -49,7 +49,8 @@ impl Exchange {
         self.replied.or(self.forwarded).unwrap_or(self.sent)
     }
 
-    /// The place of the command among those of its node. The proxies read concurrent replies in any order.
+    /// The place of the command among those of its node. The proxies read concurrent replies in any
+    /// order.
     pub(super) fn order(&self) -> u64 {
         self.forwarded.unwrap_or(u64::MAX)
     }
@@ -83,7 +84,8 @@ pub(super) struct Snapshot {
 }
 
 pub(super) struct Log {
-    /// Each client has its own buffer, so a flood of one client does not evict the commands of another.
+    /// Each client has its own buffer, so a flood of one client does not evict the commands of
+    /// another.
     clients: Vec<Buffer>,
     bytes_per_client: usize,
     /// The scripts by their SHA-1.
@@ -103,7 +105,8 @@ struct Buffer {
     /// The number of dropped exchanges.
     dropped: usize,
     dropped_until: u64,
-    /// The position of each unfinished exchange, by the address of its command. Dropped exchanges count too.
+    /// The position of each unfinished exchange, by the address of its command. Dropped exchanges
+    /// count too.
     unfinished: HashMap<usize, usize>,
     bytes: usize,
     unread_bytes: usize,
@@ -122,7 +125,8 @@ impl Log {
     pub(super) fn record(&mut self, message: &Message) {
         let is_new = message.stage == Stage::Received && message.reply.is_none();
 
-        // This comes first, because the ignored command `SCRIPT LOAD` has the source of later calls.
+        // This comes first, because the ignored command `SCRIPT LOAD` has the source of later
+        // calls.
         let script = if is_new { self.script(message) } else { None };
 
         let name = message.command.name.as_str();

@@ -40,7 +40,8 @@ pub(super) struct Loss<'t> {
     pub(super) last_write: &'t Access<'t>,
     /// Whether all writes up to the end have a known effect.
     pub(super) is_certain: bool,
-    /// A release with another owner's value that was not seen to be refused. The key was not seen after it.
+    /// A release with another owner's value that was not seen to be refused. The key was not seen
+    /// after it.
     pub(super) foreign_release: Option<&'t Access<'t>>,
 }
 
@@ -95,7 +96,8 @@ fn follow<'t>(trace: &'t Trace<'t>, grant: &'t Access<'t>, until: u64) -> Option
         let Some(end) = key.apply(access) else { continue };
         let at = access.executed();
 
-        // The proxy sees a reply a moment after the node has started the TTL, so a key seems to expire early.
+        // The proxy sees a reply a moment after the node has started the TTL, so a key seems to
+        // expire early.
         if matches!(end, End::FoundFree(_))
             && let Some(expiry) = key.expiry(trace, at.saturating_add(trace.timeline.tolerance()))
         {
@@ -148,7 +150,8 @@ impl<'t> OwnedKey<'t> {
         }
     }
 
-    /// The loss of the key, if its TTL has ended by `now`. The TTL of the run stands in for an unknown one.
+    /// The loss of the key, if its TTL has ended by `now`. The TTL of the run stands in for an
+    /// unknown one.
     fn expiry(&self, trace: &Trace<'_>, now: u64) -> Option<Loss<'t>> {
         let (ttl, end) = match self.last_ttl_write.operation.ttl() {
             Some(Ttl::None) if self.is_certain => return None,
@@ -181,7 +184,8 @@ impl<'t> OwnedKey<'t> {
             && access.operation.value != self.grant.operation.value
     }
 
-    /// Applies the node's next command, and returns the end of the key if the command causes or reveals it.
+    /// Applies the node's next command, and returns the end of the key if the command causes or
+    /// reveals it.
     fn apply(&mut self, access: &'t Access<'t>) -> Option<End<'t>> {
         let effect = access.operation.effect;
         let is_own = self.is_own(access);

@@ -1,7 +1,7 @@
 //! Removes passwords and control characters from an explanation.
 //!
-//! The proxies already omit the arguments of commands such as `AUTH`. A client can still send a password as
-//! data.
+//! The proxies already omit the arguments of commands such as `AUTH`. A client can still send a
+//! password as data.
 
 use std::ops::Range;
 
@@ -111,7 +111,8 @@ fn leading_password_length(text: &str, password: &str) -> Option<usize> {
     Some(excerpt.len())
 }
 
-/// Masks the password in each `scheme://user:password@host`, also if an excerpt ends before the `@`.
+/// Masks the password in each `scheme://user:password@host`, also if an excerpt ends before the
+/// `@`.
 fn mask_urls(text: &str) -> String {
     let mut parts: Vec<_> = text.split("://").map(str::to_owned).collect();
 

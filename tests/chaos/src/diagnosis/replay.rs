@@ -1,7 +1,7 @@
 //! Follows the state of each key on each node, which shows whether a script changed it.
 //!
-//! Scripts have no common reply for success. A reply gets its meaning from the calls that the key's state
-//! decides.
+//! Scripts have no common reply for success. A reply gets its meaning from the calls that the key's
+//! state decides.
 
 use std::collections::HashMap;
 

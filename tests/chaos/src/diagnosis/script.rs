@@ -1,6 +1,7 @@
 //! Reads the effect of a Lua script from its calls of Redis commands. The script is not run.
 //!
-//! The usual scripts to acquire, renew and release are understood. Any other write has an unknown effect.
+//! The usual scripts to acquire, renew and release are understood. Any other write has an unknown
+//! effect.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
@@ -186,7 +187,8 @@ fn operation_of_call<'a>(name: &str, words: &[&'a str]) -> Option<Operation<'a>>
         return Some(operation);
     }
 
-    // A reentrant lock counts the holds of its owner in a field. A decrement alone does not release it.
+    // A reentrant lock counts the holds of its owner in a field. A decrement alone does not release
+    // it.
     let is_decrement = words.get(2).is_some_and(|amount| amount.starts_with('-'));
     if is_decrement {
         return None;
@@ -342,7 +344,8 @@ fn compared_values(tokens: &[&str], variables: &Variables<'_>) -> Vec<Term> {
             continue;
         }
 
-        // An operand is an element of `ARGV` or a single token, so both lengths are tried on each side.
+        // An operand is an element of `ARGV` or a single token, so both lengths are tried on each
+        // side.
         let before = &tokens[..index];
         let after = &tokens[index + 1..];
         for length in [ELEMENT_TOKENS, 1] {

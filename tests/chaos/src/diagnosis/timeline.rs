@@ -45,7 +45,8 @@ impl<'a> Hold<'a> {
         self.ended = at;
     }
 
-    /// Whether the client has certainly reported the validity. An earlier end can be the tool's own estimate.
+    /// Whether the client has certainly reported the validity. An earlier end can be the tool's own
+    /// estimate.
     pub(super) const fn has_reported_validity(&self) -> bool {
         self.valid_until > self.ended
     }
@@ -138,7 +139,8 @@ impl<'a> Timeline<'a> {
         self.hold_before(client, to).is_some_and(|hold| hold.ended >= from)
     }
 
-    /// The end of the validity that a client reported. Without reports, `valid_until` only follows the work.
+    /// The end of the validity that a client reported. Without reports, `valid_until` only follows
+    /// the work.
     pub(super) fn claim(&self, hold: &Hold<'_>) -> Option<u64> {
         if hold.valid_until == hold.ended {
             return None;

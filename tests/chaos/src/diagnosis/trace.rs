@@ -121,7 +121,8 @@ impl<'a> Trace<'a> {
             }
         }
 
-        // The user's own servers, and dropped commands, may have left keys that the trace does not show.
+        // The user's own servers, and dropped commands, may have left keys that the trace does not
+        // show.
         let starts_empty = timeline.run.fleet != "urls" && dropped_until.iter().all(|&time| time == 0);
         replay(&mut accesses, &timeline, starts_empty);
 
@@ -217,7 +218,8 @@ impl<'a> Trace<'a> {
 
     /// The key that a client set for a hold.
     pub(super) fn lock_key(&self, hold: &Hold<'_>) -> Option<Key<'_>> {
-        // A process can pass a lock between its tasks, so the acquire may precede the previous hold.
+        // A process can pass a lock between its tasks, so the acquire may precede the previous
+        // hold.
         let previous_entry = self.timeline.previous_entry(hold);
         self.lock_key_since(hold, previous_entry).or_else(|| self.lock_key_since(hold, 0))
     }
@@ -271,7 +273,8 @@ fn may_acquire_lock(access: &Access<'_>, lock_name: &str, is_only_lock: bool) ->
         return true;
     }
 
-    // Without the name, only a key with a TTL or `NX` counts, and only if it cannot belong to another lock.
+    // Without the name, only a key with a TTL or `NX` counts, and only if it cannot belong to
+    // another lock.
     let has_nx = rank.is_conditional && !access.is_script();
     is_only_lock && (rank.expires || has_nx)
 }

@@ -17,7 +17,8 @@ use crate::history::Target;
 use crate::oracle::{Rule, Violation};
 use crate::text::count;
 
-/// The number of commands of a client that are shown before its entry, before the violation, and after it.
+/// The number of commands of a client that are shown before its entry, before the violation, and
+/// after it.
 const BEFORE_ENTRY: usize = 3;
 const BEFORE_VIOLATION: usize = 3;
 const AFTER_VIOLATION: usize = 2;
@@ -81,8 +82,8 @@ fn main_clients(trace: &Trace<'_>, violation: &Violation, evidence: &BTreeSet<us
     clients
 }
 
-/// The exchanges on the lock's key between the first acquire and the violation, and whether each may have
-/// changed it.
+/// The exchanges on the lock's key between the first acquire and the violation, and whether each
+/// may have changed it.
 fn interim<'t>(trace: &'t Trace<'t>, holds: &[Hold<'t>], at: u64) -> BTreeMap<usize, bool> {
     let mut interim = BTreeMap::new();
 
@@ -123,7 +124,8 @@ fn other_clients(trace: &Trace<'_>, interim: &BTreeMap<usize, bool>, shown: &BTr
     clients
 }
 
-/// The exchanges that concern the lock or a counter. If the key of the lock is unknown, all of them may.
+/// The exchanges that concern the lock or a counter. If the key of the lock is unknown, all of them
+/// may.
 fn relevant_exchanges(trace: &Trace<'_>, violation: &Violation, holds: &[Hold<'_>]) -> BTreeSet<usize> {
     let last_hold = trace.timeline.holds.last().copied();
     let holds = if holds.is_empty() { last_hold.as_slice() } else { holds };

@@ -1,7 +1,7 @@
 //! Redirects scheduled faults to a current holder, and to the nodes that granted its lock.
 //!
-//! The schedule names placeholders. Two placeholders swap their targets only while no fault affects either,
-//! so the limits of the schedule still hold for the real nodes.
+//! The schedule names placeholders. Two placeholders swap their targets only while no fault affects
+//! either, so the limits of the schedule still hold for the real nodes.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -52,7 +52,8 @@ impl<'a> Aim<'a> {
         }
     }
 
-    /// Waits for a long hold in its early part, which will probably need renewals throughout a split.
+    /// Waits for a long hold in its early part, which will probably need renewals throughout a
+    /// split.
     pub(super) fn wait_for_long_hold(&self, executor: &Executor<'_>) {
         let ttl = self.plan.ttl;
         let early = ttl / 4..3 * ttl;
@@ -63,7 +64,8 @@ impl<'a> Aim<'a> {
 
     /// Extends a hold on one side of a split, so that a hold on the other side would overlap it.
     ///
-    /// The split has slowed the acquire, so only a reported validity or the Redis traffic makes that safe.
+    /// The split has slowed the acquire, so only a reported validity or the Redis traffic makes
+    /// that safe.
     pub(super) fn extend_hold_in_split(&self, executor: &Executor<'_>) {
         if self.injector.clients.reports_validity() || self.plan.store.protocol == Protocol::Resp {
             let request = Prolongation { name: None, at_most: self.plan.ttl / 2 };
@@ -127,12 +129,14 @@ impl<'a> Aim<'a> {
         let is_failover = planned.kind == FaultKind::Promote && self.injector.clients.reports_holds();
         if is_failover {
             self.let_replicas_lag(planned.after);
-            // A lock that the replicas have copied would keep the next client out, like the lost one.
+            // A lock that the replicas have copied would keep the next client out, like the lost
+            // one.
             executor.sleep(self.plan.ttl);
         }
 
         let is_wipe = is_failover || self.plan.scope == Scope::Majority && planned.kind.loses_data();
-        // Waiting postpones the whole schedule, so only faults that are pointless without a holder wait.
+        // Waiting postpones the whole schedule, so only faults that are pointless without a holder
+        // wait.
         let timeout = match Place::of(planned.kind) {
             _ if is_wipe => self.plan.ttl,
             Place::Client => self.plan.ttl / 8,
@@ -142,8 +146,8 @@ impl<'a> Aim<'a> {
 
         let started = Instant::now();
         let request = Prolongation { name: None, at_most: self.plan.ttl };
-        // Other faults may have slowed the acquire, unless the scope is a majority. An extension is unsafe
-        // then.
+        // Other faults may have slowed the acquire, unless the scope is a majority. An extension is
+        // unsafe then.
         if is_wipe
             && self.plan.scope == Scope::Majority
             && let Some(holder) = executor.prolong_next_hold(&request, timeout)
@@ -160,8 +164,8 @@ impl<'a> Aim<'a> {
         running.max_by_key(|holder| holder.since)
     }
 
-    /// Gives each healthy node a replica that has no current lock. The nodes of the next hold are not known
-    /// yet.
+    /// Gives each healthy node a replica that has no current lock. The nodes of the next hold are
+    /// not known yet.
     fn let_replicas_lag(&self, now: Duration) {
         let fleet = self.injector.fleet;
         thread::scope(|scope| {

@@ -1,4 +1,5 @@
-//! Injects each fault into a program in turn, until all have taken effect and the run has enough evidence.
+//! Injects each fault into a program in turn, until all have taken effect and the run has enough
+//! evidence.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +35,8 @@ pub(crate) enum Course {
     Complete,
     /// The checklist comes first, and random faults fill the rest of the plan's length.
     Limited,
-    /// The random schedule takes the plan's length, as in released versions. One graceful stop follows.
+    /// The random schedule takes the plan's length, as in released versions. One graceful stop
+    /// follows.
     Replay,
 }
 
@@ -84,7 +86,8 @@ fn has_random_faults(plan: &Plan) -> bool {
     plan.kinds != [FaultKind::ClientStop]
 }
 
-/// The result of a part of the run. An error ends the faults, and is the reason for those that are left.
+/// The result of a part of the run. An error ends the faults, and is the reason for those that are
+/// left.
 type Flow = Result<(), OmissionReason>;
 
 pub(crate) struct Checklist<'a> {
@@ -189,7 +192,8 @@ impl<'a> Checklist<'a> {
             }
         }
 
-        // A leader needs the rest of the time for its handovers. Only its splits still depend on chance.
+        // A leader needs the rest of the time for its handovers. Only its splits still depend on
+        // chance.
         let mut races: Vec<_> = trials.into_iter().rev().filter(|trial| trial.is_race()).collect();
         if self.monitor.needs_evidence() && self.player.steps.has_long_holds() {
             races.retain(|&trial| trial == Trial::Split);
@@ -279,7 +283,8 @@ impl<'a> Checklist<'a> {
         self.check_running()
     }
 
-    /// Waits until a client has locked twice. A lock that gets stuck earlier looks like that of a periodic job.
+    /// Waits until a client has locked twice. A lock that gets stuck earlier looks like that of a
+    /// periodic job.
     fn wait_for_second_turn(&self) {
         if !self.clients.reports_holds() {
             return;
@@ -302,7 +307,8 @@ impl<'a> Checklist<'a> {
         let executor = &self.player.executor;
         executor.sleep(short_length(self.plan) / 2);
 
-        // A restart stays in effect for a while. Most later faults block the lock, and give few handovers.
+        // A restart stays in effect for a while. Most later faults block the lock, and give few
+        // handovers.
         if trial == Trial::Kind(FaultKind::Kill) && self.clients.reports_holds() {
             executor.wait_until(self.evidence_timeout(), || {
                 !self.monitor.needs_evidence() || self.player.steps.is_long_hold_open()
@@ -322,7 +328,8 @@ impl<'a> Checklist<'a> {
         }
     }
 
-    /// Waits for a hold that is likely to outlast its TTL. A short or an old one may end by itself before that.
+    /// Waits for a hold that is likely to outlast its TTL. A short or an old one may end by itself
+    /// before that.
     fn wait_for_young_long_hold(&mut self) {
         let ttl = self.plan.ttl;
         let young = ttl / 8..ttl * 2 / 3;
@@ -349,7 +356,8 @@ impl<'a> Checklist<'a> {
         Ok(())
     }
 
-    /// Repeats a stall that has delayed too few writes. A lock may be on a bare majority, above all after a split.
+    /// Repeats a stall that has delayed too few writes. A lock may be on a bare majority, above all
+    /// after a split.
     fn stall_at_check(&mut self, check: Check) -> Flow {
         let trial = Trial::Kind(FaultKind::Stall);
 
@@ -427,12 +435,14 @@ impl<'a> Checklist<'a> {
         Ok(())
     }
 
-    /// Stops a holder that keeps its lock. That takes no TTL if the program releases the lock on SIGTERM.
+    /// Stops a holder that keeps its lock. That takes no TTL if the program releases the lock on
+    /// SIGTERM.
     fn force_handover(&mut self) -> Flow {
         self.wait_for_hold()?;
         let holds = self.clients.hold_count();
 
-        // A restart makes the program's own handovers count. It is always the same node, so a quorum remains.
+        // A restart makes the program's own handovers count. It is always the same node, so a
+        // quorum remains.
         let can_restart =
             self.has(FaultKind::Kill) && self.plan.nodes >= 3 && self.plan.scope != Scope::Majority;
         if can_restart && self.clients.reports_releases() {

@@ -1,4 +1,5 @@
-//! The meaning of Redis commands and replies for a lock. Nothing here is specific to one lock library.
+//! The meaning of Redis commands and replies for a lock. Nothing here is specific to one lock
+//! library.
 
 use std::cmp::Ordering;
 

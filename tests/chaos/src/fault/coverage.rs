@@ -7,8 +7,8 @@ use super::trial::{QUORUM_LOSS_KINDS, Trial};
 use super::{ClientControl, FaultKind, Plan};
 use crate::history::{Event, FaultId, Omission, OmissionReason, RunEvent, Target, nanos};
 
-/// The faults without an effect so far. `unattempted` is the reason for one that applies, but has never
-/// begun.
+/// The faults without an effect so far. `unattempted` is the reason for one that applies, but has
+/// never begun.
 ///
 /// `program` is `None` for the built-in clients. They have no checklist, and cannot bypass a fault.
 pub(crate) fn omissions(
@@ -41,7 +41,8 @@ pub(crate) fn omissions(
     omissions
 }
 
-/// Whether the fault waits for a `leave`, which a permanent leader or a program without reports never sends.
+/// Whether the fault waits for a `leave`, which a permanent leader or a program without reports
+/// never sends.
 pub(super) fn lacks_release(trial: Trial, clients: &dyn ClientControl) -> bool {
     trial == Trial::Kind(FaultKind::LateRelease) && !clients.reports_releases()
 }

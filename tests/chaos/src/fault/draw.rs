@@ -63,7 +63,8 @@ impl<'a> Draw<'a> {
         }
     }
 
-    /// Keeps some nodes down for the duration of `first`, and restarts another node halfway through.
+    /// Keeps some nodes down for the duration of `first`, and restarts another node halfway
+    /// through.
     fn outage(&mut self, first: &Injection, limits: &Limits<'_>) -> Vec<Injection> {
         let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
         nodes.shuffle(&mut self.rng);
@@ -82,8 +83,8 @@ impl<'a> Draw<'a> {
         down.chain([restart]).collect()
     }
 
-    /// A partition in which one client reaches the first of the nodes, at most half, and the others reach the
-    /// rest.
+    /// A partition in which one client reaches the first of the nodes, at most half, and the others
+    /// reach the rest.
     pub(super) fn split(&mut self, order: &[usize], limits: &Limits<'_>) -> Vec<Injection> {
         let Plan { ttl, nodes, clients, .. } = *self.plan;
         // Both sides need time to acquire the lock after the old one has expired.
@@ -126,8 +127,8 @@ impl<'a> Draw<'a> {
             .collect()
     }
 
-    /// The same fault on so many nodes, nearly at once, that no quorum is left. Other kinds are drawn as
-    /// usual.
+    /// The same fault on so many nodes, nearly at once, that no quorum is left. Other kinds are
+    /// drawn as usual.
     pub(super) fn burst(&mut self, kind: FaultKind, limits: &Limits<'_>) -> Vec<Injection> {
         if matches!(kind, FaultKind::Outage | FaultKind::Backup) {
             return self.injections(kind, limits);

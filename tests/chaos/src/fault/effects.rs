@@ -1,7 +1,8 @@
 //! Observes whether each fault reaches the program. Other faults are no evidence.
 //!
-//! A fault of a node or a proxy needs traffic through an affected proxy, to a node that serves lock commands.
-//! A fault of a client needs a client that has used the nodes or reported, and that stops working.
+//! A fault of a node or a proxy needs traffic through an affected proxy, to a node that serves lock
+//! commands. A fault of a client needs a client that has used the nodes or reported, and that stops
+//! working.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -68,7 +69,8 @@ struct Stop {
     at: u64,
     /// `None` for a pause, which stops all connections.
     killed: Option<Generation>,
-    /// The bursts by node. Starved proxies may each pass one buffered command on, at different times.
+    /// The bursts by node. Starved proxies may each pass one buffered command on, at different
+    /// times.
     bursts: BTreeMap<usize, Bursts>,
 }
 
@@ -303,7 +305,8 @@ mod tests {
 
     use super::*;
 
-    /// Whether a paused client has evaded its pause, if each node gets one command, 200 ms after the last.
+    /// Whether a paused client has evaded its pause, if each node gets one command, 200 ms after
+    /// the last.
     fn has_evaded(nodes: impl IntoIterator<Item = usize>) -> bool {
         let stop = Stop { id: 0, at: 0, killed: None, bursts: BTreeMap::new() };
         let clients = vec![Client { stop: Some(stop), ..Client::default() }];

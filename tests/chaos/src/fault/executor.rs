@@ -12,7 +12,8 @@ use super::sizing::SHORT_FAULT;
 use super::{FaultKind, Holder, Injection, Injector, Plan, Progress, Prolongation};
 use crate::history::{FaultId, RunEvent};
 
-/// The longest time between two checks for the end of the run, and between two reports of the progress.
+/// The longest time between two checks for the end of the run, and between two reports of the
+/// progress.
 pub(super) const TICK: Duration = Duration::from_millis(50);
 /// The time between two checks of a condition. A hold can be over within a few of them.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -131,7 +132,8 @@ impl<'a> Executor<'a> {
         clients.finish_prolongation()
     }
 
-    /// Waits for a holder, and returns the oldest. A new hold is extended, so that a fault can still hit it.
+    /// Waits for a holder, and returns the oldest. A new hold is extended, so that a fault can
+    /// still hit it.
     pub(super) fn catch_holder(&self, timeout: Duration) -> Option<Holder> {
         let clients = self.injector.clients;
         let oldest = || clients.holders().into_iter().min_by_key(|holder| holder.since);
@@ -198,8 +200,8 @@ impl<'a> Executor<'a> {
         }
     }
 
-    /// Repairs the faults that are due. Nodes restart in parallel, so that they are back before a lock
-    /// expires.
+    /// Repairs the faults that are due. Nodes restart in parallel, so that they are back before a
+    /// lock expires.
     pub(super) fn end(&mut self, by: Duration) {
         let due: Vec<_> = self.lasting.extract_if(.., |injection| injection.ends() <= by).collect();
         if let Some(effects) = &self.effects {

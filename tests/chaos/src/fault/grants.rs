@@ -1,7 +1,7 @@
 //! Bounds the age of a lock from the Redis traffic, for a program that reports no validity.
 //!
-//! The replies of scripts have no fixed meaning, so the last call with each kind of reply may have been the
-//! acquire.
+//! The replies of scripts have no fixed meaning, so the last call with each kind of reply may have
+//! been the acquire.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,8 +29,8 @@ struct Writes {
 struct Write {
     command: Arc<Command>,
     at: u64,
-    /// `None` once the lock's holder has left. The call was then refused if it is repeated, whatever its
-    /// reply.
+    /// `None` once the lock's holder has left. The call was then refused if it is repeated,
+    /// whatever its reply.
     outcome: Option<Outcome>,
 }
 

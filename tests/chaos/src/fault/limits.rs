@@ -72,19 +72,21 @@ impl<'a> Limits<'a> {
         }
     }
 
-    /// The most nodes that may be down while another one restarts. With wrong clocks, the rest must know all
-    /// tokens.
+    /// The most nodes that may be down while another one restarts. With wrong clocks, the rest must
+    /// know all tokens.
     pub(super) fn most_down(&self) -> usize {
         let most = self.plan.nodes - self.quorum().min(self.plan.nodes);
         if self.moves_clocks { most.min(self.quorum().saturating_sub(2)) } else { most }
     }
 
-    /// The shortest outage: the restarted node must be admitted and grant locks before the others return.
+    /// The shortest outage: the restarted node must be admitted and grant locks before the others
+    /// return.
     pub(super) fn outage(&self) -> Duration {
         3 * (self.plan.max_ttl + self.margin())
     }
 
-    /// Whether clients must assume that the node lost its data. The members of an ensemble replicate theirs.
+    /// Whether clients must assume that the node lost its data. The members of an ensemble
+    /// replicate theirs.
     fn forgets(&self, kind: FaultKind) -> bool {
         self.plan.store.servers == Servers::Nodes && kind.may_lose_data()
     }
@@ -130,7 +132,8 @@ impl<'a> Limits<'a> {
         Some((node, Span::new(injection.after, injection.ends() + after)))
     }
 
-    /// Whether the new faults fit. Only with `may_break_quorum` may they make a majority unavailable.
+    /// Whether the new faults fit. Only with `may_break_quorum` may they make a majority
+    /// unavailable.
     pub(super) fn admit(&self, new: &[Injection], placed: &[Injection], may_break_quorum: bool) -> bool {
         for (index, injection) in new.iter().enumerate() {
             let is_in_time = self.first() <= injection.after && injection.ends() <= self.last();
@@ -154,7 +157,8 @@ impl<'a> Limits<'a> {
             return false;
         }
 
-        // A fault at a step extends a hold, which is safe only if no other fault has slowed the acquire.
+        // A fault at a step extends a hold, which is safe only if no other fault has slowed the
+        // acquire.
         if one.kind.waits_for_step() || other.kind.waits_for_step() {
             return true;
         }
@@ -178,8 +182,8 @@ impl<'a> Limits<'a> {
             && fault.after.abs_diff(split.after) <= self.plan.ttl
     }
 
-    /// Whether fewer than a quorum of clocks move in any window. A fault counts until one window after its
-    /// end.
+    /// Whether fewer than a quorum of clocks move in any window. A fault counts until one window
+    /// after its end.
     fn clocks_are_in_bounds(&self, new: &[Injection], placed: &[Injection]) -> bool {
         if !new.iter().any(|injection| injection.kind.moves_clock()) {
             return true;

@@ -21,12 +21,12 @@ pub struct Progress {
     pub of: usize,
 }
 
-/// Executes a schedule until its end or until `stop` is set. Repairs all faults, even after an error or a
-/// panic.
+/// Executes a schedule until its end or until `stop` is set. Repairs all faults, even after an
+/// error or a panic.
 ///
-/// A failed injection or repair is recorded as [`RunEvent::Failed`], and the run continues. A slow one
-/// postpones the rest of the schedule, and faults beyond the end of the run are skipped. Returns the injected
-/// faults with their real targets, apart from those at a step.
+/// A failed injection or repair is recorded as [`RunEvent::Failed`], and the run continues. A slow
+/// one postpones the rest of the schedule, and faults beyond the end of the run are skipped.
+/// Returns the injected faults with their real targets, apart from those at a step.
 pub fn play(
     injector: &Injector<'_>,
     plan: &Plan,

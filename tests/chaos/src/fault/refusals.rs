@@ -1,4 +1,5 @@
-//! Observes whether the nodes themselves keep refusing a lock. An overloaded machine cannot explain that.
+//! Observes whether the nodes themselves keep refusing a lock. An overloaded machine cannot explain
+//! that.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -9,7 +10,8 @@ use redlock_testkit::network::{Network, Stage};
 use super::classify::{Outcome, is_conditional_write, outcome};
 use super::locked;
 
-/// The replies of each node to `SET NX` and its relatives. The replies of scripts have no fixed meaning.
+/// The replies of each node to `SET NX` and its relatives. The replies of scripts have no fixed
+/// meaning.
 pub(crate) struct Refusals(Arc<Mutex<Vec<Node>>>);
 
 #[derive(Clone, Copy)]

@@ -1,4 +1,5 @@
-//! Draws the times and targets of faults from a seed, within the limits that the library promises to survive.
+//! Draws the times and targets of faults from a seed, within the limits that the library promises
+//! to survive.
 
 use std::time::Duration;
 
@@ -74,12 +75,12 @@ impl Store {
 ///
 /// - Each kind is injected at least once if it fits. [`left_out`] lists the others.
 /// - No target has two conflicting faults: no dead node is killed, and no proxy is cut twice.
-/// - A quorum is available, apart from short spans with longer gaps between them. A node is unavailable while
-///   it is down, paused, cut off or in quarantine, until its clock is trusted, and until its ensemble has a
-///   leader.
+/// - A quorum is available, apart from short spans with longer gaps between them. A node is
+///   unavailable while it is down, paused, cut off or in quarantine, until its clock is trusted,
+///   and until its ensemble has a leader.
 /// - Within the longest TTL and a margin, fewer than a quorum of clocks jump or slew.
-/// - Any number of nodes may lose their data at once. If clocks are wrong too, the others must know all
-///   tokens.
+/// - Any number of nodes may lose their data at once. If clocks are wrong too, the others must know
+///   all tokens.
 /// - During an outage, the largest possible minority is down while another node restarts.
 /// - A fault at a step overlaps no other fault.
 /// - One client at least is neither stopped nor cut off, if there are several.
@@ -113,7 +114,8 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
         place_splits(wanted(plan) / kinds.len() * 2 / 3, plan, &limits, &mut draw, &mut injections);
     }
 
-    // Paused holders cause the late writes that test fencing, so they keep their share among many kinds.
+    // Paused holders cause the late writes that test fencing, so they keep their share among many
+    // kinds.
     let extra_pauses = if kinds.contains(&FaultKind::ClientPause) { kinds.len() / 6 } else { 0 };
     let wanted = wanted(plan);
     let mut drawn = injections.len();
@@ -132,8 +134,8 @@ pub fn schedule(plan: &Plan) -> Vec<Injection> {
     injections.into_iter().zip(0..).map(|(injection, id)| Injection { id, ..injection }).collect()
 }
 
-/// The kinds of a plan that its schedule has no room for: there are too few nodes or clients, or it is too
-/// short.
+/// The kinds of a plan that its schedule has no room for: there are too few nodes or clients, or it
+/// is too short.
 pub fn left_out(plan: &Plan, injections: &[Injection]) -> Vec<FaultKind> {
     let scheduled = plan.kinds.iter().copied().filter(|&kind| is_scheduled(kind));
     scheduled.filter(|&kind| injections.iter().all(|injection| injection.kind != kind)).collect()

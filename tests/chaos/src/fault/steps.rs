@@ -1,7 +1,7 @@
 //! Faults that begin at a step of a client's locking, and end when the next holder has the lock.
 //!
-//! Each takes the first client that reaches the step. The next hold is extended, so that it is still open
-//! when the late message or the stalled client arrives.
+//! Each takes the first client that reaches the step. The next hold is extended, so that it is
+//! still open when the late message or the stalled client arrives.
 
 mod checks;
 #[cfg(test)]
@@ -29,7 +29,8 @@ const ACQUIRE_STALLS: u32 = 6;
 const ACQUIRE_HITS: usize = 2;
 /// The first faults at a step begin with a stall at a renewal, up to this number.
 const RENEWAL_STALLS: usize = 2;
-/// The time for a release or a reply to pass the proxies. Each further stall allows more, for a busy machine.
+/// The time for a release or a reply to pass the proxies. Each further stall allows more, for a
+/// busy machine.
 const ROUND_TRIP: Duration = Duration::from_millis(10);
 
 /// A brief cut resets its connections this often, so that no client waits for a long timeout.
@@ -94,7 +95,8 @@ impl<'a> Steps<'a> {
         }
     }
 
-    /// Whether the fault has yet to meet an acquire or a release, which a leader sends only if it is stopped.
+    /// Whether the fault has yet to meet an acquire or a release, which a leader sends only if it
+    /// is stopped.
     pub(super) fn needs_handover(&self, kind: FaultKind) -> bool {
         kind.waits_for_step()
             && !self.tried_at_handover.contains(&kind)
@@ -108,7 +110,8 @@ impl<'a> Steps<'a> {
         let step = if planned.kind == FaultKind::LateRelease { Step::Release } else { Step::FirstGrant };
         self.tried_at_handover.insert(planned.kind);
 
-        // A short hold ends by itself. One that the previous fault still extends cannot be stopped yet.
+        // A short hold ends by itself. One that the previous fault still extends cannot be stopped
+        // yet.
         let trap = self.tracker.arm(step);
         executor.wait_until(ttl * 3 / 2, || {
             trap.caught().is_some() || self.is_long_hold_open() && !clients.working_holders().is_empty()
@@ -120,7 +123,8 @@ impl<'a> Steps<'a> {
         {
             executor.wait_until(GRACE_PERIOD, || trap.caught().is_some() || !clients.is_stopping(client));
 
-            // A caught client must not wait for the restart. The end of its fault also ends the stop.
+            // A caught client must not wait for the restart. The end of its fault also ends the
+            // stop.
             if trap.caught().is_none() {
                 finish_stop(executor, client, Duration::ZERO);
             }
@@ -167,7 +171,8 @@ impl<'a> Steps<'a> {
 
     /// Runs a fault of a random schedule, amid the variants for programs with renewals or tokens.
     pub(super) fn run_with_variants(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
-        // Other faults cut long holds short, so the program may not be known to renew when a stall is due.
+        // Other faults cut long holds short, so the program may not be known to renew when a stall
+        // is due.
         let renewal_stalls = self.renewal_stalls;
         if self.needs_renewal_stall() {
             self.stall_at_renewal(planned, executor);
@@ -246,20 +251,22 @@ impl<'a> Steps<'a> {
         self.inject_at_trap(trap, Duration::ZERO, &stall, executor);
     }
 
-    /// Waits for a condition, but only while a fault can still begin. A longer wait would displace short faults.
+    /// Waits for a condition, but only while a fault can still begin. A longer wait would displace
+    /// short faults.
     fn wait_while_fault_fits(&self, timeout: Duration, executor: &Executor<'_>, is_met: impl Fn() -> bool) {
         if let Some(time_to_begin) = self.time_to_begin(executor) {
             executor.wait_until(timeout.min(time_to_begin), is_met);
         }
     }
 
-    /// The time that is left to begin a fault at a step. One that the end of the run cuts short would count, and test nothing.
+    /// The time that is left to begin a fault at a step. One that the end of the run cuts short
+    /// would count, and test nothing.
     fn time_to_begin(&self, executor: &Executor<'_>) -> Option<Duration> {
         executor.remaining().checked_sub(self.plan.ttl * 5 / 4)
     }
 
-    /// Lets each node in turn miss a whole hold, once in a run. In the end only one node has seen the highest
-    /// token, and it is cut off.
+    /// Lets each node in turn miss a whole hold, once in a run. In the end only one node has seen
+    /// the highest token, and it is cut off.
     fn cut_each_node(&mut self, planned: &Injection, executor: &mut Executor<'_>) {
         let can_cut = self.plan.nodes >= 3 && self.plan.kinds.contains(&FaultKind::Partition);
         if !can_cut || self.has_cut_each_node || !self.injector.clients.reports_tokens() {
@@ -332,7 +339,8 @@ impl<'a> Steps<'a> {
 
     /// Lets whole holds of other clients pass between an acquire and the commands before it.
     ///
-    /// Returns whether they did, and the stalled client entered next. Returns `None` if no client acquires.
+    /// Returns whether they did, and the stalled client entered next. Returns `None` if no client
+    /// acquires.
     fn stall_before_acquire(
         &self,
         planned: &Injection,
@@ -387,11 +395,13 @@ impl<'a> Steps<'a> {
             self.tried_at_handover.insert(planned.kind);
         }
 
-        // A stalled client finds its replies when it resumes. A write that it has already sent must wait.
+        // A stalled client finds its replies when it resumes. A write that it has already sent must
+        // wait.
         let trap = (!is_stall || caught.role == Role::CheckedWrite).then_some(trap);
         self.wait_for_next_holder(&caught, executor);
 
-        // The lock must be expired for certain. A client may use a nearly expired one, and work for too long.
+        // The lock must be expired for certain. A client may use a nearly expired one, and work for
+        // too long.
         if planned.kind == FaultKind::LateGrant {
             executor.sleep(time_left(&caught, ttl * 9 / 8));
         }
@@ -416,7 +426,8 @@ impl<'a> Steps<'a> {
         executor.prolong_next_hold(&request, timeout);
     }
 
-    /// Whether the lock outlives the TTL of a stalled client. A kill then shows whether it ever expires.
+    /// Whether the lock outlives the TTL of a stalled client. A kill then shows whether it ever
+    /// expires.
     fn is_lock_stuck(&self, caught: &Caught) -> bool {
         self.plan.kinds.contains(&FaultKind::ClientKill)
             && self.injector.clients.reports_holds()

@@ -1,6 +1,8 @@
-//! Stops a holder as a deployment does: SIGTERM for its main process, and SIGKILL after a grace period.
+//! Stops a holder as a deployment does: SIGTERM for its main process, and SIGKILL after a grace
+//! period.
 //!
-//! The hold is not extended. A correct handler may release the lock while the work waits for a delayed reply.
+//! The hold is not extended. A correct handler may release the lock while the work waits for a
+//! delayed reply.
 
 use std::time::{Duration, Instant};
 
@@ -58,7 +60,8 @@ fn find_holder(executor: &Executor<'_>, timeout: Duration) -> Option<Holder> {
     let started = Instant::now();
     executor.wait_for(timeout, || clients.working_holders().pop())?;
 
-    // A leader that dies before its first heartbeat leaves a hold without a duration, which is no handover.
+    // A leader that dies before its first heartbeat leaves a hold without a duration, which is no
+    // handover.
     let holds = clients.hold_count();
     executor.wait_until(SHORT_FAULT.min(timeout), || {
         clients.has_confirmed_hold() || clients.hold_count() > holds

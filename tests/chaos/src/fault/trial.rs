@@ -12,7 +12,8 @@ use super::sizing::{FULL_RUN_TTLS, SHORT_FAULT};
 use super::{FaultKind, Figures, Injection, Plan, Scope};
 use crate::history::Target;
 
-/// The kinds that can make nodes unavailable, in the order of preference. A quarantine follows a kill.
+/// The kinds that can make nodes unavailable, in the order of preference. A quarantine follows a
+/// kill.
 pub(super) const QUORUM_LOSS_KINDS: [FaultKind; 3] =
     [FaultKind::Partition, FaultKind::Kill, FaultKind::Pause];
 /// The attempts to draw a fault within the limits.
@@ -79,7 +80,8 @@ impl Trial {
         )
     }
 
-    /// Whether a bug shows only if the clients' timing suits, so that a second try is worth its time.
+    /// Whether a bug shows only if the clients' timing suits, so that a second try is worth its
+    /// time.
     pub(super) const fn is_race(self) -> bool {
         match self {
             Self::Kind(kind) => kind.waits_for_step() || kind.pauses_client() || kind.loses_data(),
@@ -101,8 +103,8 @@ impl Trial {
         }
     }
 
-    /// The parts of the fault, from time zero. Each `turn` has other targets. Returns `None` if the plan
-    /// forbids it.
+    /// The parts of the fault, from time zero. Each `turn` has other targets. Returns `None` if the
+    /// plan forbids it.
     pub(super) fn draw(self, plan: &Plan, turn: u64, short: Duration) -> Option<Vec<Injection>> {
         // The length of the run must not shorten the fault.
         let length = Limits::new(plan).clock_window() * FULL_RUN_TTLS;

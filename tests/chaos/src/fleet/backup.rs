@@ -1,10 +1,12 @@
-//! Fetches all data of a Redis like `redis-cli --rdb`. The server treats the caller as a new replica.
+//! Fetches all data of a Redis like `redis-cli --rdb`. The server treats the caller as a new
+//! replica.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// The timeout for connecting and for each read. The server sends empty lines while it saves its data.
+/// The timeout for connecting and for each read. The server sends empty lines while it saves its
+/// data.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Fetches a server's data as its default user, and discards it.

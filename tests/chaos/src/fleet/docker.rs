@@ -1,7 +1,7 @@
 //! Nodes that are containers of a Docker engine on this machine.
 //!
-//! Dropping the fleet removes the containers. If this program is killed, a watchdog process removes them with
-//! the `docker` command. Without that command, the next fleet removes them.
+//! Dropping the fleet removes the containers. If this program is killed, a watchdog process removes
+//! them with the `docker` command. Without that command, the next fleet removes them.
 
 mod container;
 mod image;

@@ -276,7 +276,8 @@ fn replace_with_replica(
     Ok(replica)
 }
 
-/// Starts a replica, and makes it a master as soon as it has the data, so that it misses all further writes.
+/// Starts a replica, and makes it a master as soon as it has the data, so that it misses all
+/// further writes.
 fn start_lagging(server: &RedisServer) -> Result<RedisServer, ServerError> {
     let replica = server.start_replica()?;
     replica.promote()?;
@@ -288,7 +289,8 @@ pub(super) fn options(prefix: &str) -> RedisOptions {
     RedisServer::options()
         .persistent()
         .rights(rights)
-        // With `everysec`, Redis buffers acknowledged writes during a sync, and a kill would lose them.
+        // With `everysec`, Redis buffers acknowledged writes during a sync, and a kill would lose
+        // them.
         .arg("--appendfsync", "no")
         // The module `written` needs an AOF that only grows.
         .arg("--auto-aof-rewrite-percentage", "0")

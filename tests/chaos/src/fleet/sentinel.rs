@@ -27,7 +27,8 @@ const NAME: &str = RedisSentinels::MASTER_NAME;
 const DOWN_AFTER: &str = "300";
 /// A time in milliseconds that no fault reaches: one day.
 const NEVER: &str = "86400000";
-/// Speeds up the agreement of the sentinels, and keeps them from pausing for 30 s (TILT) on a busy machine.
+/// Speeds up the agreement of the sentinels, and keeps them from pausing for 30 s (TILT) on a busy
+/// machine.
 const TIMERS: [&str; 6] = ["SENTINEL", "DEBUG", "ask-period", "50", "tilt-trigger", NEVER];
 /// Leaves room for several elections, and for the TILT mode of Redis 6.2.
 const TIMEOUT: Duration = Duration::from_secs(90);
@@ -99,7 +100,8 @@ impl SentinelFleet {
         send(self.sentinel_servers(), &["SENTINEL", "SET", NAME, "down-after-milliseconds", millis])
     }
 
-    /// Waits until all sentinels name the same master, other than `dead`, and makes it the current one.
+    /// Waits until all sentinels name the same master, other than `dead`, and makes it the current
+    /// one.
     fn follow_sentinels(&self, dead: Option<&RedisServer>) -> Result<(), FleetError> {
         let index = wait_for("the sentinels did not agree on a master", || {
             let port = self.group.master()?.port();
@@ -152,7 +154,8 @@ impl SentinelFleet {
         self.await_replicas()
     }
 
-    /// Kills the master, and waits until the sentinels have replaced it. It then returns as a replica.
+    /// Kills the master, and waits until the sentinels have replaced it. It then returns as a
+    /// replica.
     fn fail_over(&self, replication: Replication) -> Result<(), FleetError> {
         if replication == Replication::Running {
             self.start_lag()?;
@@ -166,7 +169,8 @@ impl SentinelFleet {
         let discarded = send(self.replicas(), &["CLIENT", "KILL", "TYPE", "master"]);
         send(self.replicas(), &["CLIENT", "UNPAUSE"]).and(discarded)?;
 
-        // The sentinels must tolerate a silent master again, even if they have not replaced this one.
+        // The sentinels must tolerate a silent master again, even if they have not replaced this
+        // one.
         let replaced = self.set_down_after(DOWN_AFTER).and_then(|()| self.follow_sentinels(Some(old)));
         self.set_down_after(NEVER).and(replaced)?;
 
@@ -300,7 +304,8 @@ impl Fleet for SentinelFleet {
 
 fn send<'a>(servers: impl Iterator<Item = &'a RedisServer>, command: &[&str]) -> Result<(), FleetError> {
     for server in servers {
-        // A sentinel closes all connections of a server whose role it changes, so one attempt can fail.
+        // A sentinel closes all connections of a server whose role it changes, so one attempt can
+        // fail.
         let reply = server.command(command).or_else(|_| server.command(command));
         reply.map_err(|error| server_failure(&server.address(), error))?;
     }

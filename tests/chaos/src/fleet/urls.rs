@@ -1,4 +1,5 @@
-//! The user's own Redis servers. The tool injects no faults into them, and writes only the keys of locks.
+//! The user's own Redis servers. The tool injects no faults into them, and writes only the keys of
+//! locks.
 
 use std::time::Duration;
 

@@ -32,7 +32,8 @@ pub type HoldId = u64;
 
 pub type FaultId = u64;
 
-/// An event of a client. A client that was killed and started again is the same client with another process.
+/// An event of a client. A client that was killed and started again is the same client with another
+/// process.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClientEvent {
@@ -81,8 +82,8 @@ pub enum ClientEvent {
         hold: HoldId,
         from: u64,
     },
-    /// A program reported its hold from then until the event's time, too long after a pause or an expiry to
-    /// be excused.
+    /// A program reported its hold from then until the event's time, too long after a pause or an
+    /// expiry to be excused.
     StillHolds {
         hold: HoldId,
         from: u64,
@@ -128,7 +129,8 @@ pub enum ClientEvent {
         hold: HoldId,
         ttl: u64,
     },
-    /// A program reported its hold for so long that waits for a CPU excuse nothing up to the event's time.
+    /// A program reported its hold for so long that waits for a CPU excuse nothing up to the
+    /// event's time.
     KeptReporting {
         hold: HoldId,
     },
@@ -242,7 +244,8 @@ pub struct IdleLock {
 pub enum IdleState {
     /// Clients keep requesting the lock, and its key prevents a majority.
     Blocked,
-    /// The lock is blocked by a key that outlasts the longest TTL. An overloaded machine cannot explain that.
+    /// The lock is blocked by a key that outlasts the longest TTL. An overloaded machine cannot
+    /// explain that.
     Stuck,
     /// The program may no longer need the lock.
     Unexplained,

@@ -52,8 +52,8 @@ impl Journal {
 
     /// Returns whether a lock is still valid, and records that if so.
     pub fn holds(&self, hold: HoldId, held: &Held) -> io::Result<bool> {
-        // The clock is read before the check. A validity has no gaps, so a valid lock was also valid at that
-        // time.
+        // The clock is read before the check. A validity has no gaps, so a valid lock was also
+        // valid at that time.
         let now = Instant::now();
         if !held.is_valid() {
             return Ok(false);
@@ -113,7 +113,8 @@ impl Recorder {
     }
 }
 
-/// The index of the client's last event, if both that and the `new` event are checks of the same hold.
+/// The index of the client's last event, if both that and the `new` event are checks of the same
+/// hold.
 fn superseded_check(events: &[Event], new: &Event) -> Option<usize> {
     let Event::Client { client, what: ClientEvent::Holds { hold, .. }, .. } = new else { return None };
     let index = events.iter().rposition(|event| is_of_client(event, *client))?;

@@ -39,7 +39,8 @@ pub enum OmissionReason {
 }
 
 impl OmissionReason {
-    /// Whether the fault applies to the program and its nodes, so that the run is incomplete without it.
+    /// Whether the fault applies to the program and its nodes, so that the run is incomplete
+    /// without it.
     pub(crate) const fn applies(self) -> bool {
         !matches!(self, Self::NoTarget | Self::NoRelease)
     }

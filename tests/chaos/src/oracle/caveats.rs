@@ -6,8 +6,8 @@ use crate::fault::FaultKind;
 use crate::history::{ClientEvent, Event, History, ProgramRun, Workload, from_millis};
 use crate::text::between;
 
-/// A client is idle if it holds nothing for `IDLE_TTLS`, while the others have `IDLE_TURNS` holds for each
-/// client.
+/// A client is idle if it holds nothing for `IDLE_TTLS`, while the others have `IDLE_TURNS` holds
+/// for each client.
 const IDLE_TTLS: u64 = 5;
 const IDLE_TURNS: usize = 5;
 
@@ -112,7 +112,8 @@ fn idle_before(
     ))
 }
 
-/// The end of the last hold or late work that a client had begun by a time. Otherwise the start of the run.
+/// The end of the last hold or late work that a client had begun by a time. Otherwise the start of
+/// the run.
 fn end_of_last_work(history: &History, indexed: &IndexedHistory<'_>, client: usize, begun_by: u64) -> u64 {
     let (mut latest, _) = history.span();
 

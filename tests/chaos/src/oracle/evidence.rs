@@ -6,7 +6,8 @@ use crate::fault::FaultKind;
 use crate::history::{ProgramRun, Run, Workload, from_millis};
 use crate::text::count;
 
-/// The pairs of successive holds in which a lock passed to a competing client while a fault was in effect.
+/// The pairs of successive holds in which a lock passed to a competing client while a fault was in
+/// effect.
 pub(super) fn handovers<'s, 'h>(run: &Run, indexed: &'s IndexedHistory<'h>) -> Vec<[&'s Hold<'h>; 2]> {
     let faults = indexed.effective_faults().map(|fault| (fault.at, end_of_effect(run, indexed, fault)));
     let faults = Intervals::new(faults.collect());
@@ -42,8 +43,8 @@ fn could_conflict(first: &Hold<'_>, next: &Hold<'_>) -> bool {
     first.client != next.client || next.wanted_at < first.certain_until
 }
 
-/// A node that was restarted or emptied may lack locks for one TTL. A library that avoids the node for
-/// that long is tested in the next TTL, when the node votes again.
+/// A node that was restarted or emptied may lack locks for one TTL. A library that avoids the node
+/// for that long is tested in the next TTL, when the node votes again.
 fn end_of_effect(run: &Run, indexed: &IndexedHistory<'_>, fault: &Fault<'_>) -> u64 {
     let repaired_at = repaired_at(indexed, fault);
     if !fault.kind.parse().is_ok_and(FaultKind::may_lose_data) {
@@ -153,7 +154,8 @@ pub(super) fn was_wiped_during_hold(run: &Run, indexed: &IndexedHistory<'_>) -> 
             continue;
         }
 
-        // A restart that outlasts the lock is harmless for any library. That happens on a busy machine.
+        // A restart that outlasts the lock is harmless for any library. That happens on a busy
+        // machine.
         let deadline = start.saturating_add(from_millis(run.ttl_millis) / 2);
         if majority.iter().all(|fault| repaired_at(indexed, fault) <= deadline) {
             return true;

@@ -1,15 +1,15 @@
-//! No two clients hold the same name at a time, or acquire it within another's validity. Readers may overlap
-//! readers.
+//! No two clients hold the same name at a time, or acquire it within another's validity. Readers
+//! may overlap readers.
 //!
 //! A hold lasts from `Acquired` to:
-//! * the last `Holds`, if it was released, is still open, or was lost without an expiry. A client learns of
-//!   such a loss only after the nodes have granted the lock again;
+//! * the last `Holds`, if it was released, is still open, or was lost without an expiry. A client
+//!   learns of such a loss only after the nodes have granted the lock again;
 //! * [`LEAD`] before the end of its validity, if it expired. The library releases nothing earlier;
-//! * [`LEAD`] before the end of its last recorded validity, if its process was killed. Renewals only extend
-//!   it.
+//! * [`LEAD`] before the end of its last recorded validity, if its process was killed. Renewals
+//!   only extend it.
 //!
-//! One false alarm remains: a process that is killed between a loss and the record of that loss looks like a
-//! killed holder.
+//! One false alarm remains: a process that is killed between a loss and the record of that loss
+//! looks like a killed holder.
 
 use super::indexed::{Hold, IndexedHistory, LEAD, holder};
 use super::{Rule, Violation};

@@ -1,5 +1,5 @@
-//! Checks that a fault outlasted a lock of the program. Otherwise it names the options that give such a
-//! fault.
+//! Checks that a fault outlasted a lock of the program. Otherwise it names the options that give
+//! such a fault.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! A later holder has a greater fencing token. The tokens of readers have no order among themselves.
+//! A later holder has a greater fencing token. The tokens of readers have no order among
+//! themselves.
 //!
-//! Holds are ordered by `Acquired`, which is the order of their grants unless they overlap. Holds without a
-//! token are skipped.
+//! Holds are ordered by `Acquired`, which is the order of their grants unless they overlap. Holds
+//! without a token are skipped.
 
 use super::indexed::{Hold, IndexedHistory, holder};
 use super::{Rule, Violation};

@@ -1,5 +1,5 @@
-//! The events of each hold are in a possible order. Without this rule, a history with missing acquires would
-//! pass.
+//! The events of each hold are in a possible order. Without this rule, a history with missing
+//! acquires would pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -5,8 +5,8 @@ use super::{Figures, evidence, late_work, liveness, omissions, starvation};
 use crate::history::{ProgramRun, Run, Target, Workload};
 use crate::text::count;
 
-/// A run that only `--check` evaluates needs this many faults, and this many commands after the first of
-/// them.
+/// A run that only `--check` evaluates needs this many faults, and this many commands after the
+/// first of them.
 pub(crate) const MIN_FAULTS: usize = 3;
 const MIN_COMMANDS: usize = 10;
 
@@ -81,8 +81,8 @@ fn evading_client(indexed: &IndexedHistory<'_>) -> Option<usize> {
     })
 }
 
-/// Whether several faults of nodes or proxies were injected, and none took effect. Faults of clients alone
-/// would then pass a lock that is kept elsewhere.
+/// Whether several faults of nodes or proxies were injected, and none took effect. Faults of
+/// clients alone would then pass a lock that is kept elsewhere.
 fn bypasses_nodes(indexed: &IndexedHistory<'_>) -> bool {
     let node_faults: Vec<_> =
         indexed.faults.iter().filter(|fault| !fault.failed && !fault.signals_client()).collect();

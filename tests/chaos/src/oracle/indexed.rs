@@ -20,8 +20,8 @@ pub(super) const ALLOWANCE: u64 = 100_000_000;
 pub(super) struct IndexedHistory<'h> {
     /// The successful acquires, sorted by time.
     pub(super) holds: Vec<Hold<'h>>,
-    /// The parts of holds that went on too long after a pause or an expiry. Only mutual exclusion applies to
-    /// them.
+    /// The parts of holds that went on too long after a pause or an expiry. Only mutual exclusion
+    /// applies to them.
     pub(super) continued: Vec<Hold<'h>>,
     pub(super) given_up: usize,
     pub(super) processes: Vec<Process<'h>>,
@@ -196,7 +196,8 @@ impl<'h> IndexedHistory<'h> {
         indexed
     }
 
-    /// A client that has evaded one signal works outside its processes, so no other signal reached it either.
+    /// A client that has evaded one signal works outside its processes, so no other signal reached
+    /// it either.
     fn mark_evaded_faults(&mut self) {
         let evaded = self.faults.iter().filter(|fault| fault.effect == Effect::Evaded);
         let evading_clients: Vec<_> = evaded.map(|fault| fault.target).collect();
@@ -222,7 +223,8 @@ impl<'h> IndexedHistory<'h> {
         self.pauses.iter().filter(move |pause| pause.client == client).map(|pause| (pause.from, pause.to))
     }
 
-    /// The intervals in which a client waited for a CPU. They are sorted by their ends, and can overlap.
+    /// The intervals in which a client waited for a CPU. They are sorted by their ends, and can
+    /// overlap.
     pub(super) fn starved_spans(&self, client: usize) -> &[(u64, u64)] {
         self.starved.get(&client).map(Vec::as_slice).unwrap_or_default()
     }
@@ -232,7 +234,8 @@ impl<'h> IndexedHistory<'h> {
         let spans = self.starved_spans(client);
         let first_relevant = spans.partition_point(|&(_, end)| end <= from);
 
-        // Going backwards, each span adds only its part before `counted_from`. So an overlap counts once.
+        // Going backwards, each span adds only its part before `counted_from`. So an overlap counts
+        // once.
         let mut total = 0;
         let mut counted_from = to;
         for &(start, end) in spans[first_relevant..].iter().rev() {
@@ -248,8 +251,8 @@ impl<'h> IndexedHistory<'h> {
         self.reporting_until.get(&(client, id)).is_some_and(|&until| at <= until)
     }
 
-    /// The earliest time at which a client could run, for an action that was due at `due` and happened at
-    /// `done`.
+    /// The earliest time at which a client could run, for an action that was due at `due` and
+    /// happened at `done`.
     pub(super) fn could_run_at(&self, client: usize, due: u64, done: u64) -> u64 {
         let starved = self.starved_spans(client).iter().copied();
 

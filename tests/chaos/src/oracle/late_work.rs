@@ -8,7 +8,8 @@ use crate::history::{Run, from_millis};
 use crate::program::excuses::{Work, excuses};
 use crate::text::{between, count};
 
-/// Fewer overlaps within [`ALLOWANCE`] can come from scheduling delays, or from a holder that is stopping.
+/// Fewer overlaps within [`ALLOWANCE`] can come from scheduling delays, or from a holder that is
+/// stopping.
 const MIN_SHORT_OVERLAPS: usize = 5;
 
 /// The late work that overlapped a hold or other late work. Readers may overlap each other.
@@ -135,7 +136,8 @@ impl<'h> AllWork<'h> {
     }
 }
 
-/// The starts and the ends of intervals. Each list is sorted by itself, which is enough to count overlaps.
+/// The starts and the ends of intervals. Each list is sorted by itself, which is enough to count
+/// overlaps.
 #[derive(Default)]
 struct Bounds {
     starts: Vec<u64>,

@@ -1,8 +1,8 @@
 //! Clients acquire locks while a majority of the nodes is healthy, and after the faults.
 //!
-//! Each built-in client has an uncontested lock, so only the nodes can keep it waiting. It must acquire that
-//! lock within [`PROMPT`] once a [`majority`] has recovered. After the faults, each client must acquire every
-//! contested lock.
+//! Each built-in client has an uncontested lock, so only the nodes can keep it waiting. It must
+//! acquire that lock within [`PROMPT`] once a [`majority`] has recovered. After the faults, each
+//! client must acquire every contested lock.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,13 +20,14 @@ const PROMPT: Duration = Duration::from_secs(1);
 
 /// The round trips that a client may need on top of [`PROMPT`], although a majority is up.
 ///
-/// The marker of a healthy node changes after a backup, after a replica attaches, and when another node
-/// returns. The node then refuses each client until it has read the new marker, which takes about seven round
-/// trips. Two changes can follow each other, and the client's backoff can double the time.
+/// The marker of a healthy node changes after a backup, after a replica attaches, and when another
+/// node returns. The node then refuses each client until it has read the new marker, which takes
+/// about seven round trips. Two changes can follow each other, and the client's backoff can double
+/// the time.
 const MARKER_ROUND_TRIPS: u64 = 28;
 
-/// The longest time for those round trips. Without a limit, nodes that always delay grants would excuse any
-/// wait.
+/// The longest time for those round trips. Without a limit, nodes that always delay grants would
+/// excuse any wait.
 const MAX_MARKER_TIME: Duration = Duration::from_secs(4);
 
 pub(super) fn violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation> {

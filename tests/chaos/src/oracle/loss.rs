@@ -1,7 +1,7 @@
 //! A holder is notified of its loss before the validity ends.
 //!
-//! The event has the time at which the notified thread ran. For a paused or starved process, the deadline
-//! counts from its resume. [`ALLOWANCE`] covers shorter scheduling delays.
+//! The event has the time at which the notified thread ran. For a paused or starved process, the
+//! deadline counts from its resume. [`ALLOWANCE`] covers shorter scheduling delays.
 
 use super::indexed::{ALLOWANCE, Hold, IndexedHistory, LEAD, Loss, holder};
 use super::{Rule, Violation};

@@ -1,9 +1,9 @@
 //! Finds the intervals in which a client and a majority of the nodes are healthy.
 //!
-//! A node is unavailable during a fault, unless the fault [is harmless](FaultKind::is_harmless), and for a
-//! recovery time after it. A client needs the same time after a start or a pause, to measure the nodes'
-//! clocks. The members of an ensemble elect a leader whenever one joins or leaves, so all of them are
-//! unavailable then.
+//! A node is unavailable during a fault, unless the fault [is harmless](FaultKind::is_harmless),
+//! and for a recovery time after it. A client needs the same time after a start or a pause, to
+//! measure the nodes' clocks. The members of an ensemble elect a leader whenever one joins or
+//! leaves, so all of them are unavailable then.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use crate::history::{ClientEvent, Event, History, Run, Target, nanos};
 /// A start and an end, in nanoseconds.
 pub(super) type Span = (u64, u64);
 
-/// The time after a fault in which a node may refuse locks: two of the longest TTL, and a margin for slewed
-/// clocks, rounded TTLs and a slow machine.
+/// The time after a fault in which a node may refuse locks: two of the longest TTL, and a margin
+/// for slewed clocks, rounded TTLs and a slow machine.
 pub(super) fn recovery(run: &Run) -> u64 {
     let max_ttl = Duration::from_millis(run.max_ttl_millis);
     let granularity = Duration::from_millis(run.granularity_millis);
@@ -70,7 +70,8 @@ struct Outages<'h> {
     changes: Vec<Change>,
 }
 
-/// The start or the end of an outage. Starts sort before ends of the same time, so adjacent outages merge.
+/// The start or the end of an outage. Starts sort before ends of the same time, so adjacent outages
+/// merge.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Change {
     at: u64,

@@ -1,8 +1,8 @@
 //! A job starts at most once in the period of `--once-per`.
 //!
-//! The period begins with the acquire, but the tool sees only the later `enter`. So the earlier start may be
-//! older by a TTL, and by a fault that held it up. Holds that begin as late work are ignored, because they
-//! can belong to any earlier period.
+//! The period begins with the acquire, but the tool sees only the later `enter`. So the earlier
+//! start may be older by a TTL, and by a fault that held it up. Holds that begin as late work are
+//! ignored, because they can belong to any earlier period.
 
 use super::indexed::{Fault, Hold, IndexedHistory, holder};
 use super::{Rule, Violation};

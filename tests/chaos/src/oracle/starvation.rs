@@ -5,8 +5,8 @@ use super::{Rule, RuleResult, Status, Violation};
 use crate::history::{History, IdleState, ProgramRun, Run, Workload, from_millis};
 use crate::text::{between, count};
 
-/// Clients have short timeouts. All their attempts can fail if they wait for a CPU for `1 / STARVED_SHARE` of
-/// the time.
+/// Clients have short timeouts. All their attempts can fail if they wait for a CPU for
+/// `1 / STARVED_SHARE` of the time.
 const STARVED_SHARE: u64 = 5;
 
 pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {
@@ -29,7 +29,8 @@ fn were_proxies_starved(run: &Run, indexed: &IndexedHistory<'_>, (from, to): (u6
     starvation_of_proxies(indexed, from, end) > end.saturating_sub(from) / 2
 }
 
-/// The time that the proxies of the built-in clients waited for a CPU. Every node seems slow meanwhile.
+/// The time that the proxies of the built-in clients waited for a CPU. Every node seems slow
+/// meanwhile.
 fn starvation_of_proxies(indexed: &IndexedHistory<'_>, from: u64, to: u64) -> u64 {
     indexed.starved_proxies.iter().map(|&(start, end)| end.min(to).saturating_sub(start.max(from))).sum()
 }
@@ -121,7 +122,8 @@ fn stalled_holder(
     false
 }
 
-/// Whether the earlier of two starts can have been reported so late that it belongs to the previous period.
+/// Whether the earlier of two starts can have been reported so late that it belongs to the previous
+/// period.
 fn delayed_first_start(program: &ProgramRun, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {
     let Some(period_millis) = program.once_per_millis else { return false };
     let Some(&first_key) = violation.holds.first() else { return false };

@@ -1,7 +1,7 @@
 //! A leader's work ends before its term, and before the next leader begins.
 //!
-//! The rules for locks already cover the overlap of terms and the order of epochs. The tolerances are
-//! [`IndexedHistory::could_run_at`] and [`ALLOWANCE`].
+//! The rules for locks already cover the overlap of terms and the order of epochs. The tolerances
+//! are [`IndexedHistory::could_run_at`] and [`ALLOWANCE`].
 
 use super::indexed::{ALLOWANCE, Hold, IndexedHistory, holder};
 use super::{Rule, Violation};

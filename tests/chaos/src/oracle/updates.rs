@@ -1,5 +1,5 @@
-//! A resource that checks fencing tokens loses no accepted update. Losses of the unfenced resource are
-//! expected.
+//! A resource that checks fencing tokens loses no accepted update. Losses of the unfenced resource
+//! are expected.
 
 use super::indexed::{Added, Hold, IndexedHistory};
 use super::{Rule, Violation};

@@ -55,7 +55,8 @@ impl Verdict {
         self.untested.as_deref()
     }
 
-    /// The faults that were left out, with the reasons and the advice. They do not matter after a violation.
+    /// The faults that were left out, with the reasons and the advice. They do not matter after a
+    /// violation.
     pub(crate) fn left_out_text(&self) -> Option<String> {
         if !self.is_good() || self.left_out.is_empty() {
             return None;
@@ -254,7 +255,8 @@ pub struct Figures {
     pub acquired: usize,
     /// The number of times that a lock passed to a competing client while a fault was in effect.
     pub handovers: usize,
-    /// The number of times that a program worked outside its validity while another holder was working.
+    /// The number of times that a program worked outside its validity while another holder was
+    /// working.
     pub late_overlaps: usize,
     /// The number of those overlaps that no injected pause explains.
     pub unexplained_overlaps: usize,

@@ -1,5 +1,5 @@
-//! Runs a copy of the program in a container. The engine is its parent, so faults go through the `docker`
-//! command.
+//! Runs a copy of the program in a container. The engine is its parent, so faults go through the
+//! `docker` command.
 
 mod arguments;
 
@@ -34,7 +34,8 @@ impl Container {
         &self.name
     }
 
-    /// Returns a cell that gets the parent of its processes once it runs. Dropping the cell ends the search.
+    /// Returns a cell that gets the parent of its processes once it runs. Dropping the cell ends
+    /// the search.
     pub(super) fn search_parent(&self) -> io::Result<Arc<OnceLock<Pid>>> {
         let parent = Arc::new(OnceLock::new());
         let container = self.clone();

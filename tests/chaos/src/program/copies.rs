@@ -1,4 +1,5 @@
-//! Supervises the copies of a program. A copy that exits is started again, as a service manager would do.
+//! Supervises the copies of a program. A copy that exits is started again, as a service manager
+//! would do.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -115,7 +116,8 @@ impl Copies {
         locked(&self.server.reports).holds[hold as usize].ttl_grew(now(), ttl);
     }
 
-    /// The keys of the open holds of at least this age, as far as the traffic shows them. Older ones come first.
+    /// The keys of the open holds of at least this age, as far as the traffic shows them. Older
+    /// ones come first.
     pub(crate) fn held_keys(&self, min_age: Duration) -> Vec<HeldKey> {
         let reports = locked(&self.server.reports);
 
@@ -153,8 +155,8 @@ impl Copies {
             return;
         }
 
-        // A copy that is locked is being paused or killed. Waiting for it would look like a stall of the
-        // machine.
+        // A copy that is locked is being paused or killed. Waiting for it would look like a stall
+        // of the machine.
         let roots = self.members.iter().map(|member| Some(member.try_lock().ok()?.process.measured_root()));
         let Some(roots) = roots.collect::<Option<Vec<_>>>() else { return };
 

@@ -1,5 +1,5 @@
-//! Keeps the start and the end of an output. Some languages print the cause before a backtrace, others after
-//! it.
+//! Keeps the start and the end of an output. Some languages print the cause before a backtrace,
+//! others after it.
 
 use crate::text::is_control;
 

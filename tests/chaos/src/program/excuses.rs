@@ -1,4 +1,5 @@
-//! Decides which work outside a lock is the fault of the tool or of the machine, and not of the program.
+//! Decides which work outside a lock is the fault of the tool or of the machine, and not of the
+//! program.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -6,8 +7,8 @@ use std::time::Duration;
 use crate::fault::FaultKind;
 use crate::history::{ClientEvent, Event, RunEvent, Target, nanos};
 
-/// The time that a client gets after a pause or an expiry to notice the loss of its lock and to stop its
-/// work.
+/// The time that a client gets after a pause or an expiry to notice the loss of its lock and to
+/// stop its work.
 ///
 /// The minimum covers the scheduling delays of a busy machine, which do not shrink with the TTL.
 pub(crate) fn time_to_stop(ttl: Duration) -> Duration {
@@ -29,7 +30,8 @@ pub(crate) struct Work {
 
 /// The sorted intervals in which a correct client with these pauses may work without its lock.
 pub(crate) fn excuses(work: &Work, pauses: impl Iterator<Item = Span>, ttl: Duration) -> Vec<Span> {
-    // A pause in the TTL before the work may have prevented a renewal, or have followed the acquire.
+    // A pause in the TTL before the work may have prevented a renewal, or have followed the
+    // acquire.
     let mut excuses = Vec::new();
     for (from, to) in pauses {
         if to.saturating_add(nanos(ttl)) >= work.from {

@@ -1,6 +1,7 @@
 //! Shows from the reports of a hold that its work was running.
 //!
-//! Waits for a CPU are measured for all processes of a client, so they may not have hindered the work at all.
+//! Waits for a CPU are measured for all processes of a client, so they may not have hindered the
+//! work at all.
 
 use std::time::Duration;
 
@@ -8,7 +9,8 @@ use crate::history::nanos;
 
 /// Closer reports are not stored, which bounds the memory.
 const RESOLUTION: Duration = Duration::from_millis(100);
-/// Fewer reports show nothing, however far apart they are: the machine may have stood still between them.
+/// Fewer reports show nothing, however far apart they are: the machine may have stood still between
+/// them.
 const MIN_REPORTS: u64 = 6;
 
 /// The times of the lines `valid` and `alive` of one hold.

@@ -1,4 +1,5 @@
-//! Turns reported holds into events. Only the part of a hold that its lock covered for certain is evaluated.
+//! Turns reported holds into events. Only the part of a hold that its lock covered for certain is
+//! evaluated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,8 +22,8 @@ pub struct ReportedHold {
     loss_reported: Option<u64>,
     has_left: bool,
     validity: Validity,
-    /// The start and end of a delay by the tool. The delay may have pushed the rest of the work beyond the
-    /// validity.
+    /// The start and end of a delay by the tool. The delay may have pushed the rest of the work
+    /// beyond the validity.
     delay: Option<(u64, u64)>,
     foreign_renewal: Option<u64>,
     /// The time at which renewals had raised the TTL of the key too far, and that TTL.
@@ -104,7 +105,8 @@ impl ReportedHold {
         self.delay.is_some_and(|(_, until)| at < until)
     }
 
-    /// Records that the holder extended or overwrote the key of another client. Only the first time counts.
+    /// Records that the holder extended or overwrote the key of another client. Only the first time
+    /// counts.
     pub fn renewed_foreign_key(&mut self, at: u64) {
         self.foreign_renewal.get_or_insert(at);
     }
@@ -124,7 +126,8 @@ impl ReportedHold {
         self.has_left = true;
     }
 
-    /// The time up to which a busy machine is no excuse, because the work then had its whole time to stop.
+    /// The time up to which a busy machine is no excuse, because the work then had its whole time
+    /// to stop.
     fn kept_reporting_until(&self, ttl: Duration) -> Option<u64> {
         let until = self.heartbeats.last_followed_by(time_to_stop(ttl))?;
 
@@ -219,7 +222,8 @@ impl ReportedHold {
         gaps
     }
 
-    /// A renewal tells a correct client of its loss. So nothing excuses the work after that of another's key.
+    /// A renewal tells a correct client of its loss. So nothing excuses the work after that of
+    /// another's key.
     fn unexcused(&self, pauses: &[Pause], ttl: Duration, covered_until: Option<u64>) -> Vec<(u64, u64)> {
         let mut intervals = self.after_excuses(pauses, ttl);
         if self.validity == Validity::Unreported
@@ -281,7 +285,8 @@ impl ReportedHold {
     }
 }
 
-/// Adds the events of the holds to the other events of a run, which say when each client was paused.
+/// Adds the events of the holds to the other events of a run, which say when each client was
+/// paused.
 pub fn add_events(holds: &[ReportedHold], ttl: Duration, events: &mut Vec<Event>) {
     let pauses = pauses(events, ttl);
     let with_validity = holds.iter().filter(|hold| hold.validity != Validity::Unreported);

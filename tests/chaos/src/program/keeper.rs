@@ -1,8 +1,8 @@
-//! The parent of one copy of a program. The keeper adopts orphans, so the whole tree stays below it.
+//! The parent of one copy of a program. The keeper adopts orphans, so the whole tree stays below
+//! it.
 //!
-//! The keeper's stdin is a pipe from the tool. It kills the tree when that closes, even if the tool was
-//! killed.
-//! The keeper of a container removes that instead.
+//! The keeper's stdin is a pipe from the tool. It kills the tree when that closes, even if the tool
+//! was killed. The keeper of a container removes that instead.
 
 use std::ffi::OsString;
 use std::io::{self, Write as _};
@@ -70,8 +70,8 @@ pub(crate) fn run_container(command: &[OsString], name: String) -> io::Result<u8
         }
 
         if stdin.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Disconnected) {
-            // The container may not exist yet. Killing `docker run` would not stop the engine from creating
-            // it.
+            // The container may not exist yet. Killing `docker run` would not stop the engine from
+            // creating it.
             let _ = container.remove();
             if closed_at.get_or_insert_with(Instant::now).elapsed() > CREATE_TIMEOUT {
                 docker.kill()?;

@@ -80,8 +80,8 @@ impl Launcher {
             }
         };
 
-        // Ctrl-C on the terminal is for the tool alone. A new session would do that too, but Linux would give
-        // each copy as much CPU time as all nodes and proxies together.
+        // Ctrl-C on the terminal is for the tool alone. A new session would do that too, but Linux
+        // would give each copy as much CPU time as all nodes and proxies together.
         command.process_group(0);
         let container_parent = container.as_ref().map(Container::search_parent).transpose()?;
         let keeper = command.stdin(Stdio::piped()).stdout(writer.try_clone()?).stderr(writer).spawn()?;
@@ -108,7 +108,8 @@ impl Process {
         matches!(self.keeper.try_wait(), Ok(None)).then(|| Pid::from_child(&self.keeper))
     }
 
-    /// The parent of the processes that do the work. It serves for measurements only, not for signals.
+    /// The parent of the processes that do the work. It serves for measurements only, not for
+    /// signals.
     pub(super) fn measured_root(&mut self) -> Option<Pid> {
         let keeper = self.root()?;
         self.container_parent.as_ref().map_or(Some(keeper), |parent| parent.get().copied())
@@ -132,7 +133,8 @@ impl Process {
         tree::main_process(self.root()?)
     }
 
-    /// Sends SIGTERM to the main process alone, and returns that process unless the program has exited.
+    /// Sends SIGTERM to the main process alone, and returns that process unless the program has
+    /// exited.
     pub(super) fn request_stop(&mut self) -> io::Result<Option<Pid>> {
         self.wait_for_start();
         let main = self.main_process();

@@ -157,7 +157,8 @@ impl Reports {
         let granted = if self.grants.has_traffic() {
             self.grants.earliest(*client, name, *since, ttl)?
         } else {
-            // The commands of other stores are not parsed. Their grant follows the previous exclusive hold.
+            // The commands of other stores are not parsed. Their grant follows the previous
+            // exclusive hold.
             self.holds[..index].iter().rfind(|hold| hold.name == *name && !hold.is_shared)?.last_line
         };
 
@@ -178,7 +179,8 @@ impl Reports {
             return Duration::ZERO;
         };
 
-        // A program without `valid` also needs time for its work, because it cannot notice the delay.
+        // A program without `valid` also needs time for its work, because it cannot notice the
+        // delay.
         let limit = if self.has_validities { ttl * 7 / 8 } else { ttl * 2 / 3 };
         let delay = (remaining.min(ttl) * 7 / 8).min(limit).min(request.at_most);
         self.prolong = Prolong::Granted(self.holders[&index].clone());
@@ -195,7 +197,8 @@ mod tests {
     use super::*;
     use crate::history::from_millis;
 
-    /// The delay of an `enter` at 2,000 ms, with a TTL of 1,200 ms. Each write has its time and its reply.
+    /// The delay of an `enter` at 2,000 ms, with a TTL of 1,200 ms. Each write has its time and its
+    /// reply.
     fn delay_after(writes: &[(u64, &str, i64)]) -> u128 {
         let ttl = Duration::from_millis(1_200);
         let prolong = Prolong::Requested { ttl, request: Prolongation { name: None, at_most: ttl } };

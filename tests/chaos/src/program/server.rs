@@ -144,8 +144,8 @@ async fn read_line(
     Ok(is_complete)
 }
 
-/// Checks that the sender still waits for its reply. Otherwise it may have died and lost its lock before the
-/// time of its line was taken.
+/// Checks that the sender still waits for its reply. Otherwise it may have died and lost its lock
+/// before the time of its line was taken.
 fn is_waiting(stream: &BufReader<TcpStream>) -> Result<bool, ProtocolError> {
     if !stream.buffer().is_empty() {
         return Err(ProtocolError::Pipelined);

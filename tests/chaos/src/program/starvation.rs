@@ -1,4 +1,5 @@
-//! Measures how long the clients and the tool wait for a CPU, from the kernel's scheduler statistics.
+//! Measures how long the clients and the tool wait for a CPU, from the kernel's scheduler
+//! statistics.
 
 use std::collections::HashMap;
 use std::fs;
@@ -14,7 +15,8 @@ use crate::history::{Recorder, RunEvent, nanos};
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
 /// A shorter wait in one sample is normal scheduling.
 const MIN_WAIT: Duration = Duration::from_millis(20);
-/// The threads of the tool that each client waits for: those of the proxies and of the report server.
+/// The threads of the tool that each client waits for: those of the proxies and of the report
+/// server.
 const SERVING_THREADS: [&str; 2] = ["network", "reports"];
 
 /// The nanoseconds that each thread has waited so far, by its folder in `/proc`.
@@ -44,8 +46,8 @@ impl Sampler {
         now() >= self.sampled_at + nanos(SAMPLE_INTERVAL)
     }
 
-    /// Returns an interval for each process tree that was starved since the last sample. The length of an
-    /// interval is measured; its position within the sample is unknown.
+    /// Returns an interval for each process tree that was starved since the last sample. The length
+    /// of an interval is measured; its position within the sample is unknown.
     pub(super) fn sample(&mut self, roots: &[Option<Pid>]) -> Vec<Option<(u64, u64)>> {
         let at = now();
         let mut waits = Waits::new();

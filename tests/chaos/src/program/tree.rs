@@ -1,4 +1,5 @@
-//! Signals all descendants of a process, whatever their process group or session. The root is left out.
+//! Signals all descendants of a process, whatever their process group or session. The root is left
+//! out.
 //!
 //! A process can exit at any time, so a signal that cannot be delivered is no error.
 
@@ -17,11 +18,13 @@ pub(super) fn check_support() -> io::Result<()> {
     })
 }
 
-/// Stops parents before their children. So no process forks unnoticed, and none sees its child stop.
+/// Stops parents before their children. So no process forks unnoticed, and none sees its child
+/// stop.
 pub(super) fn pause(root: Pid) {
     let mut stopped = Vec::new();
     loop {
-        // A process that exits meanwhile passes its children to an ancestor, so each pass starts at the root.
+        // A process that exits meanwhile passes its children to an ancestor, so each pass starts at
+        // the root.
         let known = stopped.iter().copied().chain([root]);
         let new: Vec<_> = known.flat_map(children).filter(|pid| !stopped.contains(pid)).collect();
         let signalled: Vec<_> =

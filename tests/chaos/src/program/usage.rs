@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 const MIN_HOLDS: usize = 3;
 /// A lock is overdue after this many of its mean gaps. A periodic job is back after one.
 const OVERDUE_GAPS: u64 = 3;
-/// A lock is frequent if clients came back this often, and if chance hardly explains this many mean gaps
-/// without a hold.
+/// A lock is frequent if clients came back this often, and if chance hardly explains this many mean
+/// gaps without a hold.
 const FREQUENT_RETURNS: usize = 3;
 const FREQUENT_GAPS: u64 = 10;
 

@@ -15,7 +15,8 @@
   const left = () => one('.label', chart).offsetWidth;
   const plot = () => chart.offsetWidth - left();
   const view = () => scroller.clientWidth - left();
-  // At first the run is as wide as the view. In a narrow view it is wider, because the labels of faults need room.
+  // At first the run is as wide as the view. In a narrow view it is wider, because the labels of
+  // faults need room.
   const minWidth = parseFloat(getComputedStyle(chart).minWidth);
   const base = () => Math.max(view(), minWidth - left());
 
@@ -160,7 +161,8 @@
   });
   chart.addEventListener('pointerleave', () => { tip.hidden = hair.hidden = true; });
 
-  // A narrow view shows only a part of the run. It opens at the violation that the top of the page describes.
+  // A narrow view shows only a part of the run. It opens at the violation that the top of the page
+  // describes.
   const mainViolation = one('#explanation a.place');
   if (mainViolation) zoomTo(1, Number(mainViolation.dataset.from), view() / 2);
   draw();

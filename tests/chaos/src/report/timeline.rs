@@ -1,7 +1,7 @@
 //! The timeline: a row for each lock, client and node, under one axis.
 //!
-//! Each row is its own SVG, so a hidden row leaves no gap. Scaled shapes lie in a `viewBox` of milliseconds,
-//! and unscaled shapes have positions in percent. A zoom only widens the rows.
+//! Each row is its own SVG, so a hidden row leaves no gap. Scaled shapes lie in a `viewBox` of
+//! milliseconds, and unscaled shapes have positions in percent. A zoom only widens the rows.
 
 mod clients;
 mod faults;
@@ -20,8 +20,8 @@ use super::violations;
 use crate::oracle::Verdict;
 use labels::Tokens;
 
-/// With more holds, the ordinary ones of a row share one shape, so that a browser still opens the file
-/// quickly.
+/// With more holds, the ordinary ones of a row share one shape, so that a browser still opens the
+/// file quickly.
 const MAX_DESCRIBED_HOLDS: usize = 8_000;
 
 /// Further locks get no row and no switch. The rows of the clients still show them.

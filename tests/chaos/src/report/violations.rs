@@ -46,8 +46,8 @@ fn rule_row(result: &RuleResult) -> Markup {
     }
 }
 
-/// The violation with the most frequent cause, or else the first one. It is brief, so that the timeline stays
-/// in view.
+/// The violation with the most frequent cause, or else the first one. It is brief, so that the
+/// timeline stays in view.
 pub(super) fn main(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
     let explained = main_causes(explanations).first().map(|(index, _)| *index);
     let index = explained.unwrap_or(0);

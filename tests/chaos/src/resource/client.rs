@@ -31,7 +31,8 @@ impl ResourceClient {
         }
     }
 
-    /// Replaces the set with that version plus this element. Returns `false` if the token was refused.
+    /// Replaces the set with that version plus this element. Returns `false` if the token was
+    /// refused.
     pub fn write(
         &mut self,
         set: SetKind,

@@ -63,7 +63,8 @@ impl Drop for Resource {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::SeqCst);
 
-        // A connection wakes the thread that is blocked in `accept`. Without one, the join would never end.
+        // A connection wakes the thread that is blocked in `accept`. Without one, the join would
+        // never end.
         let is_woken = UnixStream::connect(&self.path).is_ok();
         if is_woken && let Some(listening) = self.listening.take() {
             let _ = listening.join();
@@ -109,7 +110,8 @@ impl Connection {
             // A malformed request or a killed client ends only this thread.
             let _ = serve(&stream, &shared);
 
-            // The second handle would keep the connection open, and the client would wait for a reply.
+            // The second handle would keep the connection open, and the client would wait for a
+            // reply.
             let _ = stream.shutdown(Shutdown::Both);
         })?;
 

@@ -82,7 +82,8 @@ fn memcached_clock_jump(fixture: &Fixture) -> Result {
     check_exclusion_after(fixture, || fixture.act_on(0..3, Action::ClockForward(2 * fixture.ttl())))
 }
 
-/// The length of the server's pause. A TTL that starts at its stale clock would end this much too early.
+/// The length of the server's pause. A TTL that starts at its stale clock would end this much too
+/// early.
 const PAUSE_LENGTH: Duration = Duration::from_millis(2_200);
 
 /// A resumed memcached updates its clock in one thread, and runs requests in another.
@@ -120,7 +121,8 @@ fn acquire_during_pause(fixture: &Fixture) -> Result {
     let paused = Instant::now();
     fixture.eventually("its clock is late", || Ok(paused.elapsed() > PAUSE_LENGTH))?;
 
-    // The proxy holds the request back for a moment, which shows when it is passed on to the server.
+    // The proxy holds the request back for a moment, which shows when it is passed on to the
+    // server.
     let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1)).wait_at_most(LIMIT);
     let proxy = fixture.proxy(0, 0);
     proxy.cut(Direction::Requests);

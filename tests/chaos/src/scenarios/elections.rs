@@ -154,7 +154,8 @@ fn leader_kept(fixture: &Fixture) -> Result {
 fn phantom_win(fixture: &Fixture) -> Result {
     let (locks, links) = fixture.client_over_links(0)?;
 
-    // A winner announces its term with an extension, whose reply arrives after the end of that term.
+    // A winner announces its term with an extension, whose reply arrives after the end of that
+    // term.
     let late_reply = Fault::delay(Duration::ZERO, NODE_TIMEOUT * 10);
     for link in &links {
         link.set_for(Op::Extend, late_reply.clone());

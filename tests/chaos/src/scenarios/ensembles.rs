@@ -1,4 +1,5 @@
-//! Failures of an ensemble's leader: it is killed, or it is paused and misses the election of its successor.
+//! Failures of an ensemble's leader: it is killed, or it is paused and misses the election of its
+//! successor.
 
 use std::time::Instant;
 

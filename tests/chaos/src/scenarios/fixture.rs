@@ -1,4 +1,5 @@
-//! The fixture of a scenario: nodes, proxies for three clients, and the actions of clients and operators.
+//! The fixture of a scenario: nodes, proxies for three clients, and the actions of clients and
+//! operators.
 
 use std::net::Ipv4Addr;
 use std::ops::Range;
@@ -137,7 +138,8 @@ impl Fixture {
         self.builder_from(&lines.join("\n"))
     }
 
-    /// The URLs of a client's proxies, with passwords. The list is empty for a store without node URLs.
+    /// The URLs of a client's proxies, with passwords. The list is empty for a store without node
+    /// URLs.
     pub(super) fn urls(&self, client: usize) -> Vec<String> {
         let config = self.config(client);
         let Some(list) = config.lines().find_map(|line| line.strip_prefix(NODE_LIST_PREFIX)) else {
@@ -151,8 +153,8 @@ impl Fixture {
         self.connect(self.builder(client)?)
     }
 
-    /// Builds a client.
-    /// A patient fixture also waits until every node grants to it, because a start needs only a quorum.
+    /// Builds a client. A patient fixture also waits until every node grants to it, because a start
+    /// needs only a quorum.
     pub(super) fn connect(&self, builder: LocksBuilder) -> Result<Locks> {
         let locks = build_client(builder)?;
         if !self.is_patient() {
@@ -329,7 +331,8 @@ impl Fixture {
         self.info(node, "commandstats", "cmdstat_evalsha:calls=")
     }
 
-    /// Sets a node's fencing counter an hour ahead of its clock, which then cannot replace a lost counter.
+    /// Sets a node's fencing counter an hour ahead of its clock, which then cannot replace a lost
+    /// counter.
     pub(super) fn count_ahead(&self, node: usize) -> Result<()> {
         self.count_ahead_by(node, Duration::from_micros(HOUR_OF_TOKENS))
     }

@@ -1,4 +1,5 @@
-//! Servers that a client has not judged: those of another fleet, and restarted ones with other settings.
+//! Servers that a client has not judged: those of another fleet, and restarted ones with other
+//! settings.
 
 use std::time::Duration;
 
@@ -72,7 +73,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 /// The servers of two separate fleets.
 const BLUE: &[usize] = &[0, 1, 2];
 const GREEN: &[usize] = &[3, 4, 5];
-/// A server that refuses connections. A start would wait for an unknown address that is only silent.
+/// A server that refuses connections. A start would wait for an unknown address that is only
+/// silent.
 const STOPPED: usize = 5;
 
 fn init(fixture: &Fixture, list: &[usize]) -> Result<Locks> {
@@ -108,7 +110,8 @@ fn late_stranger(fixture: &Fixture) -> Result {
     fixture.command(1, &["DEL", KEY])?;
     fixture.act(STOPPED, Action::Kill)?;
 
-    // Without the safeguard, the monitor may still judge the stranger first. Another client then starts.
+    // Without the safeguard, the monitor may still judge the stranger first. Another client then
+    // starts.
     let mut second = None;
     fixture.eventually("a client has met the stranger", || {
         // The stranger is unreachable during the start.

@@ -145,7 +145,8 @@ fn told_late(fixture: &Fixture) -> Result {
 
     let mut guards = Vec::new();
     for number in 0..LOCKS {
-        // Different ends give each loss its own chance of getting the CPU. Slow acquires spread them further.
+        // Different ends give each loss its own chance of getting the CPU. Slow acquires spread
+        // them further.
         let ttl = fixture.ttl() - Duration::from_millis(10) * (LOCKS - 1 - number);
         guards.push(block_on(locks.lock(format!("a-{number}")).ttl(ttl).acquire())?);
     }

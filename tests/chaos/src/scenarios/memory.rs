@@ -24,7 +24,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("flush", flush)
         .about("nodes grant a held lock after FLUSHALL, because no restart shows the loss")
         .source("clients that detect a loss of data by the uptime")
-        // The lock must outlast two changes of the marker on a busy machine. Each loads all scripts.
+        // The lock must outlast two changes of the marker on a busy machine. Each loads all
+        // scripts.
         .ttl(10_000)
         .kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
     scenario("power-loss", power_loss)
@@ -209,8 +210,8 @@ fn check_available_after(fixture: &Fixture, actions: &[Action]) -> Result {
         fixture.act_on(0..fixture.nodes(), action)?;
     }
 
-    // A quarantine would outlast the wait. The new client goes first, because it inspects the nodes, and a
-    // quarantine that it starts affects all clients.
+    // A quarantine would outlast the wait. The new client goes first, because it inspects the
+    // nodes, and a quarantine that it starts affects all clients.
     for locks in [build_client(fixture.builder(1)?)?, locks] {
         match block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire()) {
             Err(error) => return bad(format!("nobody gets a lock within {LIMIT:?}: {error}")),

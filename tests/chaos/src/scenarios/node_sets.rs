@@ -103,7 +103,8 @@ fn replaced_node(fixture: &Fixture) -> Result {
     fixture.proxy(1, 1).cut(Direction::Both);
     let new_guard = fixture.acquire(&new)?;
 
-    // Without the safeguard it takes the old client a moment to judge the markers that the change has left.
+    // Without the safeguard it takes the old client a moment to judge the markers that the change
+    // has left.
     let old_guard = fixture.keep_trying(&old.lock(NAME));
     if new_guard.is_valid() && old_guard.as_ref().is_some_and(|guard| guard.is_valid()) {
         return bad("clients of the old and of the new list hold the lock");

@@ -20,7 +20,8 @@ const SOURCE: &str = "docs/protocol.md: once per period";
 /// A link applies the faults of these operations to period records.
 const READ: Op = Op::Inspect;
 const WRITE: Op = Op::Release;
-/// This is longer than a stall of the machine, and shorter than the node timeout of a patient fixture.
+/// This is longer than a stall of the machine, and shorter than the node timeout of a patient
+/// fixture.
 const SLOW_REPLY_DELAY: Duration = Duration::from_secs(5);
 
 pub(super) const SCENARIOS: &[Scenario] = &[

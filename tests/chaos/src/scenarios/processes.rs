@@ -96,7 +96,8 @@ fn check_paused_worker(fixture: &Fixture, habit: Habit, take_over: fn(&Locks) ->
         return Err("the resource tells no sets".into());
     };
 
-    // The unfenced set must have lost the rival's update. Otherwise the token was not put to the test.
+    // The unfenced set must have lost the rival's update. Otherwise the token was not put to the
+    // test.
     let unfenced_accepted = matches!(writes, Some((_, Write::Done)));
     if !unfenced_accepted || has_rival_element(&unfenced) {
         return Err("the write that comes too late was not done".into());

@@ -1,8 +1,8 @@
 //! Detects growth by comparing the last quarter of the samples with the second.
 //!
-//! The first quarter is the warm-up. Each quarter has many rounds of the same faults, and its median ignores
-//! spikes. Metrics with long bursts use a lower quantile. The two quarters are half a run apart, so a leak of
-//! `r` per second shows as `r * length / 2`.
+//! The first quarter is the warm-up. Each quarter has many rounds of the same faults, and its
+//! median ignores spikes. Metrics with long bursts use a lower quantile. The two quarters are half
+//! a run apart, so a leak of `r` per second shows as `r * length / 2`.
 
 use std::fmt;
 

@@ -16,9 +16,9 @@ use super::{HUNG, Metric, RESTARTED, SoakError};
 
 /// The metrics, with their tolerated growth from the second quarter to the last.
 ///
-/// The tolerances cover the noise of a machine that is overloaded in only one quarter.
-/// A run of ten minutes still finds a leak at every hold, of which there are about a hundred a second.
-/// For connections and threads, it finds a leak at every pause or restart.
+/// The tolerances cover the noise of a machine that is overloaded in only one quarter. A run of ten
+/// minutes still finds a leak at every hold, of which there are about a hundred a second. For
+/// connections and threads, it finds a leak at every pause or restart.
 pub const METRICS: &[Metric] = &[
     // The allocator keeps the memory of the longest backlog.
     metric("memory (RSS, KiB)", 0.10, 16_384),
@@ -29,7 +29,8 @@ pub const METRICS: &[Metric] = &[
     metric("threads", 0.0, 4),
     metric("open files and sockets", 0.0, 6),
     metric("lock keys", 0.50, 30),
-    // Each hold leaves a counter for a few seconds. Counters that never expire would add up to 15,000 keys.
+    // Each hold leaves a counter for a few seconds. Counters that never expire would add up to
+    // 15,000 keys.
     metric("all keys", 0.25, 2_500),
     metric("connections, steady servers", 0.0, 3),
     metric("connections, restarted one", 0.0, 2),

@@ -119,7 +119,8 @@ impl Candidate {
         let ignores_stop = self.rng.random_bool(0.5);
         let steps_down = self.rng.random_bool(0.5);
 
-        // Work that ignores the stop signal must last long enough to meet a partition of more than one TTL.
+        // Work that ignores the stop signal must last long enough to meet a partition of more than
+        // one TTL.
         let longest = if ignores_stop { ttl * 3 } else { ttl };
         let length = if is_last { Duration::ZERO } else { longest.mul_f64(self.rng.random()) };
 
@@ -163,7 +164,8 @@ struct ActiveTerm {
 }
 
 impl ActiveTerm {
-    /// Records the start of a term at the first poll of its work. Returns `None` if the term is already over.
+    /// Records the start of a term at the first poll of its work. Returns `None` if the term is
+    /// already over.
     fn begin(term: Term, state: SharedState) -> Option<Self> {
         let hold = state.campaign().hold;
 
@@ -208,7 +210,8 @@ impl ActiveTerm {
         }
     }
 
-    /// Withdraws from the election, and works on for a moment. The term must last until that work has ended.
+    /// Withdraws from the election, and works on for a moment. The term must last until that work
+    /// has ended.
     async fn step_down(&self) {
         self.state.election.set_eligible(false);
 

@@ -23,7 +23,8 @@ pub(super) struct Holding {
 }
 
 impl Holding {
-    /// Records the acquire, and starts to watch the lock. Returns `None` if the lock is already invalid.
+    /// Records the acquire, and starts to watch the lock. Returns `None` if the lock is already
+    /// invalid.
     pub(super) fn begin(hold: HoldId, guard: LockGuard, journal: &Journal) -> io::Result<Option<Self>> {
         if !journal.acquired(hold, &guard)? {
             return Ok(None);

@@ -1,4 +1,5 @@
-//! A worker that campaigns, and updates the resource in each term without checking that it still leads.
+//! A worker that campaigns, and updates the resource in each term without checking that it still
+//! leads.
 
 use std::io;
 use std::thread;

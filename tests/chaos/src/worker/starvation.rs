@@ -1,4 +1,5 @@
-//! Records the intervals in which this process got no CPU time, because of a pause or a busy machine.
+//! Records the intervals in which this process got no CPU time, because of a pause or a busy
+//! machine.
 
 use std::time::Duration;
 use std::{io, process, thread};

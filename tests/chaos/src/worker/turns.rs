@@ -230,8 +230,8 @@ impl Turns {
         }
     }
 
-    /// Decides whether a hold updates the resource. An update fills its hold, so a pause of the holder falls
-    /// between the read and the write.
+    /// Decides whether a hold updates the resource. An update fills its hold, so a pause of the
+    /// holder falls between the read and the write.
     fn draw_update(&mut self, length: &HoldLength, ttl: Duration) -> Option<Pause> {
         if matches!(self.habit, Habit::Careless | Habit::Leads) {
             return Some(Pause { time: ttl * 2, checks_lock: false });

@@ -35,7 +35,8 @@ fn is_missed(module: &str, switch: &str) {
     assert!(!outcome.finding.is_good(), "{switch} is off, and {module} does not show it");
 }
 
-/// A `native` scenario has no such test: it needs another store or a fault that containers lack, or they add nothing.
+/// A `native` scenario has no such test: it needs another store or a fault that containers lack, or
+/// they add nothing.
 macro_rules! in_containers {
     ($scenario:ident native) => {};
     ($scenario:ident) => {
@@ -211,7 +212,8 @@ fn every_scenario_and_safeguard_is_tested() {
     assert_eq!(killed, Protections::NAMES.iter().collect());
 }
 
-/// The safeguards that have neither a scenario in the first tier nor a seed, each with its scenario.
+/// The safeguards that have neither a scenario in the first tier nor a seed, each with its
+/// scenario.
 const WITHOUT_SEED: [(&str, &str); 3] = [
     ("settle_everywhere", "moved_slot"),
     ("moved_name", "name_moves"),
@@ -236,13 +238,16 @@ fn safeguards_of_the_second_tier() -> impl Iterator<Item = &'static str> {
 fn seeds_cover_the_safeguards_of_the_second_tier() {
     let unseeded = safeguards_of_the_second_tier().filter(|name| simulation::known_seed(name).is_none());
 
-    // Their tests are in `stores::topology`, `stores::connecting::moves` and `simulation::guarded_nodes::max_ttl`.
+    // Their tests are in `stores::topology`, `stores::connecting::moves` and
+    // `simulation::guarded_nodes::max_ttl`.
     assert_eq!(Vec::from_iter(unseeded), WITHOUT_SEED.map(|(switch, _)| switch));
 }
 
-/// These seeds stand in for the scenarios that need real time. `seeds::mutants` shows that each fails without its safeguard.
+/// These seeds stand in for the scenarios that need real time. `seeds::mutants` shows that each
+/// fails without its safeguard.
 ///
-/// They are split into shards, because on a busy machine they would exceed the time limit of a single test.
+/// They are split into shards, because on a busy machine they would exceed the time limit of a
+/// single test.
 mod seeds_pass_with_all_safeguards {
     use super::*;
 

@@ -1,4 +1,5 @@
-//! A short run checks that the soak test works. To look for leaks, set `REDLOCK_SOAK` to a length in seconds:
+//! A short run checks that the soak test works. To look for leaks, set `REDLOCK_SOAK` to a length
+//! in seconds:
 //!
 //! ```text
 //! REDLOCK_SOAK=600 cargo test -p redlock-chaos --test chaos soak -- --ignored --nocapture

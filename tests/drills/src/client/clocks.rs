@@ -1,4 +1,5 @@
-//! Reports warnings about clocks. All servers share the clock of this machine, so each one is false.
+//! Reports warnings about clocks. All servers share the clock of this machine, so each one is
+//! false.
 
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use crate::load::Load;
 
 const INTERVAL: Duration = Duration::from_secs(2);
 
-/// Repeats the library's periodic check more often, and reports each result. A round is too short for the several
-/// checks that precede a warning in the log.
+/// Repeats the library's periodic check more often, and reports each result. A round is too short
+/// for the several checks that precede a warning in the log.
 pub(crate) async fn keep_checking(locks: Locks, load: Load) {
     let compared = locks.nodes().iter().filter(|node| node.abilities().settable_clock);
     if compared.count() < 2 {

@@ -1,7 +1,7 @@
 //! Counts the attempts of this process to connect.
 //!
-//! A server cannot tell the builds apart, and a proxy would hide a refusal. So this program defines `connect` itself,
-//! and the linker prefers that to the function of the C library.
+//! A server cannot tell the builds apart, and a proxy would hide a refusal. So this program defines
+//! `connect` itself, and the linker prefers that to the function of the C library.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -16,7 +16,8 @@ impl Holders {
             return false;
         }
 
-        // A guard never becomes valid again. So one that is valid now was also valid during the check above.
+        // A guard never becomes valid again. So one that is valid now was also valid during the
+        // check above.
         let guards = names.entry(name.to_owned()).or_default();
         guards.retain(|is_valid| is_valid());
         guards.push(Box::new(is_valid));

@@ -1,4 +1,5 @@
-//! Logs the token of each guard, and the time in which it was valid. The runner compares the logs of all processes.
+//! Logs the token of each guard, and the time in which it was valid. The runner compares the logs
+//! of all processes.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -24,7 +25,8 @@ impl Hold {
     }
 }
 
-/// The clock is always read before a guard is asked. So a stall of this process cannot lengthen a hold.
+/// The clock is always read before a guard is asked. So a stall of this process cannot lengthen a
+/// hold.
 #[derive(Clone)]
 pub(crate) struct Journal(Arc<Mutex<Vec<Hold>>>);
 

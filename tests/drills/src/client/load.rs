@@ -14,7 +14,8 @@ const LEADERS: u32 = 12;
 /// A *cautious* leader has the largest stop margin that the manual advises: half of this TTL.
 const CAUTIOUS_TTL: Duration = Duration::from_secs(6);
 const CAUTIOUS_LEADERS: usize = 4;
-/// The hash tags lead to the three masters of a Cluster. So an event hits the same locks of each client.
+/// The hash tags lead to the three masters of a Cluster. So an event hits the same locks of each
+/// client.
 const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
 const LONG_LOCK: &str = "{b}long";
 const AWAITED_LOCK: &str = "{b}awaited";
@@ -38,7 +39,8 @@ pub(crate) struct Settings {
     pub(crate) call_interval: Duration,
     /// Whether a new client asks for the names that the running ones hold.
     pub(crate) asks_for_held_names: bool,
-    /// Whether the new client waits for all held names at once. Otherwise it tries one after the other.
+    /// Whether the new client waits for all held names at once. Otherwise it tries one after the
+    /// other.
     pub(crate) has_standbys: bool,
     /// Whether each hold is logged, because another process uses the same names.
     pub(crate) keeps_journal: bool,
@@ -139,7 +141,8 @@ impl Load {
         Ok(())
     }
 
-    /// Holds a lock for which the rival waits. It is never renewed, so no renewal can tell its holder of a loss in time.
+    /// Holds a lock for which the rival waits. It is never renewed, so no renewal can tell its
+    /// holder of a loss in time.
     pub(crate) async fn hold_against(&self, locks: &Locks, rival: &Locks) -> Result<()> {
         let lock = locks.lock(AWAITED_LOCK).ttl(locks.max_ttl()).renew_at_most(Duration::from_millis(1));
         let guard = lock.wait_at_most(SETUP_LIMIT).acquire().await?;
@@ -189,7 +192,8 @@ impl Load {
         Ok(())
     }
 
-    /// Holds the contended lock before the other process asks for it, so that a handover does not depend on luck.
+    /// Holds the contended lock before the other process asks for it, so that a handover does not
+    /// depend on luck.
     pub(crate) async fn take_first_turn(&self, locks: &Locks) -> Result<()> {
         let guard = locks.lock(CONTENDED_LOCK).wait_at_most(SETUP_LIMIT).acquire().await?;
         self.check_holder(CONTENDED_LOCK, &guard);
@@ -218,7 +222,8 @@ impl Load {
         self.report("resumed");
     }
 
-    /// Takes one lock with the client that stays idle throughout the event, so that it knows the old store.
+    /// Takes one lock with the client that stays idle throughout the event, so that it knows the
+    /// old store.
     pub(crate) async fn use_once(&self, idle: &Locks) -> Result<()> {
         let guard = idle.lock(IDLE_LOCK).wait_at_most(SETUP_LIMIT).acquire().await?;
         Ok(guard.release().await?)
@@ -239,7 +244,8 @@ impl Load {
         }
     }
 
-    /// Starts a new `Locks`, which knows nothing of the time before the event. The first one asks for every held name.
+    /// Starts a new `Locks`, which knows nothing of the time before the event. The first one asks
+    /// for every held name.
     pub(crate) async fn join(self, builder: LocksBuilder, number: usize) {
         self.report("joining");
         let builder = builder.wait_at_most(WAIT_LIMIT);
@@ -362,7 +368,8 @@ fn names(kind: &'static str, count: u32) -> impl Iterator<Item = String> {
     (0..count).zip(SHARDS.into_iter().cycle()).map(move |(number, shard)| format!("{shard}{kind}{number}"))
 }
 
-/// Spreads locks evenly over their renewal interval. The losses then hardly depend on the moment of the event.
+/// Spreads locks evenly over their renewal interval. The losses then hardly depend on the moment of
+/// the event.
 fn spacing(ttl: Duration, count: u32) -> Duration {
     ttl / 3 / count
 }

@@ -1,7 +1,9 @@
-//! The client of the drills. Environment variables hold its role, its configuration and the size of its load.
+//! The client of the drills. Environment variables hold its role, its configuration and the size of
+//! its load.
 //!
 //! It is built against each version of the library, so it may use only the API that they all have.
-//! Each line on stdin starts its next phase. It reports on stdout, and the runner computes the figures.
+//! Each line on stdin starts its next phase. It reports on stdout, and the runner computes the
+//! figures.
 
 mod clocks;
 mod connections;
@@ -62,7 +64,8 @@ async fn serve(builder: LocksBuilder) -> Result<()> {
     println!("connected");
 
     await_phase("hold").await?;
-    // The first client takes the free locks. On a slow disk, its renewals would queue behind those writes.
+    // The first client takes the free locks. On a slow disk, its renewals would queue behind those
+    // writes.
     let leading = if variable("SPREADS_LEADERS")? { &running[1..] } else { &running[..1] };
     tokio::try_join!(load.lead(leading), load.lead_cautiously(&running), load.hold(&locks))?;
 

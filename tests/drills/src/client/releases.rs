@@ -1,4 +1,5 @@
-//! Releases locks and resigns leaderships throughout an event, and checks that a rival gets each name.
+//! Releases locks and resigns leaderships throughout an event, and checks that a rival gets each
+//! name.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use tokio::time::sleep;
 use crate::load::{Load, SETUP_LIMIT, WAIT_LIMIT};
 
 const RELEASE_INTERVAL: Duration = Duration::from_millis(150);
-/// The rival comes when the failover is over. An old master could grant a name that the new one still has.
+/// The rival comes when the failover is over. An old master could grant a name that the new one
+/// still has.
 const RIVAL_DELAY: Duration = Duration::from_secs(2);
 
 /// A lock and a leadership. Their TTL outlasts the round, so only a release frees them.

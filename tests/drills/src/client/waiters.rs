@@ -19,7 +19,8 @@ const STALE_TIME: Duration = Duration::from_secs(4);
 const GRANT_LIMIT: Duration = Duration::from_secs(30);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Starts standbys behind a leader and a writer behind a reader, and returns once they are in the queue.
+/// Starts standbys behind a leader and a writer behind a reader, and returns once they are in the
+/// queue.
 pub(crate) async fn enqueue(locks: &Locks, reading: &Locks) -> Result<()> {
     for _ in 0..=STANDBYS {
         tokio::spawn(campaign(locks.clone()));
@@ -86,8 +87,8 @@ async fn missing_after(locks: &Locks, limit: Duration) -> usize {
 async fn missing_from(locks: &Locks, name: &str, expected: usize) -> usize {
     let Ok(view) = locks.look(name).await else { return expected };
 
-    // This client is also built against releases up to 0.2.7, whose `LockView::waiters` can report the empty queue of a
-    // node in quarantine.
+    // This client is also built against releases up to 0.2.7, whose `LockView::waiters` can report
+    // the empty queue of a node in quarantine.
     let queued = view.nodes.iter().flat_map(|node| &node.answer).map(|reply| reply.waiters).max();
     expected.saturating_sub(queued.unwrap_or(0))
 }

@@ -1,4 +1,5 @@
-//! A round with short jobs. Each is a process that connects, takes a free lock of its own, and exits.
+//! A round with short jobs. Each is a process that connects, takes a free lock of its own, and
+//! exits.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -14,7 +15,8 @@ use crate::testbed::Testbed as _;
 
 /// The time for which a new store stays in each unfinished state.
 const STEP_TIME: Duration = Duration::from_millis(1_500);
-/// The time for ZooKeeper to close the sessions of processes that have exited. An abandoned session lasts far longer.
+/// The time for ZooKeeper to close the sessions of processes that have exited. An abandoned session
+/// lasts far longer.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 
 /// The builds take turns, because they would take each other's connections.

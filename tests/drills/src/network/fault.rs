@@ -7,11 +7,13 @@ use redlock_testkit::servers::Layout;
 pub(crate) enum Fault {
     /// The service's machine loses all packets for less than 2 s.
     ShortCut,
-    /// The service's open connections stay silent forever, as behind a firewall that has lost its state.
+    /// The service's open connections stay silent forever, as behind a firewall that has lost its
+    /// state.
     ForgottenFlows,
     /// The same while the name server is silent, so that the service must reconnect without it.
     DeadNameServer,
-    /// All servers fall silent, and return at new addresses in less than 2 s. Their names do not resolve meanwhile.
+    /// All servers fall silent, and return at new addresses in less than 2 s. Their names do not
+    /// resolve meanwhile.
     NewAddresses(FailedLookup),
     /// All links lose 5 % of their packets.
     PacketLoss,
@@ -19,13 +21,15 @@ pub(crate) enum Fault {
     IsolatedFollower,
     /// The same for the ensemble's leader.
     IsolatedLeader,
-    /// The machine of the master, the leader or one node falls silent. Only that of a single server boots again.
+    /// The machine of the master, the leader or one node falls silent. Only that of a single server
+    /// boots again.
     PowerLoss,
     /// The service's machine loses all packets for longer than any TTL.
     LongCut,
     /// The service's packets arrive, but it receives none for longer than any TTL.
     OneWayCut,
-    /// The service stays with the master, the leader or one node, and the standby with all other servers.
+    /// The service stays with the master, the leader or one node, and the standby with all other
+    /// servers.
     Partition,
 }
 

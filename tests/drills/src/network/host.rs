@@ -1,4 +1,5 @@
-//! The addresses and names of the machines. They are reserved for documentation and tests, and each network reuses them.
+//! The addresses and names of the machines. They are reserved for documentation and tests, and each
+//! network reuses them.
 
 use std::net::Ipv4Addr;
 

@@ -97,8 +97,8 @@ impl Machine {
         Ok(sockets.lines().filter_map(local_port).collect())
     }
 
-    /// Sends a request over this machine's loopback, which no fault affects, and reads until the server hangs up.
-    /// The reply is empty if the server is not up.
+    /// Sends a request over this machine's loopback, which no fault affects, and reads until the
+    /// server hangs up. The reply is empty if the server is not up.
     pub(super) fn ask(&self, port: u16, request: &str) -> String {
         let mut reply = String::new();
         let _ = self.namespace.enter(|| {

@@ -64,7 +64,8 @@ fn on_new_thread<T: Send>(work: impl FnOnce() -> T + Send) -> T {
 /// Moves the calling thread into this network namespace, or into a new one.
 #[allow(unsafe_code, reason = "the standard library has no namespaces")]
 fn move_thread(namespace: Option<&File>) -> io::Result<()> {
-    // SAFETY: neither call takes a pointer, and `CLONE_NEWNET` leaves memory and descriptors shared.
+    // SAFETY: neither call takes a pointer, and `CLONE_NEWNET` leaves memory and descriptors
+    // shared.
     let result = unsafe {
         match namespace {
             Some(file) => libc::setns(file.as_raw_fd(), libc::CLONE_NEWNET),

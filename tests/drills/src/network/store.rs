@@ -1,4 +1,5 @@
-//! Starts each store on machines of its own. The library's fixtures cannot do that, because they listen on loopback.
+//! Starts each store on machines of its own. The library's fixtures cannot do that, because they
+//! listen on loopback.
 
 mod etcd;
 mod memcached;

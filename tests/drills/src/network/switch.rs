@@ -32,7 +32,8 @@ impl Switch {
         let peer = format!("name eth0 address {} netns {}", host.mac(), namespace.path());
         ip(&self.0, &format!("link add port{} up master switch type veth peer {peer}", host.number()))?;
 
-        // A failed ARP query would tell a sender that its peer is gone. Behind a router it gets no such hint.
+        // A failed ARP query would tell a sender that its peer is gone. Behind a router it gets no
+        // such hint.
         let mut commands =
             format!("link set lo up\nlink set eth0 up\naddress add {}/24 dev eth0\n", host.ip());
         commands += &format!("address add {}/24 dev eth0\n", host.spare_ip());
@@ -53,7 +54,8 @@ impl Switch {
         self.drop_packets("faults", &[direction(side, other_side), direction(other_side, side)])
     }
 
-    /// Cuts a host off from all others. The kernel ends this cut, so a busy machine cannot lengthen it.
+    /// Cuts a host off from all others. The kernel ends this cut, so a busy machine cannot lengthen
+    /// it.
     pub(super) fn cut_for(&self, host: Host, duration: Duration) -> Result<()> {
         self.drop_packets("faults", &["ip saddr @absent".to_owned(), "ip daddr @absent".to_owned()])?;
 

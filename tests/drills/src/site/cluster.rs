@@ -1,4 +1,5 @@
-//! A Redis Cluster of three masters. The first one has a replica, unless the event hits all members.
+//! A Redis Cluster of three masters. The first one has a replica, unless the event hits all
+//! members.
 
 use std::fs;
 

@@ -1,4 +1,5 @@
-//! A disk whose flushes take a chosen time. They never reach the machine's disk, whose load would decide the figures.
+//! A disk whose flushes take a chosen time. They never reach the machine's disk, whose load would
+//! decide the figures.
 
 mod flushes;
 

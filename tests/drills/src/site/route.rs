@@ -1,5 +1,5 @@
-//! The way to a list of servers. It has proxies only if the event needs them, because a proxy hides a refused
-//! connection and costs CPU time.
+//! The way to a list of servers. It has proxies only if the event needs them, because a proxy hides
+//! a refused connection and costs CPU time.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -13,7 +13,8 @@ use crate::cell::Event;
 pub(super) const NEAR: Duration = Duration::from_millis(16);
 /// The round trip to another region.
 pub(super) const FAR: Duration = Duration::from_millis(60);
-/// Longer than a client waits before it tries a new connection, and short enough for a leader to stay.
+/// Longer than a client waits before it tries a new connection, and short enough for a leader to
+/// stay.
 const GATEWAY_RESTART_TIME: Duration = Duration::from_millis(1_800);
 
 pub(super) struct Route {

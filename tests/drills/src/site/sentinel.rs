@@ -64,7 +64,8 @@ pub(super) fn cause(group: &RedisSentinels, event: Event) -> Result<()> {
     Ok(())
 }
 
-/// Begins with sentinels that monitor nothing, tells them of the master, and then starts that and its replicas.
+/// Begins with sentinels that monitor nothing, tells them of the master, and then starts that and
+/// its replicas.
 pub(super) fn create(group: &RedisSentinels, on_step: OnStep<'_>) -> Result<()> {
     group.servers().try_for_each(Server::erase)?;
     for sentinel in sentinels(group) {
@@ -101,7 +102,8 @@ fn configure(sentinel: &RedisServer, event: Event) -> Result<()> {
         return Ok(());
     }
 
-    // With the defaults of Redis, a stall causes no failover, and a replica may follow a proxy for 3 min.
+    // With the defaults of Redis, a stall causes no failover, and a replica may follow a proxy for
+    // 3 min.
     sentinel.command(&[
         "SENTINEL",
         "SET",

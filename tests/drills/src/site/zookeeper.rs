@@ -43,8 +43,8 @@ pub(super) fn longest_session(cell: Cell) -> Duration {
     }
 }
 
-/// The event hits the first address. Clients choose a member at random, so luck would decide which of them meet a
-/// silent one.
+/// The event hits the first address. Clients choose a member at random, so luck would decide which
+/// of them meet a silent one.
 pub(super) fn route(addresses: Vec<String>, event: Event) -> Result<Route> {
     match event {
         // The clients list all members. Until the event they reach only the one that will freeze.

@@ -26,13 +26,15 @@ struct Command {
 
 #[derive(Subcommand)]
 enum What {
-    /// Acquires a lock, prints "held", and holds it until stdin ends or the lock is lost; prints "lost" then
+    /// Acquires a lock, prints "held", and holds it until stdin ends or the lock is lost; prints
+    /// "lost" then
     Hold { name: String, ttl_millis: u64, urls: Vec<String> },
     /// Acquires a lock and works under it until it is lost; says how its clocks stand
     ///
-    /// Prints "held", CLOCK_BOOTTIME, the library's clock, CLOCK_BOOTTIME again, CLOCK_MONOTONIC. For each line of stdin: "look",
-    /// whether the lock is valid, the library's clock before that; and, from the work, "step". When it is lost "lost", the
-    /// library's clock, and until when the lock was valid. All clocks are in nanoseconds. It ends with stdin.
+    /// Prints "held", CLOCK_BOOTTIME, the library's clock, CLOCK_BOOTTIME again, CLOCK_MONOTONIC.
+    /// For each line of stdin: "look", whether the lock is valid, the library's clock before that;
+    /// and, from the work, "step". When it is lost "lost", the library's clock, and until when the
+    /// lock was valid. All clocks are in nanoseconds. It ends with stdin.
     Work {
         name: String,
         ttl_millis: u64,
@@ -44,8 +46,8 @@ enum What {
     Count { name: String, rounds: u32, file: PathBuf, urls: Vec<String> },
     /// Acquires a lock on the store of a configuration file, and holds it
     ///
-    /// Prints "waiting", and then the end of the validity in nanoseconds, again after each renewal. Prints "lost" when the
-    /// lock is no longer valid. When stdin ends, it shuts down and exits.
+    /// Prints "waiting", and then the end of the validity in nanoseconds, again after each renewal.
+    /// Prints "lost" when the lock is no longer valid. When stdin ends, it shuts down and exits.
     Configured {
         config: PathBuf,
         name: String,

@@ -1,6 +1,7 @@
 //! Hostile input: configurations, and replies that are false, truncated, endless or missing.
 //!
-//! `REDLOCK_FUZZ=n` tries n random cases in each property instead of a few; a failure prints its case.
+//! `REDLOCK_FUZZ=n` tries n random cases in each property instead of a few; a failure prints its
+//! case.
 
 mod catalogue;
 mod configuration;
@@ -75,7 +76,8 @@ fn start_with(config: RedisConfig, env: &Arc<dyn Env>) -> Arc<RedisNode> {
     RedisNode::start(config, Arc::clone(env), Protections::default()).unwrap()
 }
 
-/// A node that has connected while the server was honest. It checks no call ids, so false replies reach its decoder.
+/// A node that has connected while the server was honest. It checks no call ids, so false replies
+/// reach its decoder.
 fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
     server.be_honest();
     connected_with(redis_config(&server.url()), env)

@@ -1,4 +1,5 @@
-//! Tests of the proxies between clients and real servers: they are transparent by default, and each fault works.
+//! Tests of the proxies between clients and real servers: they are transparent by default, and each
+//! fault works.
 
 mod armed;
 mod cuts;

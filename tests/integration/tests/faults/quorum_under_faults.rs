@@ -1,4 +1,5 @@
-//! Results for callers when some of five real servers are killed or hang, or when the caller's runtime is blocked.
+//! Results for callers when some of five real servers are killed or hang, or when the caller's
+//! runtime is blocked.
 
 mod replies;
 mod starved;

@@ -1,7 +1,8 @@
-//! The restart guard on real servers: detecting data loss, agreeing on settings, and trusting an AOF.
+//! The restart guard on real servers: detecting data loss, agreeing on settings, and trusting an
+//! AOF.
 //!
-//! The scenarios and the simulation show that a node that lost its data grants nothing too early, keeps
-//! tokens rising, and gets held locks back.
+//! The scenarios and the simulation show that a node that lost its data grants nothing too early,
+//! keeps tokens rising, and gets held locks back.
 
 mod absences;
 mod aof;
@@ -81,7 +82,8 @@ fn eventually_forgotten(locks: &Locks, earlier: Option<Incarnation>) {
     eventually("it has another memory", || judged(locks) != earlier);
 }
 
-/// A client of one server, which `init` admits. No test waits for its quarantine, so the TTL can suit a busy machine.
+/// A client of one server, which `init` admits. No test waits for its quarantine, so the TTL can
+/// suit a busy machine.
 fn locks_on(server: &RedisServer, trust_aof: bool, init: bool) -> Locks {
     let builder = builder_of(vec![server.url()], LONG).trust_aof(trust_aof);
     if init { block_on(builder.init()) } else { block_on(builder.build()) }.unwrap()

@@ -1,4 +1,5 @@
-//! Settings, servers and files that cannot be used: a typed error that names what is wrong, and no panic.
+//! Settings, servers and files that cannot be used: a typed error that names what is wrong, and no
+//! panic.
 
 mod files;
 mod servers;

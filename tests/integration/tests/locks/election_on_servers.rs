@@ -14,8 +14,8 @@ use redlock_testkit::support::{SHORT_TTL, patient};
 /// Long enough for sessions and leases that count whole seconds.
 const TTL: Duration = SHORT_TTL;
 
-/// A candidate wins, announces itself, is observed, excludes others and resigns. The next one wins, stops
-/// renewing and loses.
+/// A candidate wins, announces itself, is observed, excludes others and resigns. The next one wins,
+/// stops renewing and loses.
 #[test]
 fn election_works_on_every_kind_of_node() {
     let (redis, memcached) = (RedisServer::start().unwrap(), MemcachedServer::start().unwrap());

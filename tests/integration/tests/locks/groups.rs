@@ -1,4 +1,5 @@
-//! Locks over several groups of nodes: the assignment of names, and changes of groups without two holders.
+//! Locks over several groups of nodes: the assignment of names, and changes of groups without two
+//! holders.
 
 mod change;
 mod choice;

@@ -1,4 +1,5 @@
-//! Queries beside changes of the node set, quarantines and wrong clocks. They never say "nobody" of a held lock.
+//! Queries beside changes of the node set, quarantines and wrong clocks. They never say "nobody" of
+//! a held lock.
 
 use std::time::Duration;
 

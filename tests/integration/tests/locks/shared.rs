@@ -1,4 +1,5 @@
-//! Shared locks on Redis, as a user with the documented ACL rule. The conformance suite checks each request.
+//! Shared locks on Redis, as a user with the documented ACL rule. The conformance suite checks each
+//! request.
 
 use std::thread;
 use std::time::Duration;

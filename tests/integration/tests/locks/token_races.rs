@@ -1,4 +1,5 @@
-//! Races work tokens against the end of their guards on real threads. The simulation has only one thread.
+//! Races work tokens against the end of their guards on real threads. The simulation has only one
+//! thread.
 
 use std::collections::HashMap;
 use std::sync::Mutex;

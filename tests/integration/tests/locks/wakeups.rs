@@ -1,4 +1,5 @@
-//! Waiters on real servers are notified of any client's release, and poll if notifications are unavailable.
+//! Waiters on real servers are notified of any client's release, and poll if notifications are
+//! unavailable.
 
 mod faults;
 mod first_wait;

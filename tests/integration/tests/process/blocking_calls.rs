@@ -1,4 +1,5 @@
-//! The blocking API works inside another executor, in the destructor of a thread-local, and in an exit handler.
+//! The blocking API works inside another executor, in the destructor of a thread-local, and in an
+//! exit handler.
 
 use std::cell::RefCell;
 use std::time::Duration;

@@ -19,7 +19,8 @@ fn children_inherit_no_ignored_signal() {
         return;
     };
     let mut shell = Command::new("sh");
-    // A shell cannot trap a signal that was ignored at its start. The test itself must survive each one.
+    // A shell cannot trap a signal that was ignored at its start. The test itself must survive each
+    // one.
     shell.args([
         "-c",
         r#"for name in HUP INT QUIT; do trap "echo $name" $name; kill -s $name $$ $PPID; done"#,

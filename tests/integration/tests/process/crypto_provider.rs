@@ -1,4 +1,5 @@
-//! TLS uses the program's crypto provider. The test is isolated, because a process can install only one.
+//! TLS uses the program's crypto provider. The test is isolated, because a process can install only
+//! one.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -85,8 +86,8 @@ fn the_program_chooses_its_provider_and_the_library_uses_that() {
     });
 }
 
-/// The providers that are compiled in with these features of the library alone. `ClientConfig::builder()` panics where
-/// there are two and the program has installed none.
+/// The providers that are compiled in with these features of the library alone.
+/// `ClientConfig::builder()` panics where there are two and the program has installed none.
 fn compiled(features: &str) -> BTreeSet<String> {
     let arguments = ["tree", "--offline", "--locked", "--package", "redlock-quorum", "--no-default-features"];
     let shown = ["--edges", "normal", "--prefix", "none", "--format", "{lib} {f}", "--features", features];

@@ -1,6 +1,8 @@
-//! A process that forks: parent and child never draw the same owner token, and the parent's locks stay the parent's.
+//! A process that forks: parent and child never draw the same owner token, and the parent's locks
+//! stay the parent's.
 //!
-//! A generator in the process's memory would go on from the same state in both; threads and connections stay with the parent.
+//! A generator in the process's memory would go on from the same state in both; threads and
+//! connections stay with the parent.
 
 #![allow(unsafe_code)] // fork(2) has no safe form.
 
@@ -25,7 +27,8 @@ const FORKS: usize = 50;
 
 type Drawn = [u8; TOKENS * OwnerToken::BYTES];
 
-/// Draws owner tokens as an acquisition does. Allocates nothing: a forked child of several threads must not.
+/// Draws owner tokens as an acquisition does. Allocates nothing: a forked child of several threads
+/// must not.
 fn draw(env: &dyn Env) -> Drawn {
     let mut drawn = [0; TOKENS * OwnerToken::BYTES];
     for token in drawn.chunks_exact_mut(OwnerToken::BYTES) {
@@ -37,7 +40,8 @@ fn draw(env: &dyn Env) -> Drawn {
 /// Forks; returns what the child drew, and what the parent drew at the same time.
 fn draw_in_both(env: &dyn Env) -> (Drawn, Drawn) {
     let (mut reader, mut writer) = pipe().unwrap();
-    // SAFETY: the child calls only what is safe after a fork of a process with threads: getrandom(2), write(2), _exit(2).
+    // SAFETY: the child calls only what is safe after a fork of a process with threads:
+    // getrandom(2), write(2), _exit(2).
     let pid = unsafe { libc::fork() };
     if pid == 0 {
         let failed = i32::from(writer.write_all(&draw(env)).is_err());
@@ -75,10 +79,12 @@ fn parent_and_child_never_draw_the_same_owner_token() {
 /// Runs `work` in a forked child. Returns its result, or an empty text if it hangs.
 fn in_child(work: impl FnOnce() -> String) -> String {
     let (mut reader, mut writer) = pipe().unwrap();
-    // SAFETY: the child allocates, which glibc and macOS allow after a fork, and otherwise does what the library promises.
+    // SAFETY: the child allocates, which glibc and macOS allow after a fork, and otherwise does
+    // what the library promises.
     let pid = unsafe { libc::fork() };
     if pid == 0 {
-        // SAFETY: the default action of the signal ends the child, and _exit(2) runs none of the parent's exit handlers.
+        // SAFETY: the default action of the signal ends the child, and _exit(2) runs none of the
+        // parent's exit handlers.
         unsafe {
             libc::alarm(u32::try_from(LIMIT.as_secs()).unwrap());
             let failed = i32::from(writer.write_all(work().as_bytes()).is_err());

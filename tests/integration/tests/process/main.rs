@@ -1,5 +1,5 @@
-//! Process-wide state. The tests of `observability` share one subscriber. Every other test that changes such state
-//! runs in its own process, usually with `redlock_testkit::isolated`.
+//! Process-wide state. The tests of `observability` share one subscriber. Every other test that
+//! changes such state runs in its own process, usually with `redlock_testkit::isolated`.
 
 mod blocking_calls;
 mod children;

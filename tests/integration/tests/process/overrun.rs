@@ -41,7 +41,8 @@ fn overrun_aborts_the_process() {
 /// Set in the process that overruns.
 const CHILD: &str = "OVERRUN_CHILD";
 
-/// Loses a leadership, and keeps working. The large drift allowance gives the abort its longest deadline.
+/// Loses a leadership, and keeps working. The large drift allowance gives the abort its longest
+/// deadline.
 fn overrun_without_a_log() {
     setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) }).unwrap();
     let env = real_env().unwrap();
@@ -115,7 +116,8 @@ fn stderr_at_its_size_limit_does_not_turn_the_abort_into_sigxfsz() {
     assert_eq!(file.metadata().unwrap().len(), 0, "the limit did not stop the write");
 }
 
-/// Runs its arguments as a background job, on a terminal that stops such jobs when they write. Prints the screen.
+/// Runs its arguments as a background job, on a terminal that stops such jobs when they write.
+/// Prints the screen.
 const BACKGROUND_JOB: &str = r#"
 import pty, sys
 script = 'set -m; stty tostop; "$@" >/dev/null & wait $!; echo "signal $(kill -l $?)"'

@@ -1,4 +1,5 @@
-//! Owner tokens and passwords never leak through `Debug`, `Display`, or the logs of the library and its dependencies.
+//! Owner tokens and passwords never leak through `Debug`, `Display`, or the logs of the library and
+//! its dependencies.
 
 mod captured;
 mod passwords;

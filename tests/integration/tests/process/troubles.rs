@@ -1,5 +1,5 @@
-//! The table of troubles by promises. Each row lets one piece of the user's code panic once or block, while a server
-//! restarts. It then checks each promise in `promises.rs`.
+//! The table of troubles by promises. Each row lets one piece of the user's code panic once or
+//! block, while a server restarts. It then checks each promise in `promises.rs`.
 
 mod callbacks;
 mod healthy_log;

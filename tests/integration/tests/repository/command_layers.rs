@@ -51,7 +51,8 @@ fn imports() -> Imports {
     imports
 }
 
-/// The top-level modules that a file or folder uses outside of its tests. It lies `depth` levels below the root.
+/// The top-level modules that a file or folder uses outside of its tests. It lies `depth` levels
+/// below the root.
 fn used_in(path: &Path, depth: usize) -> BTreeSet<String> {
     if path.is_dir() {
         let entries = fs::read_dir(path).unwrap();

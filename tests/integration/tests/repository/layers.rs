@@ -1,10 +1,12 @@
-//! The allowed imports in the library (`docs/architecture.md`, "Code map"). Clippy checks the rest: `redlock/clippy.toml`.
+//! The allowed imports in the library (`docs/architecture.md`, "Code map"). Clippy checks the rest:
+//! `redlock/clippy.toml`.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// The modules of the library, from the bottom, and the modules below that each may use. `root` is what the crate's root re-exports.
+/// The modules of the library, from the bottom, and the modules below that each may use. `root` is
+/// what the crate's root re-exports.
 const LAYERS: &[(&str, &[&str])] = &[
     ("compact", &[]),
     ("protections", &[]),
@@ -55,7 +57,8 @@ const ENGINE_UPWARD: &[(&str, &str)] = &[
     ("hold/lease_guard.rs", "core"),
 ];
 
-/// The layers of the Redis backend, from the bottom. `RedisNode` is defined in `redis.rs`, and `node` has its methods.
+/// The layers of the Redis backend, from the bottom. `RedisNode` is defined in `redis.rs`, and
+/// `node` has its methods.
 const REDIS: &[&[&str]] = &[
     &["codec"],
     &["config"],
@@ -69,9 +72,11 @@ const REDIS: &[&[&str]] = &[
 
 /// The only files of the Redis backend that use a higher layer.
 const REDIS_UPWARD: &[(&str, &str)] = &[
-    // A connection stores each callback by value, which saves an allocation for each vote and release.
+    // A connection stores each callback by value, which saves an allocation for each vote and
+    // release.
     ("transport/connection.rs", "node"),
-    // The knowledge of a master's replicas outlives a connection, so it is part of the node's state.
+    // The knowledge of a master's replicas outlives a connection, so it is part of the node's
+    // state.
     ("session/state.rs", "sentinel"),
 ];
 

@@ -1,7 +1,8 @@
 //! The manual is right about links, files, cargo features, configuration keys and their defaults.
 //!
-//! Others test its command lines (`redlock-cli/src/documented.rs`), exit codes (`redlock-cli/src/commands/man/codes.rs`) and rights of the
-//! Redis user (`tests/integration/tests/stores/redis_node/permissions.rs`).
+//! Others test its command lines (`redlock-cli/src/documented.rs`), exit codes
+//! (`redlock-cli/src/commands/man/codes.rs`) and rights of the Redis user
+//! (`tests/integration/tests/stores/redis_node/permissions.rs`).
 
 use std::collections::HashSet;
 use std::fs;
@@ -129,7 +130,8 @@ fn configuration_links_work_in_rustdoc() {
     }
 }
 
-/// The reference is also built from the package, where a link into the repository would be dead. It names pages instead.
+/// The reference is also built from the package, where a link into the repository would be dead. It
+/// names pages instead.
 #[test]
 fn reference_names_existing_pages_without_linking_to_them() {
     for (file, _) in sources() {
@@ -203,7 +205,8 @@ fn every_key_is_described_once() {
     }
 }
 
-/// Setting a key to its default changes nothing. A row has the default in `[lock.redlock]` first, and that in other tables last.
+/// Setting a key to its default changes nothing. A row has the default in `[lock.redlock]` first,
+/// and that in other tables last.
 #[test]
 fn every_default_is_what_the_page_says() {
     let page = configuration();

@@ -1,4 +1,5 @@
-//! The public traits and futures. `traits!` in `tests/compat` checks the traits of each public type.
+//! The public traits and futures. `traits!` in `tests/compat` checks the traits of each public
+//! type.
 
 use std::error::Error;
 use std::time::Duration;
@@ -18,7 +19,8 @@ fn nodes_and_environments_can_be_trait_objects() {
     object::<dyn Node>();
 }
 
-/// A method with a default would compile without its line in the wrapper's list, and wrappers would lose it.
+/// A method with a default would compile without its line in the wrapper's list, and wrappers would
+/// lose it.
 #[test]
 fn wrapper_forwards_every_node_method() {
     fn methods<'a>(source: &'a str, start: &str) -> Vec<&'a str> {

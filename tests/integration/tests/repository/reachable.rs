@@ -1,4 +1,5 @@
-//! Some command runs every test. The sources are read by line, in the layout that rustfmt gives them.
+//! Some command runs every test. The sources are read by line, in the layout that rustfmt gives
+//! them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -17,7 +18,8 @@ fn marks_test(line: &str) -> bool {
     attribute.is_some_and(|name| name == "test" || name.ends_with("::test"))
 }
 
-/// Whether the line is a `cfg` that may be false on Linux with all features. The compiler reports unknown features.
+/// Whether the line is a `cfg` that may be false on Linux with all features. The compiler reports
+/// unknown features.
 fn may_exclude(line: &str) -> bool {
     let Some(condition) = line.strip_prefix("#[cfg(").or(line.strip_prefix("#![cfg(")) else { return false };
     let holds = |term: &str| {

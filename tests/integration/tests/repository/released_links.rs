@@ -1,7 +1,8 @@
-//! Released messages, alert rules and deployment files cite the manual. Users keep them, so each citation must still
-//! lead to its topic.
+//! Released messages, alert rules and deployment files cite the manual. Users keep them, so each
+//! citation must still lead to its topic.
 //!
-//! The lists cover the commits of `tests/compat/released`, and only grow. If a topic moves, leave a link in its place.
+//! The lists cover the commits of `tests/compat/released`, and only grow. If a topic moves, leave a
+//! link in its place.
 
 use std::fs;
 use std::path::Path;

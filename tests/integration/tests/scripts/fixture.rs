@@ -1,4 +1,5 @@
-//! A real Redis that runs the library's scripts at one fixed instant, so every boundary can be tested exactly.
+//! A real Redis that runs the library's scripts at one fixed instant, so every boundary can be
+//! tested exactly.
 
 mod capture;
 mod connection;
@@ -41,7 +42,8 @@ const ADMITTED: Guard = Guard::Admitted { floor: 1 };
 /// Unusual conditions in which the scripts run. They last until the next reset.
 #[derive(Default)]
 pub(crate) struct Conditions {
-    /// The successive replies to TIME within a script. The last one repeats. Keys still expire by [`NOW`].
+    /// The successive replies to TIME within a script. The last one repeats. Keys still expire by
+    /// [`NOW`].
     pub(crate) clock: Vec<i64>,
     pub(crate) is_out_of_memory: bool,
     /// Commands that run in place of others. Those are given by their first two words.
@@ -52,7 +54,8 @@ pub(crate) struct Conditions {
 
 pub(crate) struct Redis {
     pub(crate) conditions: Conditions,
-    /// The commands of the last script. `memory: ` or `aof: ` precedes those that are not replicated as usual.
+    /// The commands of the last script. `memory: ` or `aof: ` precedes those that are not
+    /// replicated as usual.
     pub(crate) commands: Vec<String>,
     server: RedisServer,
     /// The server's `run_id` and `master_replid`.
@@ -313,12 +316,14 @@ pub(crate) fn integers(numbers: &[i64]) -> Reply {
     Reply::Array(numbers.iter().copied().map(Reply::Integer).collect())
 }
 
-/// Stops the clock in the middle of the millisecond of [`NOW`], because it still jitters by microseconds.
+/// Stops the clock in the middle of the millisecond of [`NOW`], because it still jitters by
+/// microseconds.
 fn stop_clock(server: &RedisServer) {
     const MARGIN: Duration = Duration::from_micros(400);
     server.slew_clock(-1_000_000).unwrap();
 
-    // Setting the clock loses any time for which this thread is suspended meanwhile. A step is exact.
+    // Setting the clock loses any time for which this thread is suspended meanwhile. A step is
+    // exact.
     eventually("the clock stands early in its millisecond", || {
         server.set_clock(UNIX_EPOCH + Duration::from_micros(NOW as u64) - MARGIN).unwrap();
         let time = server.command(&["TIME"]).unwrap().texts();

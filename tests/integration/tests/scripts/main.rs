@@ -1,4 +1,5 @@
-//! The rules of the Lua scripts, on a real Redis whose clock stands still, and the mutants that measure them.
+//! The rules of the Lua scripts, on a real Redis whose clock stands still, and the mutants that
+//! measure them.
 //!
 //! This is a binary of its own, so that `.ci/mutation/lua` builds little.
 

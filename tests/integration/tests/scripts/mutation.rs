@@ -1,6 +1,8 @@
-//! Changes one place of one Lua file at a time, and requires that a rule breaks. `.ci/mutation/lua` runs this.
+//! Changes one place of one Lua file at a time, and requires that a rule breaks. `.ci/mutation/lua`
+//! runs this.
 //!
-//! A mutant edits the text that the library has sent to the server, so it needs no build and no hook in the library.
+//! A mutant edits the text that the library has sent to the server, so it needs no build and no
+//! hook in the library.
 
 mod edits;
 
@@ -120,7 +122,8 @@ fn every_explained_survivor_exists() {
     }
 }
 
-/// Stops at the first broken rule. That rule moves to the front, because it is likely to catch the next mutant.
+/// Stops at the first broken rule. That rule moves to the front, because it is likely to catch the
+/// next mutant.
 fn breaks_a_rule(redis: &mut Redis, rules: &mut [Rule]) -> bool {
     EXPECTS_PANIC.set(true);
     let broken = rules.iter().position(|rule| !rule.holds(redis));
@@ -150,7 +153,8 @@ fn all_mutants() -> Vec<Mutant> {
     mutants
 }
 
-/// `REDLOCK_LUA_LINES` has words such as `lib/holder.lua:14`, and `REDLOCK_LUA_SHARD` is `K/N`. The default is all.
+/// `REDLOCK_LUA_LINES` has words such as `lib/holder.lua:14`, and `REDLOCK_LUA_SHARD` is `K/N`. The
+/// default is all.
 fn selected_mutants() -> Vec<Mutant> {
     let mut mutants = all_mutants();
     if let Ok(lines) = env::var("REDLOCK_LUA_LINES") {

@@ -1,4 +1,5 @@
-//! Each rule is a function that panics if a script breaks it. It starts on an empty, admitted server.
+//! Each rule is a function that panics if a script breaks it. It starts on an empty, admitted
+//! server.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,4 +1,5 @@
-//! Reads the Lua files, and finds their lines in the scripts that the library has assembled from them.
+//! Reads the Lua files, and finds their lines in the scripts that the library has assembled from
+//! them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -37,7 +38,8 @@ impl File {
 }
 
 impl Line {
-    /// The indices of this line's copies. An equal line of another file is none, because its neighbours differ.
+    /// The indices of this line's copies. An equal line of another file is none, because its
+    /// neighbours differ.
     pub(crate) fn positions_in(&self, script: &[String]) -> Vec<usize> {
         let sections = &File::named(&self.file).sections;
         let section = sections.iter().find(|section| section.contains(self)).unwrap();
@@ -52,7 +54,8 @@ impl Line {
         positions
     }
 
-    /// Gives the constants in `code` the values that they have in `assembled`, which is a copy of this line.
+    /// Gives the constants in `code` the values that they have in `assembled`, which is a copy of
+    /// this line.
     pub(crate) fn assemble_like(&self, assembled: &str, mut code: &str) -> String {
         let constants = self.constants_in(assembled).unwrap();
 
@@ -89,7 +92,8 @@ impl Line {
     }
 }
 
-/// Splits at the first word in capitals. One that is no constant, such as `GET`, has itself as its value.
+/// Splits at the first word in capitals. One that is no constant, such as `GET`, has itself as its
+/// value.
 fn split_at_constant(code: &str) -> Option<(&str, &str, &str)> {
     let (before, rest) = code.split_at(code.bytes().position(|byte| byte.is_ascii_uppercase())?);
     let length = rest.bytes().take_while(|&byte| byte.is_ascii_uppercase() || byte == b'_').count();

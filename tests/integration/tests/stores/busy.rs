@@ -1,4 +1,5 @@
-//! Keeps the connection of a node busy. Servers treat a busy connection differently from a quiet one.
+//! Keeps the connection of a node busy. Servers treat a busy connection differently from a quiet
+//! one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,7 +11,8 @@ use redlock::node::{Node, Reply};
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::asking::{acquisition, millis};
 
-/// Asks for free names and for a held one in turn, until it is dropped. The drop fails if a vote was wrong.
+/// Asks for free names and for a held one in turn, until it is dropped. The drop fails if a vote
+/// was wrong.
 pub(crate) struct Busy {
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,

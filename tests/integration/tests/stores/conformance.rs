@@ -1,4 +1,5 @@
-//! Tests of the conformance suite: correct nodes pass on real and virtual time, and each check catches a defect.
+//! Tests of the conformance suite: correct nodes pass on real and virtual time, and each check
+//! catches a defect.
 
 mod defects;
 mod memory;

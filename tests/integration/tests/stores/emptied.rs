@@ -1,4 +1,5 @@
-//! A running client that finds its store without data takes no new lock until the old ones have ended.
+//! A running client that finds its store without data takes no new lock until the old ones have
+//! ended.
 
 use std::sync::Arc;
 use std::time::Duration;

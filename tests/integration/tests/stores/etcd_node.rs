@@ -1,8 +1,8 @@
-//! Behaviour specific to etcd, on real ensembles. `conformance` covers the common contract, and the scenarios
-//! cover locks while members fail.
+//! Behaviour specific to etcd, on real ensembles. `conformance` covers the common contract, and the
+//! scenarios cover locks while members fail.
 //!
-//! Every future is polled by a plain executor outside any runtime. Ensembles take a second to start: each test has one, and checks
-//! several things on it, under different names.
+//! Every future is polled by a plain executor outside any runtime. Ensembles take a second to
+//! start: each test has one, and checks several things on it, under different names.
 
 mod access;
 mod addresses;
@@ -70,7 +70,8 @@ fn url(addresses: &[String]) -> String {
     format!("etcd://{}", addresses.join(","))
 }
 
-/// Independent servers with equal names, URLs, cluster ids and member ids, as the defaults of a package give them.
+/// Independent servers with equal names, URLs, cluster ids and member ids, as the defaults of a
+/// package give them.
 fn start_with_equal_ids<const N: usize>() -> [EtcdEnsemble; N] {
     // The ids are hashes of the advertised URL, to which a single member never connects.
     let options = EtcdEnsemble::options().args([

@@ -1,4 +1,5 @@
-//! Behaviour specific to a directory node, with real files and processes. `conformance` covers the common contract.
+//! Behaviour specific to a directory node, with real files and processes. `conformance` covers the
+//! common contract.
 //!
 //! Every future is polled by a plain executor outside any runtime.
 
@@ -76,7 +77,8 @@ impl Directory {
         files[0].clone()
     }
 
-    /// Waits until dropped nodes have lost their file locks. The child of another test keeps them until its `exec`.
+    /// Waits until dropped nodes have lost their file locks. The child of another test keeps them
+    /// until its `exec`.
     fn wait_until_unused(&self) {
         for folder in fs::read_dir(self.path()).unwrap() {
             let Ok(alive) = fs::File::open(folder.unwrap().path().join("alive")) else { continue };

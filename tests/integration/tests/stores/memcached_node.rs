@@ -1,5 +1,5 @@
-//! Behaviour specific to memcached, on real servers. `conformance` covers the common contract, and the
-//! scenarios cover a quorum under faults.
+//! Behaviour specific to memcached, on real servers. `conformance` covers the common contract, and
+//! the scenarios cover a quorum under faults.
 //!
 //! Every future is polled by a plain executor outside any runtime.
 

@@ -1,8 +1,9 @@
 //! The promises of `docs/guarantees.md` and `docs/choosing.md`, on every store.
 //!
-//! Each promise is one function, which uses only the public API and names no store. `stores.rs` has all differences
-//! between the stores, and `manual.rs` compares them with the manual. Servers are costly, so a test checks many
-//! promises on one set of them. It reports each broken promise by name.
+//! Each promise is one function, which uses only the public API and names no store. `stores.rs` has
+//! all differences between the stores, and `manual.rs` compares them with the manual. Servers are
+//! costly, so a test checks many promises on one set of them. It reports each broken promise by
+//! name.
 
 mod ends;
 mod faults;

@@ -1,4 +1,5 @@
-//! A holder with default timeouts keeps its lock while all replies are late by a small part of the TTL.
+//! A holder with default timeouts keeps its lock while all replies are late by a small part of the
+//! TTL.
 
 use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;

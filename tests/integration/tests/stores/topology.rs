@@ -1,5 +1,6 @@
-//! Redis Sentinel and Redis Cluster as one node each, against real servers. A Cluster passes the conformance
-//! suite. The scenarios `stale-sentinel` and `moved-slot` show why their safeguards are needed.
+//! Redis Sentinel and Redis Cluster as one node each, against real servers. A Cluster passes the
+//! conformance suite. The scenarios `stale-sentinel` and `moved-slot` show why their safeguards are
+//! needed.
 
 mod advice;
 mod clocks;
@@ -56,7 +57,8 @@ fn connected(config: RedisConfig) -> Arc<dyn Node> {
     node
 }
 
-/// Locks that are kept on this one node, with a TTL that no test outlives, and without quarantines of that length.
+/// Locks that are kept on this one node, with a TTL that no test outlives, and without quarantines
+/// of that length.
 #[track_caller]
 fn locks(config: RedisConfig) -> Locks {
     let builder = patient().restart_guard(false).ttl(LONG);

@@ -1,8 +1,8 @@
-//! Behaviour specific to ZooKeeper, on real servers. `conformance` covers the common contract, and the
-//! scenarios cover failed members and disconnected clients.
+//! Behaviour specific to ZooKeeper, on real servers. `conformance` covers the common contract, and
+//! the scenarios cover failed members and disconnected clients.
 //!
-//! Every future is polled by a plain executor outside any runtime. A server takes a second to start, so the
-//! cases of a test share one, under different prefixes.
+//! Every future is polled by a plain executor outside any runtime. A server takes a second to
+//! start, so the cases of a test share one, under different prefixes.
 
 mod access;
 mod addresses;
@@ -76,8 +76,8 @@ fn connected(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
     node
 }
 
-/// Acquires with a fencing token, as most callers do. The deadline is short, because an abandoned request
-/// lasts until then.
+/// Acquires with a fencing token, as most callers do. The deadline is short, because an abandoned
+/// request lasts until then.
 fn acquire(node: &Arc<ZooKeeperNode>, lock: &str, number: u8, lasts: u64) -> Result<Reply, NodeError> {
     let mut request = acquisition(lock, number, lasts);
     (request.fence, request.deadline) =

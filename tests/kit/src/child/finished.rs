@@ -22,7 +22,8 @@ pub struct Finished {
     pub stderr: String,
 }
 
-/// Runs a command to its end, within [`EXIT_TIMEOUT`]. Captures the streams that it has not redirected.
+/// Runs a command to its end, within [`EXIT_TIMEOUT`]. Captures the streams that it has not
+/// redirected.
 #[track_caller]
 pub fn finish(command: impl BorrowMut<Command>) -> Finished {
     finish_within(EXIT_TIMEOUT, command)
@@ -34,7 +35,8 @@ pub fn finish_within(limit: Duration, mut command: impl BorrowMut<Command>) -> F
     signals::reset_for_children();
     let command = command.borrow_mut();
     let text = format!("{command:?}");
-    // Only `output` knows which streams are redirected. It has no timeout and hides the pid, so it gets its own thread.
+    // Only `output` knows which streams are redirected. It has no timeout and hides the pid, so it
+    // gets its own thread.
     let mut lent = mem::replace(command, Command::new(""));
     let ((send_task, task), (send_result, result)) = (mpsc::channel(), mpsc::channel());
     thread::spawn(move || {

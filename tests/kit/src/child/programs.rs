@@ -19,7 +19,8 @@ pub fn path_with(built_program: impl AsRef<Path>) -> OsString {
     path
 }
 
-/// Extends a value for `PATH`, so that Redis's programs are also found on a machine with only Valkey.
+/// Extends a value for `PATH`, so that Redis's programs are also found on a machine with only
+/// Valkey.
 pub fn with_redis_names(mut path: OsString) -> OsString {
     path.push(":");
     path.push(VALKEY_AS_REDIS);

@@ -3,9 +3,11 @@
 use std::sync::Once;
 use std::{mem, ptr};
 
-/// Keeps all later children from inheriting ignored signals, such as those of `nohup` or of a script's `&`.
+/// Keeps all later children from inheriting ignored signals, such as those of `nohup` or of a
+/// script's `&`.
 ///
-/// Each ignored signal gets an empty handler. This process still survives the signal, and `exec` restores the default.
+/// Each ignored signal gets an empty handler. This process still survives the signal, and `exec`
+/// restores the default.
 #[allow(unsafe_code, reason = "sigaction has no safe wrapper")]
 pub(super) fn reset_for_children() {
     extern "C" fn discard(_: libc::c_int) {}
@@ -14,7 +16,8 @@ pub(super) fn reset_for_children() {
     ONCE.call_once(|| {
         // The standard library ignores SIGPIPE, and resets it for each child.
         for signal in (1..32).filter(|&signal| signal != libc::SIGPIPE) {
-            // SAFETY: Zeroes are a valid `sigaction`, the pointers are valid or null, and the handler does nothing.
+            // SAFETY: Zeroes are a valid `sigaction`, the pointers are valid or null, and the
+            // handler does nothing.
             unsafe {
                 let mut action: libc::sigaction = mem::zeroed();
                 libc::sigaction(signal, ptr::null(), &mut action);

@@ -90,7 +90,8 @@ async fn until_crash(proxy: &Proxy, traffic: impl Future<Output = End>) -> End {
     pending().await
 }
 
-/// Forwards traffic until the connection ends. Stores the current server in `server`, so that a reset can reach it.
+/// Forwards traffic until the connection ends. Stores the current server in `server`, so that a
+/// reset can reach it.
 async fn carry(
     client: &TcpStream,
     proxy: &Arc<Proxy>,
@@ -250,7 +251,8 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
     End::Closed
 }
 
-/// Waits for the bandwidth. Returns the start of the delay, which only the first part of a message has.
+/// Waits for the bandwidth. Returns the start of the delay, which only the first part of a message
+/// has.
 async fn cross_wire(arrived: Instant, is_first: bool) -> Option<Instant> {
     if arrived > Instant::now() {
         sleep_until(arrived).await;
@@ -258,7 +260,8 @@ async fn cross_wire(arrived: Instant, is_first: bool) -> Option<Instant> {
     is_first.then_some(arrived)
 }
 
-/// Waits until a part may pass, and returns the current destination. The delay applies only if `arrived` is set.
+/// Waits until a part may pass, and returns the current destination. The delay applies only if
+/// `arrived` is set.
 async fn gate(
     proxy: &Proxy,
     conditions: &mut watch::Receiver<Conditions>,

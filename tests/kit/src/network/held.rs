@@ -10,8 +10,8 @@ use super::observer::Observed;
 use super::tamper::Falsification;
 use super::wire::Wire;
 
-/// How many bytes of a connection are held in one direction; senders beyond that are held up. A smaller buffer would
-/// limit the throughput of a proxy with a delay.
+/// How many bytes of a connection are held in one direction; senders beyond that are held up. A
+/// smaller buffer would limit the throughput of a proxy with a delay.
 const BYTES: usize = 1024 * 1024;
 
 /// The minimum number of bytes that a message counts for.

@@ -24,7 +24,8 @@ pub struct Message {
     pub command: Arc<Command>,
     /// `None` if the message is a command.
     pub reply: Option<Arc<Reply>>,
-    /// The first 64 KiB of the script of `EVAL` or `SCRIPT LOAD`. Only the first stage of the command has it.
+    /// The first 64 KiB of the script of `EVAL` or `SCRIPT LOAD`. Only the first stage of the
+    /// command has it.
     pub source: Option<Arc<str>>,
 }
 
@@ -37,7 +38,8 @@ pub enum Stage {
     Forwarded,
 }
 
-/// Holds messages back until it is dropped. Later messages of the same connection and direction wait too.
+/// Holds messages back until it is dropped. Later messages of the same connection and direction
+/// wait too.
 ///
 /// Dropping it panics if it has never held a message.
 #[derive(Debug)]

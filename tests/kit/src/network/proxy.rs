@@ -114,7 +114,8 @@ impl Proxy {
     }
 
     /// Blocks data and disconnects in this direction, and leaves the other direction unchanged. New
-    /// connections hang in either case. Data is buffered meanwhile, and a full buffer blocks the sender.
+    /// connections hang in either case. Data is buffered meanwhile, and a full buffer blocks the
+    /// sender.
     pub fn cut(&self, direction: Direction) {
         self.conditions.send_modify(|now| {
             now.requests_are_cut |= direction.has_requests();
@@ -122,14 +123,14 @@ impl Proxy {
         });
     }
 
-    /// Delivers the buffered data in order, on its original connections. The requests of a client that has
-    /// gone still arrive, as from a kernel's buffer, but the replies to it do not.
+    /// Delivers the buffered data in order, on its original connections. The requests of a client
+    /// that has gone still arrive, as from a kernel's buffer, but the replies to it do not.
     pub fn mend(&self) {
         self.conditions.send_modify(|now| (now.requests_are_cut, now.replies_are_cut) = (false, false));
     }
 
-    /// Delays each message by a duration from this range, and keeps their order. The same seed draws the same
-    /// durations. `None` ends the delay, also for waiting messages.
+    /// Delays each message by a duration from this range, and keeps their order. The same seed
+    /// draws the same durations. `None` ends the delay, also for waiting messages.
     pub fn delay(&self, by: Option<Range<Duration>>, seed: u64) {
         *lock(&self.lateness) = StdRng::seed_from_u64(seed);
         self.conditions.send_modify(|now| now.delay = by);
@@ -140,14 +141,16 @@ impl Proxy {
         self.wires.iter().for_each(|wire| wire.limit(bytes_per_second));
     }
 
-    /// The next reply to a command is lost, and with it all that comes from the node on that connection: a lost segment on
-    /// a path that is dead in one direction. Requests still arrive. A moment later the connection is reset.
+    /// The next reply to a command is lost, and with it all that comes from the node on that
+    /// connection: a lost segment on a path that is dead in one direction. Requests still arrive. A
+    /// moment later the connection is reset.
     #[track_caller]
     pub fn lose_next_reply(&self) -> ArmedFault {
         self.lose(Loss::Next)
     }
 
-    /// The same for the next reply to this command, such as `EVALSHA`. In an opaque stream any reply matches.
+    /// The same for the next reply to this command, such as `EVALSHA`. In an opaque stream any
+    /// reply matches.
     #[track_caller]
     pub fn lose_reply_to(&self, word: &str) -> ArmedFault {
         self.lose(Loss::To(word.to_ascii_uppercase()))
@@ -175,8 +178,8 @@ impl Proxy {
         self.conditions.send_modify(|now| now.resets += 1);
     }
 
-    /// Forgets all open connections, as a gateway does when it restarts. They stay open and silent at both ends.
-    /// New connections are reset until [`Proxy::recover`].
+    /// Forgets all open connections, as a gateway does when it restarts. They stay open and silent
+    /// at both ends. New connections are reset until [`Proxy::recover`].
     pub fn crash(&self) {
         self.conditions.send_modify(|now| {
             now.crashes += 1;
@@ -189,14 +192,15 @@ impl Proxy {
         self.conditions.send_modify(|now| now.is_down = false);
     }
 
-    /// Redirects later requests to another server, while clients stay connected. The connection's state
-    /// (user, RESP3, subscriptions) does not carry over. A request waits until the old server has answered
-    /// all earlier ones, so replies cannot be mismatched.
+    /// Redirects later requests to another server, while clients stay connected. The connection's
+    /// state (user, RESP3, subscriptions) does not carry over. A request waits until the old server
+    /// has answered all earlier ones, so replies cannot be mismatched.
     pub fn lead_to(&self, address: &str) {
         self.conditions.send_modify(|now| now.leads_to = address.into());
     }
 
-    /// How many messages, in either direction, were taken from one end and have not been passed on to the other.
+    /// How many messages, in either direction, were taken from one end and have not been passed on
+    /// to the other.
     pub fn waiting(&self) -> usize {
         self.waiting.load(Ordering::SeqCst)
     }
@@ -217,7 +221,8 @@ impl Proxy {
         fault
     }
 
-    /// Chooses the fate of the reply to each later RESP command. The fault fires with the first falsified reply.
+    /// Chooses the fate of the reply to each later RESP command. The fault fires with the first
+    /// falsified reply.
     #[track_caller]
     pub fn falsify(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) -> ArmedFault {
         self.falsify_as("a falsified reply", behaviour)
@@ -317,7 +322,8 @@ impl Proxy {
         }
     }
 
-    /// Whether to lose the reply to this command, which uses up the pending loss. `None` stands for opaque bytes.
+    /// Whether to lose the reply to this command, which uses up the pending loss. `None` stands for
+    /// opaque bytes.
     pub(super) fn takes_reply_to(&self, word: Option<&str>) -> bool {
         let taken = lock(&self.loss).take_if(|(loss, _)| match (&*loss, word) {
             (Loss::Next, _) | (Loss::To(_), None) => true,

@@ -13,7 +13,8 @@ const ELLIPSIS: &str = "…";
 /// The start of an error that goes on to quote the command and its arguments.
 const UNKNOWN_COMMAND: &str = "ERR unknown command";
 
-/// Commands whose arguments or replies can contain a password, and the number of their harmless arguments.
+/// Commands whose arguments or replies can contain a password, and the number of their harmless
+/// arguments.
 ///
 /// The reply to `EXEC` contains those of the other commands.
 const SENSITIVE: [(&str, usize); 9] = [
@@ -95,7 +96,8 @@ impl Reply {
         Self { is_aggregate, values: values.iter().map(hide).collect() }
     }
 
-    /// Whether the server does not know the command. Its arguments may then be anything, even a password.
+    /// Whether the server does not know the command. Its arguments may then be anything, even a
+    /// password.
     pub fn is_unknown_command(&self) -> bool {
         matches!(&self.values[..], [Value::Error(text)] if text == UNKNOWN_COMMAND)
     }
@@ -129,7 +131,8 @@ impl Value {
     }
 }
 
-/// Splits an inline command into words. Quotes group words, and a backslash in quotes protects one character.
+/// Splits an inline command into words. Quotes group words, and a backslash in quotes protects one
+/// character.
 pub(super) fn split_inline(line: &str) -> impl Iterator<Item = String> {
     let mut characters = line.chars().peekable();
     std::iter::from_fn(move || {

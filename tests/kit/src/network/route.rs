@@ -1,4 +1,5 @@
-//! The destination of a proxy's port, and the translation of the addresses that a sentinel announces.
+//! The destination of a proxy's port, and the translation of the addresses that a sentinel
+//! announces.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -63,7 +64,8 @@ pub(super) struct Translator {
     ports: BTreeMap<String, String>,
     /// The start of an incomplete line or string.
     pending: Vec<u8>,
-    /// Whether the last string was a host or the field name `port`. Other numbers can equal a port by chance.
+    /// Whether the last string was a host or the field name `port`. Other numbers can equal a port
+    /// by chance.
     expects_port: bool,
 }
 

@@ -16,17 +16,20 @@ const WORDS: usize = 64;
 /// The protocol that a proxy parses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// RESP2 or RESP3. A stream that turns out to be something else is treated as [`Bytes`](Self::Bytes).
+    /// RESP2 or RESP3. A stream that turns out to be something else is treated as
+    /// [`Bytes`](Self::Bytes).
     Resp,
     /// Any protocol. Each read is one opaque message.
     Bytes,
 }
 
-/// Reads one direction of a connection; a message may come in any number of pieces, and be of any size.
+/// Reads one direction of a connection; a message may come in any number of pieces, and be of any
+/// size.
 pub(super) struct Scanner {
     protocol: Protocol,
     reads_commands: bool,
-    /// How many values the message still consists of, the one that is being read included; 0 between messages.
+    /// How many values the message still consists of, the one that is being read included; 0
+    /// between messages.
     missing: u64,
     inside: Inside,
     line: Vec<u8>,

@@ -35,7 +35,8 @@ pub enum Treatment {
     ReplaceAndClose(Vec<u8>),
     /// Delays the reply, and all replies behind it.
     Late(Duration),
-    /// Sends the first bytes, and then repeats the second ones with this pause until the client disconnects.
+    /// Sends the first bytes, and then repeats the second ones with this pause until the client
+    /// disconnects.
     Endless(Vec<u8>, Vec<u8>, Duration),
 }
 

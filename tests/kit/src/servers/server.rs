@@ -31,13 +31,15 @@ pub trait Server {
         Ok(())
     }
 
-    /// Kills the process and removes its data, as in a container without a volume. A member of an ensemble must be running.
+    /// Kills the process and removes its data, as in a container without a volume. A member of an
+    /// ensemble must be running.
     fn erase(&self) -> Result<()>;
 
     /// Starts a new process with the same address and files.
     fn launch(&self) -> Result<()>;
 
-    /// Waits for a member of an ensemble, which needs a majority. Other servers are ready after their launch.
+    /// Waits for a member of an ensemble, which needs a majority. Other servers are ready after
+    /// their launch.
     fn wait_until_ready(&self) -> Result<()> {
         Ok(())
     }

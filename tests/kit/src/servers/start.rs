@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use super::{Layout, Servers, statistic};
 use crate::support::{steady_cluster, steady_sentinels};
 
-/// memcached counts its own descriptors towards its limit of connections. It has about this many with one thread.
+/// memcached counts its own descriptors towards its limit of connections. It has about this many
+/// with one thread.
 const MEMCACHED_DESCRIPTORS: usize = 12;
 
 #[derive(Debug, Clone, Copy)]
@@ -21,9 +22,11 @@ pub struct Options {
     pub ensemble_size: usize,
     /// Whether the first master of a Cluster has a replica.
     pub has_cluster_replica: bool,
-    /// Whether Sentinel, a Cluster and ZooKeeper outlast a stall. Otherwise they fail over after 1 or 2 s.
+    /// Whether Sentinel, a Cluster and ZooKeeper outlast a stall. Otherwise they fail over after 1
+    /// or 2 s.
     pub is_steady: bool,
-    /// Whether each write is flushed before its reply. A disk that other tests keep busy can then outlast a TTL.
+    /// Whether each write is flushed before its reply. A disk that other tests keep busy can then
+    /// outlast a TTL.
     pub flushes_writes: bool,
     /// The number of connections that each member accepts from clients. etcd has no such setting.
     pub connection_limit: Option<usize>,

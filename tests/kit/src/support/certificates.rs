@@ -12,8 +12,8 @@ use redlock::testing::servers;
 use tempfile::TempDir;
 
 /// An authority (`ca.crt`, `ca.pem`), and a certificate for a server on 127.0.0.1 (`server.crt`,
-/// `server.key`, both in `server.pem`) and one for a client (`client.*`), as PEM files in a directory that is
-/// removed on drop.
+/// `server.key`, both in `server.pem`) and one for a client (`client.*`), as PEM files in a
+/// directory that is removed on drop.
 #[derive(Debug)]
 pub struct Certificates {
     directory: TempDir,
@@ -36,7 +36,8 @@ impl Certificates {
         Self::for_names(Vec::new(), |_, _| {})
     }
 
-    /// The server has a self-signed certificate without host names, as `openssl req -x509` makes it.
+    /// The server has a self-signed certificate without host names, as `openssl req -x509` makes
+    /// it.
     pub fn self_signed(expiry_year: i32) -> Self {
         let made = Self::new();
         let mut params = CertificateParams::new(Vec::new()).unwrap();
@@ -62,7 +63,8 @@ impl Certificates {
         })
     }
 
-    /// The client's certificate lists its purposes: `serverAuth`, and `clientAuth` if it is allowed.
+    /// The client's certificate lists its purposes: `serverAuth`, and `clientAuth` if it is
+    /// allowed.
     pub fn with_client_auth(is_allowed: bool) -> Self {
         Self::for_names(vec!["127.0.0.1".to_owned()], |file, params| {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);

@@ -16,7 +16,8 @@ pub const NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The connect timeout of the tests. It outlasts a stall of a busy machine.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The TTL of a lock whose renewal or expiry a test waits for. A stall of a busy machine does not end it.
+/// The TTL of a lock whose renewal or expiry a test waits for. A stall of a busy machine does not
+/// end it.
 pub const SHORT_TTL: Duration = Duration::from_secs(6);
 
 /// A TTL that no test outlives: a key that goes away was released, and did not expire.
@@ -37,13 +38,14 @@ pub fn redis_config(url: &str) -> RedisConfig {
     RedisConfig::from_url(url).unwrap().connect_timeout(CONNECT_TIMEOUT)
 }
 
-/// A builder for these servers, with generous timeouts and a TTL that no test outlives. The restart guard is
-/// off, because a quarantine would last as long. Tests of the guard switch it on.
+/// A builder for these servers, with generous timeouts and a TTL that no test outlives. The restart
+/// guard is off, because a quarantine would last as long. Tests of the guard switch it on.
 pub fn builder(fleet: &RedisFleet) -> LocksBuilder {
     builder_with_prefix(fleet, RedisConfig::DEFAULT_PREFIX)
 }
 
-/// As [`builder`], with keys that begin with this prefix, on servers of [`start_for_prefix`](super::start_for_prefix).
+/// As [`builder`], with keys that begin with this prefix, on servers of
+/// [`start_for_prefix`](super::start_for_prefix).
 pub fn builder_with_prefix(fleet: &RedisFleet, prefix: &str) -> LocksBuilder {
     let builder = patient().restart_guard(false).ttl(LONG);
     fleet.urls().iter().fold(builder, |builder, url| builder.redis(redis_config(url).prefix(prefix)))

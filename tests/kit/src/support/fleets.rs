@@ -11,7 +11,8 @@ pub fn start_for_prefix(count: usize, prefix: &str) -> RedisFleet {
     RedisFleet::start_with(count, &RedisServer::options().rights(rights)).unwrap()
 }
 
-/// Servers whose clocks run at a tenth of the real rate. An entry of a wait queue lasts 20 s there instead of 2 s.
+/// Servers whose clocks run at a tenth of the real rate. An entry of a wait queue lasts 20 s there
+/// instead of 2 s.
 pub fn start_with_slow_clocks(count: usize) -> RedisFleet {
     let fleet =
         RedisFleet::start_with(count, &RedisServer::options().clock_shim(crate::clock_shim())).unwrap();

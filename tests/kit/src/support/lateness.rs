@@ -29,7 +29,8 @@ impl Lateness {
         Self { stop, thread }
     }
 
-    /// The time to allow for one thread to wake another. It is short unless the machine was starved meanwhile.
+    /// The time to allow for one thread to wake another. It is short unless the machine was starved
+    /// meanwhile.
     pub fn allowance(self) -> Duration {
         self.stop.store(true, Ordering::SeqCst);
         Duration::from_millis(100) + 2 * self.thread.join().unwrap()

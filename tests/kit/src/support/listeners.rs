@@ -18,7 +18,8 @@ pub fn fake_server(serve: impl FnOnce(TcpStream) + Clone + Send + 'static) -> So
     address
 }
 
-/// A load balancer that leads each new connection to the next of these servers. Runs until the process exits.
+/// A load balancer that leads each new connection to the next of these servers. Runs until the
+/// process exits.
 pub fn balancer(servers: Vec<String>) -> SocketAddr {
     let connections = Arc::new(AtomicUsize::new(0));
     fake_server(move |client| {

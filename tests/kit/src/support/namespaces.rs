@@ -2,7 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-/// `program` in a time namespace of its own, whose clocks are so many seconds ahead of the machine's.
+/// `program` in a time namespace of its own, whose clocks are so many seconds ahead of the
+/// machine's.
 ///
 /// It ends when the command is killed. Without root the kernel must allow user namespaces.
 pub fn in_time_namespace(boottime: i64, monotonic: i64, program: &str) -> Command {

@@ -1,4 +1,5 @@
-//! Runs a small service once without a client and once with a busy one, and compares its own telemetry.
+//! Runs a small service once without a client and once with a busy one, and compares its own
+//! telemetry.
 //!
 //! Subscribers and recorders are global, so each run is a child process.
 
@@ -56,7 +57,8 @@ fn compare(filter: &str) -> Result<()> {
 fn output_of(arguments: [&str; 2]) -> Result<String> {
     let output = this_program()?.args(arguments).output()?;
 
-    // The library catches the panics of a subscriber, so a failed debug assertion only shows on stderr.
+    // The library catches the panics of a subscriber, so a failed debug assertion only shows on
+    // stderr.
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success() && errors.is_empty(), "{arguments:?}: {}\n{errors}", output.status);
     Ok(String::from_utf8(output.stdout)?)

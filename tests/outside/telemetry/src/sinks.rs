@@ -54,7 +54,8 @@ impl Sinks {
         let spans = InMemorySpanExporter::default();
         let tracer = SdkTracerProvider::builder().with_simple_exporter(spans.clone()).build().tracer("shop");
 
-        // Spans close in this order, so Sentry has a span by the time that OpenTelemetry exports it.
+        // Spans close in this order, so Sentry has a span by the time that OpenTelemetry exports
+        // it.
         let json = fmt::layer().json().without_time().with_writer(|| JSON.make_writer());
         tracing_subscriber::registry()
             .with(json.with_filter(EnvFilter::new(filter)))
@@ -66,7 +67,8 @@ impl Sinks {
         Ok(Self { spans, sentry, prometheus })
     }
 
-    /// Waits for the span of each request. A span stays open until the queued lines inside it are written.
+    /// Waits for the span of each request. A span stays open until the queued lines inside it are
+    /// written.
     pub fn await_requests(&self, count: usize) -> Result<()> {
         let deadline = Instant::now() + Duration::from_secs(30);
         while self.spans.get_finished_spans()?.iter().filter(|span| span.name == "request").count() < count {

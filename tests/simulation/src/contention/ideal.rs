@@ -1,4 +1,5 @@
-//! Computes a workload on a FIFO server that passes a lock on in one round trip. Its callers never give up.
+//! Computes a workload on a FIFO server that passes a lock on in one round trip. Its callers never
+//! give up.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;

@@ -3,7 +3,8 @@
 use super::{Group, Kind, Store, Wait, Workload};
 
 impl Workload {
-    /// Describes the calls of one group. The first group also names the nodes, and its rivals begin with "+".
+    /// Describes the calls of one group. The first group also names the nodes, and its rivals begin
+    /// with "+".
     pub fn label(&self, group: usize) -> String {
         let calls = describe_calls(&self.groups[group]);
         if group > 0 {

@@ -28,7 +28,8 @@ pub trait Testbed {
 }
 
 impl Workload {
-    /// Runs the tasks of all clients, and returns the figures of each group. Fails if a client cannot connect.
+    /// Runs the tasks of all clients, and returns the figures of each group. Fails if a client
+    /// cannot connect.
     pub async fn run(
         &self,
         testbed: &impl Testbed,

@@ -47,8 +47,8 @@ impl Simulated<'_> {
         let link = FaultyNode::new(Arc::clone(node) as Arc<dyn Node>, self.sim.env());
         link.set(Fault::delay(one_way.clone(), one_way.clone()));
 
-        // A notification travels only one way. The link queues it behind the requests in flight, so a delay
-        // of the reply would add to theirs.
+        // A notification travels only one way. The link queues it behind the requests in flight, so
+        // a delay of the reply would add to theirs.
         link.set_for(Op::Notify, Fault::delay(one_way, Duration::ZERO));
         link
     }

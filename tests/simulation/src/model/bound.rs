@@ -43,7 +43,8 @@ pub struct Bound {
     pub lifecycle: bool,
     /// The last moment.
     pub horizon: Time,
-    /// The lifetime of a key in model time: the TTL minus the drift, because node clocks run as fast as allowed.
+    /// The lifetime of a key in model time: the TTL minus the drift, because node clocks run as
+    /// fast as allowed.
     pub ttl: Time,
     /// How long after it was sent an acquire may still be carried out.
     pub node_timeout: Time,
@@ -67,7 +68,8 @@ impl Bound {
         (Ttl::new(ttl).expect("in range"), drift, TICK * self.node_timeout.into())
     }
 
-    /// The length of a quarantine in model time: `maxExpiration` plus its drift, measured by a fast clock.
+    /// The length of a quarantine in model time: `maxExpiration` plus its drift, measured by a fast
+    /// clock.
     pub(super) fn quarantine(&self) -> Time {
         self.ttl
     }

@@ -52,7 +52,8 @@ impl Node {
         Reply::Granted(self.counter)
     }
 
-    /// Creates the owner's key or entry, unless it has one or somebody is in the way. Returns whether it did.
+    /// Creates the owner's key or entry, unless it has one or somebody is in the way. Returns
+    /// whether it did.
     fn create(&mut self, owner: Owner, is_reader: bool, expires: Time) -> bool {
         if self.has(owner) || self.key.is_some() || (!is_reader && self.readers != [None; 3]) {
             return false;

@@ -102,7 +102,8 @@ fn is_exclusive<'a>(holders: impl Iterator<Item = (&'a Lease, bool)>) -> bool {
     writers == 0 || writers + readers == 1
 }
 
-/// Whether a valid lease awaits its first holder. A stale grant does so too, but not in the tick of its request.
+/// Whether a valid lease awaits its first holder. A stale grant does so too, but not in the tick of
+/// its request.
 fn is_set_aside(lease: &Lease, state: &State) -> bool {
     let is_new = lease.delivered == 0 && lease.started == state.now;
     if !is_new || lease.caller != Caller::Waits {

@@ -23,7 +23,8 @@ pub(super) struct State {
     pub(super) clients: Vec<Client>,
     /// The requests in flight, sorted. One that is never delivered counts as lost.
     pub(super) flying: Vec<Request>,
-    /// The owners and nodes with a release that was answered after all the owner's deadlines. Kept only while relevant.
+    /// The owners and nodes with a release that was answered after all the owner's deadlines. Kept
+    /// only while relevant.
     pub(super) settled: Vec<(Owner, usize)>,
     /// The number of flushes still allowed.
     pub(super) flushes: u8,
@@ -230,7 +231,8 @@ impl State {
         workers.map(|(client, lease)| (lease, client.is_reader && lease.machine.hold() == 0))
     }
 
-    /// Steps the machine of a client, and sends its requests. Returns whether it has accepted the event.
+    /// Steps the machine of a client, and sends its requests. Returns whether it has accepted the
+    /// event.
     pub(super) fn send(&mut self, index: usize, event: Event, bound: &Bound, on: &Protections) -> bool {
         let Some(lease) = &mut self.clients[index].lease else { return false };
         let was_closing = lease.machine.is_closing();

@@ -29,9 +29,11 @@ pub(super) enum Step {
     },
     /// An acquisition returns its guard.
     Receive(usize),
-    /// A holder offers the lease to a waiter in its process. Without `lifecycle`, the waiter also receives it.
+    /// A holder offers the lease to a waiter in its process. Without `lifecycle`, the waiter also
+    /// receives it.
     HandOff(usize),
-    /// An acquisition offers its lease to a waiter in its process, before any caller has received the hold.
+    /// An acquisition offers its lease to a waiter in its process, before any caller has received
+    /// the hold.
     SetAside(usize),
     /// The waiter takes the offered lease.
     Begin(usize),
@@ -118,8 +120,8 @@ impl State {
                 Memory::Admitted => {}
                 Memory::Unmarked => steps.push(Step::Mark(index)),
                 Memory::Quarantined { floor, until, .. } => {
-                    // Wait for the end of the quarantine. Until then, a round with a vote from before the
-                    // data loss can store its token.
+                    // Wait for the end of the quarantine. Until then, a round with a vote from
+                    // before the data loss can store its token.
                     if bound.span > 0
                         && self.now >= until
                         && self.floor(index, on).is_some_and(|now| Some(now) != floor)
@@ -134,9 +136,9 @@ impl State {
         }
     }
 
-    /// Whether a node may be flushed now, which is always so without tokens. With tokens, a majority must not
-    /// lose its data without a renewal in between. Token order would then rest on clocks, which are not
-    /// modelled.
+    /// Whether a node may be flushed now, which is always so without tokens. With tokens, a
+    /// majority must not lose its data without a renewal in between. Token order would then rest on
+    /// clocks, which are not modelled.
     fn may_forget(&self, index: usize, bound: &Bound) -> bool {
         let others = || self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
         let is_stored =

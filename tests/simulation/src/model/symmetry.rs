@@ -1,8 +1,8 @@
 //! Symmetry reduction: states that differ only by a permutation of nodes or clients count as one.
 //!
-//! The checker identifies a state by its hash. So equivalent states only need equal hashes, and a path still
-//! names the actual nodes and clients. The hash covers one part for each node, sorted, and the rest of the
-//! state. The smallest hash over all orders of the clients is used.
+//! The checker identifies a state by its hash. So equivalent states only need equal hashes, and a
+//! path still names the actual nodes and clients. The hash covers one part for each node, sorted,
+//! and the rest of the state. The smallest hash over all orders of the clients is used.
 
 use std::hash::{Hash, Hasher};
 

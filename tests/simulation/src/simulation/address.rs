@@ -1,4 +1,5 @@
-//! One address in the list of a process, and its connection to the server that the address leads to.
+//! One address in the list of a process, and its connection to the server that the address leads
+//! to.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

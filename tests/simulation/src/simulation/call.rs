@@ -16,7 +16,8 @@ pub(crate) struct Call {
     pub(crate) ended: Option<Instant>,
     /// The end of the period in which the caller did not poll the call.
     pub(crate) stalled_until: Option<Instant>,
-    /// The time of a shutdown, or of the retirement of a candidate with work tokens, by the client's clock.
+    /// The time of a shutdown, or of the retirement of a candidate with work tokens, by the
+    /// client's clock.
     pub(crate) step_down_at: Option<Instant>,
     /// The caller cancels the call when it is woken next, even if the lock is offered to it.
     pub(crate) cancels_on_wake: bool,
@@ -73,7 +74,8 @@ pub(crate) enum Action {
     Shutdown,
 }
 
-/// The arguments of an acquiring call. Invariants judge by these, never by what a guard says of itself.
+/// The arguments of an acquiring call. Invariants judge by these, never by what a guard says of
+/// itself.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Request {
     pub(crate) method: Method,

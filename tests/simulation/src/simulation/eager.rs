@@ -1,7 +1,7 @@
 //! A network that can reply before the sender's call returns.
 //!
-//! A real I/O thread does so when the sending thread loses its CPU. The simulation has one thread, so the network's
-//! tasks begin inside that call instead.
+//! A real I/O thread does so when the sending thread loses its CPU. The simulation has one thread,
+//! so the network's tasks begin inside that call instead.
 
 use std::sync::Arc;
 

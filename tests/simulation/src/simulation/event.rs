@@ -125,7 +125,8 @@ pub(crate) enum Event<'a> {
     },
     /// A command has deleted a stored plan.
     Abandoned,
-    /// A copy has reached every node. The old set had these versions of period records when it began.
+    /// A copy has reached every node. The old set had these versions of period records when it
+    /// began.
     Copied {
         change: &'a Change,
         since: Instant,
@@ -146,7 +147,8 @@ pub(crate) enum Event<'a> {
     },
     /// All addresses are about to move to the other fleet.
     Switched,
-    /// `redlock init` has looked for locks, and goes on. The keys of these owners were there all the time.
+    /// `redlock init` has looked for locks, and goes on. The keys of these owners were there all
+    /// the time.
     Initialising {
         visible: &'a [OwnerToken],
     },

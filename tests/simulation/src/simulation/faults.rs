@@ -33,7 +33,8 @@ pub(crate) enum Trouble {
     Forget,
     /// The same, while a quorum of other nodes is healthy.
     ForgetOne,
-    /// The only node loses its data under a holder, and grants again at once, as without the restart guard.
+    /// The only node loses its data under a holder, and grants again at once, as without the
+    /// restart guard.
     ForgetUnguarded,
     /// A client's machine is suspended, and its clock stops too.
     StandStill,
@@ -197,12 +198,14 @@ impl World {
             if !members.contains(&node) {
                 true
             } else if members.iter().any(|&member| scene.refuses(member, &list)) {
-                // Nodes that were never closed, and those that have forgotten it, could serve this old list.
+                // Nodes that were never closed, and those that have forgotten it, could serve this
+                // old list.
                 others().filter(|&other| scene.refuses(other, &list) && !is_gone(other)).count()
                     + list.quorum()
                     > count
             } else if self.setting.spare > 0 {
-                // A change passes through lists of even length, where half of the nodes are no majority.
+                // A change passes through lists of even length, where half of the nodes are no
+                // majority.
                 2 * others().filter(remembers).count() >= count
             } else {
                 others().filter(remembers).count() >= list.quorum()
@@ -270,7 +273,8 @@ impl World {
         self.ledger.tell(&Event::Stood { client, until });
     }
 
-    /// Sets a clock ahead, but only away from the others. A new client would trust a clock that agrees with them.
+    /// Sets a clock ahead, but only away from the others. A new client would trust a clock that
+    /// agrees with them.
     fn set_ahead(&self, dials: &mut Dials, node: usize, millis: i64) -> bool {
         let mut sorted = dials.ahead.clone();
         sorted.sort_unstable();
@@ -290,7 +294,8 @@ impl World {
         lately + 1 < self.quorum()
     }
 
-    /// Each clock moves in one direction only. A step that is undone between two readings cannot be seen.
+    /// Each clock moves in one direction only. A step that is undone between two readings cannot be
+    /// seen.
     fn turn_wrong_clock(&self, dials: &mut Dials, node: usize, millis: i64) {
         self.turn(dials, node, if node.is_multiple_of(2) { 1_000 * millis } else { -1_000 * millis });
     }

@@ -1,4 +1,5 @@
-//! Records when connections, nodes and clients were free of faults. Promises of progress depend on that.
+//! Records when connections, nodes and clients were free of faults. Promises of progress depend on
+//! that.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -9,11 +10,12 @@ use redlock::node::{NodeSetConfig, Stage};
 use super::call::Call;
 use super::scene::Scene;
 
-/// The time that a running process may need to notice that a fault is over: one probe that times out, and
-/// the pause before the next one. A process that starts after the fault gets no such time.
+/// The time that a running process may need to notice that a fault is over: one probe that times
+/// out, and the pause before the next one. A process that starts after the fault gets no such time.
 pub(crate) const RECOVERY: Duration = Duration::from_millis(2_100);
 
-/// Once the nodes have been healthy for this long, a call that has waited through a fault is served like a new one.
+/// Once the nodes have been healthy for this long, a call that has waited through a fault is served
+/// like a new one.
 pub(crate) const WAITER_RECOVERY: Duration = Duration::from_secs(15);
 
 /// The longest round trip of a connection without faults.
@@ -184,13 +186,15 @@ impl Scene {
         self.is_undisturbed_since(call, self.faults_count_from(call))
     }
 
-    /// The time from which a fault excuses a waiting call. Each check of health adds [`RECOVERY`] to that period.
+    /// The time from which a fault excuses a waiting call. Each check of health adds [`RECOVERY`]
+    /// to that period.
     pub(crate) fn faults_count_from(&self, call: &Call) -> Instant {
         call.began.max(self.now.saturating_sub(WAITER_RECOVERY - RECOVERY))
     }
 
     fn is_undisturbed_since(&self, call: &Call, since: Instant) -> bool {
-        // Just after that node has died, rounds can fail because a slow node has not been validated yet.
+        // Just after that node has died, rounds can fail because a slow node has not been validated
+        // yet.
         let settled = since.saturating_sub(10 * MAX_ROUND_TRIP);
         let is_steady = |node| match self.setting.dead_node == Some(node) {
             true => self.health.link_was(call.client, node, Link::Cut, settled),

@@ -35,9 +35,10 @@
 //! | no stray write, one fleet | Queries and misconfigured clients write nothing. Clients with the right settings are accepted |
 //! | shutdown | The report counts every guard and every lease in flight. No guard is returned afterwards |
 //!
-//! A node is healthy for a process if it is admitted, and no fault has hit the two since the process started,
-//! or for 2.1 s. A moved address and each step of a change count as faults here, and a switch of fleets adds
-//! `max_ttl`. A saturated node is not healthy either; `load.rs` has the promises that still hold there.
+//! A node is healthy for a process if it is admitted, and no fault has hit the two since the
+//! process started, or for 2.1 s. A moved address and each step of a change count as faults here,
+//! and a switch of fleets adds `max_ttl`. A saturated node is not healthy either; `load.rs` has the
+//! promises that still hold there.
 
 mod effects;
 mod fleets;

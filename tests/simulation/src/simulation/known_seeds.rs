@@ -1,4 +1,5 @@
-//! For each safeguard, a seed that fails without it. This saves a search through thousands of seeds.
+//! For each safeguard, a seed that fails without it. This saves a search through thousands of
+//! seeds.
 //!
 //! The first tier runs many of them. So prefer a seed that is quick, or that is listed already.
 
@@ -84,7 +85,8 @@ pub fn known_seed(safeguard: &str) -> Option<u64> {
     SEEDS.iter().find(|(name, _)| *name == safeguard).map(|&(_, seed)| seed)
 }
 
-/// Runs the known seed without its safeguard. `None` if there is none, or a change of the workload has outdated it.
+/// Runs the known seed without its safeguard. `None` if there is none, or a change of the workload
+/// has outdated it.
 pub fn known_violation(safeguard: &str) -> Option<(u64, String)> {
     violation_of(known_seed(safeguard)?, Protections::without(safeguard)?)
 }

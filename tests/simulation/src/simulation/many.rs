@@ -25,7 +25,8 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Describes the failure of this set of runs. `None` if there was no violation, and every situation was reached.
+    /// Describes the failure of this set of runs. `None` if there was no violation, and every
+    /// situation was reached.
     pub fn complaint(&self) -> Option<String> {
         if let Some(first) = self.bad.first() {
             let more = self.bad.len() - 1;
@@ -51,7 +52,8 @@ impl Summary {
 /// The remaining seeds are skipped after this many failures.
 const MOST_BAD: usize = 20;
 
-/// Runs these seeds on `threads` threads, and stops early if many fail. Calls `progress` with the count after each run.
+/// Runs these seeds on `threads` threads, and stops early if many fail. Calls `progress` with the
+/// count after each run.
 pub fn run_many(
     seeds: Range<u64>,
     protections: Protections,
@@ -114,8 +116,8 @@ pub fn first_violation(protections: Protections, limit: u64) -> Option<(u64, Str
     (0..limit).find_map(|seed| violation_of(seed, protections))
 }
 
-/// The same among the first `limit` seeds of one plan whose settings have all of these switches on: the names
-/// of operations, features and faults, as a journal shows them.
+/// The same among the first `limit` seeds of one plan whose settings have all of these switches on:
+/// the names of operations, features and faults, as a journal shows them.
 ///
 /// # Panics
 /// If there is no such plan.

@@ -155,7 +155,8 @@ impl World {
         self.disconnect_for(process, node, time);
     }
 
-    /// Breaks all connections of a process. Each returns between the first renewal of a new lock and its end.
+    /// Breaks all connections of a process. Each returns between the first renewal of a new lock
+    /// and its end.
     pub(crate) fn disconnect_all(&self, process: usize, ttl: Duration) {
         let millis = ttl.as_millis() as u64;
         let members = self.ledger.now().scene.members_of(process);

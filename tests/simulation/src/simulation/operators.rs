@@ -1,5 +1,5 @@
-//! Operators work beside the clients and the faults. They make mistakes, and stop wherever they are when the
-//! faults end. They stay within the conditions of `docs/guarantees.md`:
+//! Operators work beside the clients and the faults. They make mistakes, and stop wherever they are
+//! when the faults end. They stay within the conditions of `docs/guarantees.md`:
 //!
 //! | rule of the simulation | reason |
 //! |---|---|

@@ -1,7 +1,8 @@
-//! `Node::submit` as Redis implements it: one task reads the replies of a connection, and runs their callbacks.
+//! `Node::submit` as Redis implements it: one task reads the replies of a connection, and runs
+//! their callbacks.
 //!
-//! No other task runs between the callbacks of one pass. The task belongs to the client, so a pause holds up its
-//! replies and timeouts, and a crash drops them.
+//! No other task runs between the callbacks of one pass. The task belongs to the client, so a pause
+//! holds up its replies and timeouts, and a crash drops them.
 
 use std::fmt;
 use std::future::poll_fn;
@@ -25,7 +26,8 @@ pub(crate) struct Reader {
     submitted: UnboundedSender<InFlight>,
 }
 
-/// Runs the callback and completes, if there is a reply or the request has timed out at the given time.
+/// Runs the callback and completes, if there is a reply or the request has timed out at the given
+/// time.
 type Deliver = Box<dyn FnMut(&mut Context<'_>, Instant) -> Poll<()> + Send>;
 
 struct InFlight {
@@ -75,7 +77,8 @@ impl Reader {
 
 async fn read(env: Arc<ClientEnv>, mut submitted: UnboundedReceiver<InFlight>) {
     let mut in_flight = Vec::new();
-    // One timer serves all requests. It is replaced only for an earlier timeout, or after it has fired.
+    // One timer serves all requests. It is replaced only for an earlier timeout, or after it has
+    // fired.
     let mut timer: Option<(Instant, BoxFuture<'static, ()>)> = None;
     poll_fn(|context| {
         while let Poll::Ready(request) = submitted.poll_next_unpin(context) {

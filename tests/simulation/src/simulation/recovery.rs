@@ -1,12 +1,14 @@
 //! The recovery phase of every run: the service returns by itself.
 //!
-//! Faults stop on a quorum of nodes. In a third of the runs, some of the others stay cut off for all clients. In another
-//! third, each client reaches a quorum of its own. No operator acts, and no client is restarted. Within [`World::recovery_bound`], each client's old process and a new one must get a lock, win
-//! an election, and count every healthy node. Then the old process must serve as many calls as the new one.
+//! Faults stop on a quorum of nodes. In a third of the runs, some of the others stay cut off for
+//! all clients. In another third, each client reaches a quorum of its own. No operator acts, and no
+//! client is restarted. Within [`World::recovery_bound`], each client's old process and a new one
+//! must get a lock, win an election, and count every healthy node. Then the old process must serve
+//! as many calls as the new one.
 //!
-//! Only an operator's error that the run has injected excuses a node or a client: see [`Scene::healthy_members`].
-//! A client with an [undecidable view](Scene::has_undecidable_view) must wait. Its links return after the bound, and
-//! the time starts again.
+//! Only an operator's error that the run has injected excuses a node or a client: see
+//! [`Scene::healthy_members`]. A client with an [undecidable view](Scene::has_undecidable_view)
+//! must wait. Its links return after the bound, and the time starts again.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -83,7 +85,8 @@ impl World {
         }
     }
 
-    /// Repairs the links of the clients that cannot decide between two fleets. Returns whether there was one.
+    /// Repairs the links of the clients that cannot decide between two fleets. Returns whether
+    /// there was one.
     fn end_undecidable_views(&self) -> bool {
         let is_undecidable = |&client: &usize| self.ledger.now().scene.has_undecidable_view(client);
         let clients: Vec<_> = (0..self.clients.len()).filter(is_undecidable).collect();
@@ -188,10 +191,12 @@ impl Promise<'_> {
         }
     }
 
-    /// Requires a lock, a term, and the vote of every healthy node. Returns the number of calls that are served then.
+    /// Requires a lock, a term, and the vote of every healthy node. Returns the number of calls
+    /// that are served then.
     async fn serve(&self, process: &Arc<Process>) -> Result<usize, String> {
         let (world, now) = (self.world, self.world.sim.now());
-        // The workload may have left a key, and an entry in a wait queue. A new process watches a distant clock as long.
+        // The workload may have left a key, and an entry in a wait queue. A new process watches a
+        // distant clock as long.
         let free_at = now + world.setting.longest_ttl + QueuePlace::MAX_LIFETIME;
         let deadline = self.deadline.get().max(free_at + TURNS);
         let left = || deadline.saturating_since(world.sim.now());
@@ -218,8 +223,8 @@ impl Promise<'_> {
 }
 
 impl Scene {
-    /// Whether an operator has given a server of the list two addresses, has set it to evict keys, or has closed it
-    /// to that list. No process starts then.
+    /// Whether an operator has given a server of the list two addresses, has set it to evict keys,
+    /// or has closed it to that list. No process starts then.
     fn prevents_start(&self, list: &List) -> bool {
         self.alias.is_some()
             || self
@@ -229,7 +234,8 @@ impl Scene {
                 .any(|node| self.evicts(node) || self.refuses(node, list))
     }
 
-    /// The servers of a list that must vote without an operator. These errors of operators excuse the others:
+    /// The servers of a list that must vote without an operator. These errors of operators excuse
+    /// the others:
     ///
     /// | error | excuses |
     /// |---|---|

@@ -25,17 +25,20 @@ const TICK: Duration = Duration::from_millis(40);
 /// A run with more ticks than these hangs.
 const MAX_TICKS: usize = 50_000;
 
-/// Runs the simulation that follows from `seed`, on a library with these safeguards. A panic is a violation.
+/// Runs the simulation that follows from `seed`, on a library with these safeguards. A panic is a
+/// violation.
 pub fn run(seed: u64, protections: Protections) -> Run {
     run_with(World::new(seed, protections, false), seed, false).0
 }
 
-/// As [`run`] with all safeguards, but `redlock init` ignores the locks that it sees, as with `--force`.
+/// As [`run`] with all safeguards, but `redlock init` ignores the locks that it sees, as with
+/// `--force`.
 pub fn run_with_forced_init(seed: u64) -> Run {
     run_with(World::new(seed, Protections::default(), true), seed, false).0
 }
 
-/// As [`run`], and returns the journal: the setting, and one line for each event up to the first violation.
+/// As [`run`], and returns the journal: the setting, and one line for each event up to the first
+/// violation.
 pub fn replay(seed: u64, protections: Protections) -> (Run, String) {
     run_with(World::new(seed, protections, false), seed, true)
 }

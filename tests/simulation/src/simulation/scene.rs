@@ -62,7 +62,8 @@ pub(crate) struct Scene {
     pub(crate) counters: Vec<BTreeMap<LockName, u64>>,
     /// The latest data loss.
     pub(crate) forgot: Vec<Option<Instant>>,
-    /// The same, or the latest time at which the node took the place of another. No excuse resets it.
+    /// The same, or the latest time at which the node took the place of another. No excuse resets
+    /// it.
     pub(crate) emptied: Vec<Option<Instant>>,
     /// The incarnation that the node had when its address returned to it.
     outdated: Vec<Option<Incarnation>>,
@@ -145,7 +146,8 @@ impl Scene {
         self.clock_errors[node].is_zero()
     }
 
-    /// Whether all nodes have always shown the same time, and this client's clock has never stopped.
+    /// Whether all nodes have always shown the same time, and this client's clock has never
+    /// stopped.
     pub(crate) fn are_clocks_right(&self, client: usize) -> bool {
         self.clock_error().is_zero()
             && self.setting.node_rates.is_empty()

@@ -1,4 +1,5 @@
-//! The truth about membership: the lists that operators have issued, and the servers behind their addresses.
+//! The truth about membership: the lists that operators have issued, and the servers behind their
+//! addresses.
 
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};

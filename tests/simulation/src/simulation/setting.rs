@@ -15,7 +15,8 @@ pub(crate) struct Setting {
     /// The number of extra servers, which are in no client's list until the set changes.
     pub(crate) spare: usize,
     pub(crate) procedures: Vec<Procedure>,
-    /// If not empty, only the clocks of these nodes are set: ahead for an even node, and back for an odd one.
+    /// If not empty, only the clocks of these nodes are set: ahead for an even node, and back for
+    /// an odd one.
     pub(crate) wrong_clocks: Vec<usize>,
     /// The time by which all clocks of the other fleet are behind.
     pub(crate) other_fleet_lag: Duration,

@@ -1,4 +1,5 @@
-//! A node as a process sees it: an address with a key prefix. Reports the requests that write, and their replies.
+//! A node as a process sees it: an address with a key prefix. Reports the requests that write, and
+//! their replies.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -70,7 +71,8 @@ pub(crate) struct Spy {
     /// `None` for a node that hands submitted requests back, like every store but a single Redis.
     reader: Option<Reader>,
     seen_servers: Mutex<Vec<SeenServer>>,
-    /// Whether the marker is unknown while the server refuses, as on Redis. Otherwise the last one stays known.
+    /// Whether the marker is unknown while the server refuses, as on Redis. Otherwise the last one
+    /// stays known.
     forgets_marker: bool,
     reports_reconnects: bool,
     /// The time at which a probe was the first request to get through after an outage.
@@ -278,7 +280,8 @@ impl NodeWrapper for Spy {
             let sent = self.address.env.now();
             let mut examination = self.address.send(|node| node.examine()).await?;
 
-            // A client only knows that the node has read its clock at some moment of the round trip.
+            // A client only knows that the node has read its clock at some moment of the round
+            // trip.
             let received = self.address.env.now();
             examination.clock =
                 examination.clock.map(|exact| ClockReading::new(exact.at(exact.taken), sent, received));

@@ -31,7 +31,8 @@ pub(crate) struct Watched {
     /// Whether it notifies when a lock becomes free; otherwise waiters poll.
     notifies: bool,
     restarts: AtomicU64,
-    /// The time of the last signature in the AOF of this process, in microseconds; 0 if there is none.
+    /// The time of the last signature in the AOF of this process, in microseconds; 0 if there is
+    /// none.
     signed_at: AtomicU64,
 }
 

@@ -57,7 +57,8 @@ impl World {
                 rounds.fill(0);
             }
             if rounds.iter().all(|&left| left == 0) {
-                // Idle clients are restarted too, because only clients of a new set admit its nodes.
+                // Idle clients are restarted too, because only clients of a new set admit its
+                // nodes.
                 match self.setting.spare == 0 && self.setting.procedures.is_empty() {
                     true => drop(calm.clone().await),
                     false => process.rest(Duration::from_millis(300)).await,

@@ -155,7 +155,8 @@ impl World {
         }));
     }
 
-    /// Ends the faults that last as long as the workload: small capacities, and clocks of nodes with wrong rates.
+    /// Ends the faults that last as long as the workload: small capacities, and clocks of nodes
+    /// with wrong rates.
     pub(crate) async fn end_slow_faults(&self) {
         self.ledger.now().scene.load.servers.iter().for_each(|server| server.set_capacity(AMPLE_CAPACITY));
         if !self.setting.node_rates.is_empty() {
@@ -252,8 +253,8 @@ impl World {
         self.heal();
     }
 
-    /// Aligns the node clocks if two differ by more than tokens allow. All move to the latest time, because
-    /// setting a clock back would prolong its keys.
+    /// Aligns the node clocks if two differ by more than tokens allow. All move to the latest time,
+    /// because setting a clock back would prolong its keys.
     fn synchronise(&self) {
         let times: Vec<i64> =
             self.nodes.iter().map(|node| (time_of(&node.node).as_nanos() / 1_000) as i64).collect();

@@ -92,8 +92,9 @@ fn process_without_time_for_any_gap_starves_nobody() {
     assert_visitor_is_always_served(&workload, &workload.measure(3 * SECOND, 1), 2);
 }
 
-/// Keeps a lock busy with calls without a limit. Another call with this limit arrives `delay` after the start of the
-/// last hold before a gap. Returns whether it succeeds, and how long the lock stays unused.
+/// Keeps a lock busy with calls without a limit. Another call with this limit arrives `delay` after
+/// the start of the last hold before a gap. Returns whether it succeeds, and how long the lock
+/// stays unused.
 fn call_behind_a_patient_head(has_queue: bool, delay: Duration, limit: Duration) -> (bool, Duration) {
     const HOLD: Duration = Duration::from_millis(120);
 

@@ -1,5 +1,5 @@
-//! Data loss, wrong clocks and restored locks, as single cases on virtual time. The simulation draws such
-//! cases at random, and `restart_guard` and `clocks` use real servers.
+//! Data loss, wrong clocks and restored locks, as single cases on virtual time. The simulation
+//! draws such cases at random, and `restart_guard` and `clocks` use real servers.
 
 mod clocks;
 mod connecting;

@@ -1,4 +1,5 @@
-//! The model has no violation within the small bounds, and a counterexample for each missing safeguard.
+//! The model has no violation within the small bounds, and a counterexample for each missing
+//! safeguard.
 
 use redlock::Protections;
 use redlock_simulation::model::{BOUNDS, Bound, check};

@@ -1,4 +1,5 @@
-//! Faults that the library once had, each as a script. A seed would stop reaching its fault when the generator changes.
+//! Faults that the library once had, each as a script. A seed would stop reaching its fault when
+//! the generator changes.
 
 mod calls;
 mod fleets;

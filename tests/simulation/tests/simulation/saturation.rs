@@ -102,7 +102,8 @@ impl Fleet {
         self.links().for_each(|link| link.set(Fault::delay(time / 2..time / 2 + MS, time / 2)));
     }
 
-    /// Requires that after `time` no backlog is left, free locks are granted, and no leader was lost.
+    /// Requires that after `time` no backlog is left, free locks are granted, and no leader was
+    /// lost.
     #[track_caller]
     fn assert_recovers_in(&self, time: Duration) {
         self.world.sim.advance(time);
@@ -196,7 +197,8 @@ fn locks_that_a_weak_node_has_skipped_survive_the_death_of_a_fast_one() {
     fleet.world.sim.advance(100 * MS);
     fleet.kill_first_node();
 
-    // The next request shows the failure. The weak node needs nearly the whole TTL to store all keys.
+    // The next request shows the failure. The weak node needs nearly the whole TTL to store all
+    // keys.
     fleet.burst(10_000..10_001, cycle);
     fleet.world.sim.advance(4 * SECOND);
     let valid = guards.iter().flatten().filter(|guard| guard.is_valid()).count();

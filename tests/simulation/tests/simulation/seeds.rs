@@ -1,7 +1,8 @@
 //! Runs many seeds. They pass with all safeguards, and fail without one.
 //!
 //! `cargo chaos simulate --seeds 20000` runs more of them,
-//! `REDLOCK_SEED=n cargo test -p redlock-simulation --test simulation one_seed -- --nocapture` one alone.
+//! `REDLOCK_SEED=n cargo test -p redlock-simulation --test simulation one_seed -- --nocapture` one
+//! alone.
 
 mod mutants;
 

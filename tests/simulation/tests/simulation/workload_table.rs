@@ -1,8 +1,8 @@
 //! Short contended workloads, whose figures are recorded in `workload_table/*.txt`.
 //!
-//! Each test is one file, and lists its workloads with their seconds of virtual time. The figures repeat
-//! exactly. `REWRITE_TABLE=1` records them again, so that `git diff` shows every change. `TABLE_SEED=2` shows
-//! how far chance alone moves a row.
+//! Each test is one file, and lists its workloads with their seconds of virtual time. The figures
+//! repeat exactly. `REWRITE_TABLE=1` records them again, so that `git diff` shows every change.
+//! `TABLE_SEED=2` shows how far chance alone moves a row.
 
 mod bounds;
 mod record;

@@ -1,7 +1,8 @@
 //! Runs one check below a process of its own, which ends everything that the check has started.
 //!
-//! The keeper cannot do that itself: it takes each of its children and orphans for a part of the leader's command. The two are
-//! connected by a socket. The result is one line on it, and the keeper closes it to cancel the check.
+//! The keeper cannot do that itself: it takes each of its children and orphans for a part of the
+//! leader's command. The two are connected by a socket. The result is one line on it, and the
+//! keeper closes it to cancel the check.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -25,7 +26,8 @@ const PASSED: &str = "passed";
 /// The result of a check that the keeper has ended.
 const CANCELLED: &str = "it was cancelled";
 
-/// Runs the check, and returns why it has failed. The supervisor of the leader's command collects the process.
+/// Runs the check, and returns why it has failed. The supervisor of the leader's command collects
+/// the process.
 pub(super) async fn check(words: &[&str], name: &OsStr, epoch: FencingToken) -> Result<(), String> {
     match spawn_and_read_result(words, name, epoch).await {
         Ok(result) if result == PASSED => Ok(()),
@@ -78,7 +80,8 @@ pub(crate) fn run(args: &Args) -> ExitCode {
 
 async fn run_until_cancelled(args: &Args, keeper: &mut UnixStream) -> io::Result<String> {
     let mut children = signal(SignalKind::child())?;
-    // The keeper sends SIGTERM to all its processes when the command has stopped. The check must not outlive this one.
+    // The keeper sends SIGTERM to all its processes when the command has stopped. The check must
+    // not outlive this one.
     let mut terminate = signal(SignalKind::terminate())?;
 
     let mut command = Command::new(&args.program);

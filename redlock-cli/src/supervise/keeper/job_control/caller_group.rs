@@ -21,8 +21,8 @@ pub(crate) struct CallerGroup {
 
 impl CallerGroup {
     pub(super) fn start(workload: Workload, tree: &Tree) -> Self {
-        // The kernel takes a parent in the session for a shell, which could continue a suspended job. A service
-        // needs that parent for its next term.
+        // The kernel takes a parent in the session for a shell, which could continue a suspended
+        // job. A service needs that parent for its next term.
         if workload == Workload::Job {
             leave_session(tree);
         }
@@ -44,8 +44,8 @@ fn leave_session(tree: &Tree) -> bool {
     without_signals(|| tty::leave_session(tree.group.unwrap_or(tree.command)))
 }
 
-/// Makes up for a keeper of `elect`, which stays in the session for later terms. The kernel takes it for a shell, and
-/// so never treats the caller's group as orphaned.
+/// Makes up for a keeper of `elect`, which stays in the session for later terms. The kernel takes
+/// it for a shell, and so never treats the caller's group as orphaned.
 pub(super) fn advance_orphaned_group(supervisor: &mut Supervisor<'_>) {
     let is_in_session = supervisor.front.rule.workload == Workload::Service;
     if !is_in_session || !supervisor.front.had_terminal || supervisor.lifecycle.stop.stage() == Stage::Killed
@@ -62,8 +62,8 @@ pub(super) fn advance_orphaned_group(supervisor: &mut Supervisor<'_>) {
     }
 }
 
-/// Sends SIGHUP and SIGCONT to a suspended service whose shell has gone. The caller's processes get these signals from the
-/// kernel once the command has ended.
+/// Sends SIGHUP and SIGCONT to a suspended service whose shell has gone. The caller's processes get
+/// these signals from the kernel once the command has ended.
 fn hang_up_if_abandoned(supervisor: &mut Supervisor<'_>) {
     let tree = &supervisor.tree;
     if tty::is_foreground(tree.group) {

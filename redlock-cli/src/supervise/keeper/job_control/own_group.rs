@@ -1,4 +1,5 @@
-//! A command that leads its own process group. It borrows the terminal, and its keys are repeated for the caller.
+//! A command that leads its own process group. It borrows the terminal, and its keys are repeated
+//! for the caller.
 
 use std::io;
 
@@ -28,7 +29,8 @@ impl OwnGroup {
     pub(super) fn start(caller: Option<Pid>, tree: &mut Tree) -> Self {
         let mut own = Self::new(caller, tree.command);
 
-        // A command without a stream on the terminal seldom uses it. Its listener starts with its first request.
+        // A command without a stream on the terminal seldom uses it. Its listener starts with its
+        // first request.
         let has_stream = isatty(io::stdin()) || isatty(io::stdout()) || isatty(io::stderr());
         if has_stream || !system::KILLS_WITH_PARENT {
             own.set_listener(Listener::start(tree.command).ok(), tree);
@@ -76,7 +78,8 @@ impl OwnGroup {
 
     /// Lets the caller have the terminal before it gets this key, if it may need it.
     fn prepare_caller(&mut self, key: Signal, tree: &Tree) {
-        // Such a command, like an interactive shell, would fail to read instead of asking for the terminal.
+        // Such a command, like an interactive shell, would fail to read instead of asking for the
+        // terminal.
         if tree.processes().iter().any(|process| process.ignored.contains(Signal::TTIN)) {
             return;
         }
@@ -87,7 +90,8 @@ impl OwnGroup {
         }
     }
 
-    /// Prints the line itself, because the front is suspended. A job in the background would be suspended under flock(1) too.
+    /// Prints the line itself, because the front is suspended. A job in the background would be
+    /// suspended under flock(1) too.
     pub(super) fn explain_suspension(&mut self) {
         if self.loan.end_loan() {
             log::warn(
@@ -109,7 +113,8 @@ impl OwnGroup {
 
     /// Serves the command's request for the terminal. A job in the background is suspended instead.
     pub(super) fn advance(&mut self, supervisor: &mut Supervisor<'_>) {
-        // The listener may report a served request after the group has ended. A refusal would suspend the caller.
+        // The listener may report a served request after the group has ended. A refusal would
+        // suspend the caller.
         if self.loan.has_request() && has_group_ended(&supervisor.tree) {
             self.loan.cancel_request();
         }
@@ -139,14 +144,17 @@ fn has_group_ended(tree: &Tree) -> bool {
     tree.has_exited && !tree.processes().iter().any(|process| tree.is_member(process))
 }
 
-/// Distinguishes an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
+/// Distinguishes an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would
+/// continue the caller after a pause.
 pub(super) fn has_suspended_itself(signal: Signal, is_group: bool, supervisor: &Supervisor<'_>) -> bool {
-    // SIGSTOP to one process may be either. A shell would report it for its own child, and a script would not.
+    // SIGSTOP to one process may be either. A shell would report it for its own child, and a script
+    // would not.
     let is_reported = signal == Signal::TSTP || is_group || supervisor.front.is_a_job();
     is_reported && tty::is_foreground(supervisor.tree.group)
 }
 
-/// Continues a command that would wait for the terminal for ever, because no shell can bring it to the foreground.
+/// Continues a command that would wait for the terminal for ever, because no shell can bring it to
+/// the foreground.
 pub(super) fn detach(supervisor: &mut Supervisor<'_>) {
     // The listener may report a request again that has already detached the keeper.
     let is_detached = getsid(None) == Ok(getpid());

@@ -1,5 +1,5 @@
-//! Random orders of events on virtual time. [`World`] stands for the lock, the processes and the keeper's loop, and
-//! [`Front`] for the loop around the watchdog.
+//! Random orders of events on virtual time. [`World`] stands for the lock, the processes and the
+//! keeper's loop, and [`Front`] for the loop around the watchdog.
 
 use std::collections::BTreeSet;
 
@@ -70,7 +70,8 @@ impl Front {
         self.next_check = now + self.watchdog.pause(None, now);
     }
 
-    /// Runs the checks before `end`, without any report. Returns the time of the first kill among them.
+    /// Runs the checks before `end`, without any report. Returns the time of the first kill among
+    /// them.
     fn run_until(&mut self, end: Instant) -> Option<Instant> {
         let mut killed_at = None;
         while self.next_check < end {
@@ -171,7 +172,8 @@ impl World {
         self.check(false, "the run does not end");
     }
 
-    /// Lets the front run while the keeper sleeps or stalls. Its kill has no effect here, so that the keeper cannot rely on it.
+    /// Lets the front run while the keeper sleeps or stalls. Its kill has no effect here, so that
+    /// the keeper cannot rely on it.
     fn advance_to(&mut self, time: Instant) {
         if let Some(killed_at) = self.front.run_until(time) {
             self.check(killed_at > self.kill_at(), "the front kills a keeper that still has time");
@@ -218,7 +220,8 @@ impl World {
                 self.advance_to(self.now + stall);
             }
             Incident::ReportsArrive => self.reporter = None,
-            // After a kill, this is a child that the search has missed. Nobody follows survivors of a lost lock.
+            // After a kill, this is a child that the search has missed. Nobody follows survivors of
+            // a lost lock.
             Incident::Fork if !self.processes.is_empty() && !self.lifecycle.is_given_up => {
                 let is_killable = self.random.random_bool(0.8);
                 self.processes.push(Process { is_command: false, is_killable, has_kill_order: false });

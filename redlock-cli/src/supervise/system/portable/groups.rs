@@ -1,9 +1,11 @@
 //! Finds the command's processes by their process groups, because orphans go to init.
 //!
-//! The command's group is tracked from its start. A group that one of its processes leads, as under timeout(1), is tracked
-//! once a search has seen it. A daemon that has lost its parent before any search cannot be found.
+//! The command's group is tracked from its start. A group that one of its processes leads, as under
+//! timeout(1), is tracked once a search has seen it. A daemon that has lost its parent before any
+//! search cannot be found.
 //!
-//! The id of a group is not used again while the group has a member. An empty group is forgotten within a second.
+//! The id of a group is not used again while the group has a member. An empty group is forgotten
+//! within a second.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,7 +18,8 @@ use super::ps;
 use crate::supervise::system::process::{Process, below};
 use crate::supervise::system::tty::own_group;
 
-/// How long a wait for the end of processes relies on the last search. Each search starts a program.
+/// How long a wait for the end of processes relies on the last search. Each search starts a
+/// program.
 const MAX_AGE: Duration = Duration::from_millis(50);
 
 /// This state belongs to the whole process, as its children do.
@@ -36,7 +39,8 @@ pub(crate) fn track_group(group: Option<Pid>) {
     *tracked() = Tracked { groups: Vec::from_iter(group), last_search: None };
 }
 
-/// Forgets the empty groups, before unrelated processes can reuse their ids. Call it at least once a second.
+/// Forgets the empty groups, before unrelated processes can reuse their ids. Call it at least once
+/// a second.
 pub(crate) fn forget_empty_groups() {
     tracked().groups.retain(|&group| test_kill_process_group(group) != Err(Errno::SRCH));
 }
@@ -68,7 +72,8 @@ pub(crate) fn has_orphans() -> bool {
         return false;
     }
 
-    // A list is no snapshot. It misses a new process whose parent exits meanwhile, so an empty one is confirmed.
+    // A list is no snapshot. It misses a new process whose parent exits meanwhile, so an empty one
+    // is confirmed.
     if !recent_descendants().is_empty() || !find_descendants().is_empty() {
         return true;
     }

@@ -11,7 +11,8 @@ use rustix::process::Pid;
 
 use crate::supervise::system::process::Process;
 
-/// The longest silence of ps. The front kills the command if this makes the keeper miss the end of the lock.
+/// The longest silence of ps. The front kills the command if this makes the keeper miss the end of
+/// the lock.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All processes. `None` if ps fails, as in a sandbox or at the limit of processes.

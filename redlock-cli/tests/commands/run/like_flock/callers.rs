@@ -80,7 +80,8 @@ fn closed_terminal_ends_a_worker_that_has_survived_ctrl_c() {
     follow(&[FORGOTTEN_JOB], Wrapper::Run);
 }
 
-/// The command can exit before the listener has reported its request. That is a race, so the line repeats it.
+/// The command can exit before the listener has reported its request. That is a race, so the line
+/// repeats it.
 #[test]
 fn brief_use_of_the_terminal_suspends_no_caller() {
     let line = "sh -ec 'for turn in $(seq 12); do echo | locked stty -F /dev/tty -echo; done'";

@@ -32,7 +32,8 @@ pub(super) enum Step {
     Feed(&'static str),
 }
 
-/// Writes the programs. A child of another test could inherit a file that this process writes, and keep it from being executed.
+/// Writes the programs. A child of another test could inherit a file that this process writes, and
+/// keep it from being executed.
 const SET_UP: &str = r#"
 # `sh` may be bash, which ignores SIGQUIT.
 dash=$(command -v dash)
@@ -159,7 +160,8 @@ impl Drop for Session {
     }
 }
 
-/// Types a line, takes the steps, and returns the words on the screen. The lock must be free then, and no process left.
+/// Types a line, takes the steps, and returns the words on the screen. The lock must be free then,
+/// and no process left.
 pub(super) fn screen(shell: &str, wrapper: Wrapper, line: &str, steps: &[Step]) -> String {
     let title = format!("{wrapper:?} in {shell}: {line} {steps:?}");
     let mut session = Session { sandbox: Sandbox::new(), wrapper, terminal: None, title };
@@ -214,7 +216,8 @@ pub(super) fn screen(shell: &str, wrapper: Wrapper, line: &str, steps: &[Step]) 
     words(&session.terminal.take().unwrap().finish().written)
 }
 
-/// Leaves out process ids, core dumps, and two notices that depend on timing: of a long wait, and of a finished job.
+/// Leaves out process ids, core dumps, and two notices that depend on timing: of a long wait, and
+/// of a finished job.
 fn words(screen: &str) -> String {
     let lines = screen.lines().map(|line| {
         let notice =

@@ -94,7 +94,8 @@ impl Dialer {
         let exchange = async {
             let mut stream = handshake(Arc::new(config), &server.host, stream).await?;
 
-            // Closing with unread session tickets would reset the connection, which servers log as an error.
+            // Closing with unread session tickets would reset the connection, which servers log as
+            // an error.
             let _ = stream.shutdown().await;
             let _ = stream.read_u8().await;
             Ok(())

@@ -19,8 +19,8 @@ impl Dialer {
     /// Completes when the host name of `server` resolves to a different server than the one at the
     /// `known` addresses. Failed lookups are ignored.
     ///
-    /// If the name has only new addresses, `is_same` checks whether they lead to the same server. A check
-    /// that fails counts as a move, because other clients may reach a server there.
+    /// If the name has only new addresses, `is_same` checks whether they lead to the same server. A
+    /// check that fails counts as a move, because other clients may reach a server there.
     pub(crate) async fn until_moved<F: Future<Output = Result<bool, Failure>> + Send>(
         &self,
         server: &Endpoint,

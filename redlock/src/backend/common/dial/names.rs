@@ -1,7 +1,8 @@
 //! Resolves host names, and falls back on the last answer while DNS is slow or down.
 //!
-//! A resolver repeats a lost query only after 5 s, which is long enough to lose a lock. The fallback is not a cache,
-//! though: the resolver is always asked first, and each answer replaces the previous one, including "no such name".
+//! A resolver repeats a lost query only after 5 s, which is long enough to lose a lock. The
+//! fallback is not a cache, though: the resolver is always asked first, and each answer replaces
+//! the previous one, including "no such name".
 //!
 //! Remembered addresses are only used while one of them accepts connections. If they refuse, the
 //! server may simply have moved, so the safety rules must not take that refusal as evidence that it
@@ -224,7 +225,8 @@ impl Dialer {
         Err(failure)
     }
 
-    /// Repeats a lookup until DNS gives addresses, or says that there is no such name. Gives up after [`REPEAT_PERIOD`].
+    /// Repeats a lookup until DNS gives addresses, or says that there is no such name. Gives up
+    /// after [`REPEAT_PERIOD`].
     async fn repeat_until_answered(
         &self,
         server: &Endpoint,
@@ -233,7 +235,8 @@ impl Dialer {
     ) -> Option<Resolved> {
         let mut pause = FIRST_LOOKUP_PAUSE;
         loop {
-            // A lookup that has timed out still occupies a thread, so it must end before the next one starts.
+            // A lookup that has timed out still occupies a thread, so it must end before the next
+            // one starts.
             let result = lookup.result.await;
             if result.is_ok() || lock(name).addresses.is_empty() {
                 return Some(result);
@@ -339,7 +342,8 @@ impl Dialer {
         }
     }
 
-    /// Returns the remembered addresses if one of them accepts a connection, or `None` if there are none.
+    /// Returns the remembered addresses if one of them accepts a connection, or `None` if there are
+    /// none.
     async fn try_remembered(&self, name: &Mutex<Name>) -> Option<Resolved> {
         let addresses = lock(name).addresses.clone();
         if addresses.is_empty() {
@@ -378,7 +382,8 @@ fn describe(host: &str, result: io::Result<Vec<SocketAddr>>) -> Resolved {
 fn is_temporary(error: &io::Error) -> bool {
     /// `WSAHOST_NOT_FOUND` and `WSANO_DATA`. Other systems report a missing name without a code.
     const NO_SUCH_NAME: [i32; 2] = [11_001, 11_004];
-    /// `EAI_AGAIN` in glibc and musl. On Unix, the standard library keeps only the text of that code.
+    /// `EAI_AGAIN` in glibc and musl. On Unix, the standard library keeps only the text of that
+    /// code.
     const TRY_AGAIN: [&str; 2] = ["temporary failure in name resolution", "try again"];
 
     if let Some(code) = error.raw_os_error() {

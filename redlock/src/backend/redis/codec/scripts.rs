@@ -1,10 +1,9 @@
 //! The Lua scripts that run on the server: one per operation, and [`Script::Batch`], which runs
 //! many operations in one call.
 //!
-//! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see [`assemble`].
-//! The batch script contains the same files as functions, inserted in place of its line
-//! `-- include: operations`.
-//! `scripts/acquire.snapshot` shows a script as the server gets it.
+//! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see
+//! [`assemble`]. The batch script contains the same files as functions, inserted in place of its
+//! line `-- include: operations`. `scripts/acquire.snapshot` shows a script as the server gets it.
 //!
 //! The scripts must behave the same in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4,
 //! `math.min` and `math.max` do not convert strings to numbers, `unpack` is called `table.unpack`,
@@ -324,7 +323,8 @@ impl Script {
         functions
     }
 
-    /// Splits the file at its first statement, `local a, b = ...`, into the parameters and the body.
+    /// Splits the file at its first statement, `local a, b = ...`, into the parameters and the
+    /// body.
     fn parts(self) -> (&'static str, &'static str) {
         let code = self.file().split_once("\nlocal ").and_then(|(_, code)| code.split_once(" = ..."));
         code.unwrap_or(("", self.file()))

@@ -194,7 +194,8 @@ fn require_master(replication: &str) -> Result<(), Failure> {
 
 /// Returns the value of an `INFO` field, or `None` if it is missing or empty.
 pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
-    // A new client reads dozens of fields, and a search is several times cheaper than splitting the text into lines.
+    // A new client reads dozens of fields, and a search is several times cheaper than splitting the
+    // text into lines.
     for (start, _) in info.match_indices(name) {
         let (before, rest) = info.split_at(start);
         let starts_line = before.is_empty() || before.ends_with('\n');

@@ -47,9 +47,11 @@ impl RedisNode {
         send().await
     }
 
-    /// Returns the session for a probe. If the scripts are about to be reloaded, waits for the next session.
+    /// Returns the session for a probe. If the scripts are about to be reloaded, waits for the next
+    /// session.
     ///
-    /// The engine begins its new round as soon as a probe succeeds, and that round must not overtake the reload.
+    /// The engine begins its new round as soon as a probe succeeds, and that round must not
+    /// overtake the reload.
     pub(crate) async fn session_with_scripts(&self) -> Result<Arc<Session>, Failure> {
         let session = self.state.connectivity.first().await?;
         if !session.connection.lacks_script() {

@@ -1,4 +1,5 @@
-//! Keeps a node connected: one task per node that connects, watches the connection, and connects again.
+//! Keeps a node connected: one task per node that connects, watches the connection, and connects
+//! again.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -181,7 +182,8 @@ async fn reacts_anew(dialer: &Dialer, config: &RedisConfig) -> bool {
     gets_reaction(opened.map(|(stream, _)| stream), PING).await
 }
 
-/// Sets up a new session whenever one is requested, until the connection must end. Returns the reason.
+/// Sets up a new session whenever one is requested, until the connection must end. Returns the
+/// reason.
 async fn serve(
     state: &NodeState,
     config: &RedisConfig,

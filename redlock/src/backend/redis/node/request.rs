@@ -351,7 +351,8 @@ impl RedisNode {
 
     /// Converts `at` to the server's clock, in microseconds.
     fn deadline(&self, at: Instant) -> Result<u64, NodeError> {
-        // Every connection reads the clock before it is used, so this only fails without a connection.
+        // Every connection reads the clock before it is used, so this only fails without a
+        // connection.
         let deadline = self.node_clock().deadline(at);
         deadline.ok_or_else(|| self.not_connected("the server's clock is not known yet"))
     }

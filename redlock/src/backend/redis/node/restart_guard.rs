@@ -1,4 +1,5 @@
-//! The node's part of the restart guard: it probes the server's ids and marker, and changes the marker.
+//! The node's part of the restart guard: it probes the server's ids and marker, and changes the
+//! marker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +73,8 @@ impl RedisNode {
         Arc::clone(self).await_reply(move |node, callback| node.send_inspect(&name, callback))
     }
 
-    /// Reads the server's ids, and requests a new session if this one no longer describes the server.
+    /// Reads the server's ids, and requests a new session if this one no longer describes the
+    /// server.
     fn identify_again<'a>(
         &'a self,
         session: &'a Arc<Session>,

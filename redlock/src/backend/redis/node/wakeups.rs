@@ -5,8 +5,8 @@
 //! its `PTTL`, which both shows whether the lock is free and subscribes to the key's next change.
 //! The read goes through `echo.lua`, so that each reply has a call id.
 //!
-//! The connection is opened for the first waiter, and closed when nobody has waited for 5 to 10 s. While it opens,
-//! watches [poll](early_reads).
+//! The connection is opened for the first waiter, and closed when nobody has waited for 5 to 10 s.
+//! While it opens, watches [poll](early_reads).
 
 mod early_reads;
 mod key_watch;
@@ -184,7 +184,8 @@ impl WakeupConnection {
         Ok(Box::pin(wait_until(until, key_watch, seen)))
     }
 
-    /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the reason.
+    /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the
+    /// reason.
     async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
         let mut state = self.state.subscribe();
         let now = self.node_state.env.now();
@@ -238,11 +239,13 @@ impl WakeupConnection {
             }
         }
 
-        // Wake the waiters, so that they find the connection closed and stop relying on notifications.
+        // Wake the waiters, so that they find the connection closed and stop relying on
+        // notifications.
         self.watchers.notify_all(());
     }
 
-    /// The connection for votes, and the configuration of its server. Wake-ups must come from the same server.
+    /// The connection for votes, and the configuration of its server. Wake-ups must come from the
+    /// same server.
     fn vote_connection(&self) -> Result<(RedisConfig, Arc<Connection>), Failure> {
         match &*self.node_state.connectivity.now() {
             ConnectionState::Connected(session) => {
@@ -300,8 +303,8 @@ impl WakeupConnection {
         });
     }
 
-    /// Connects, and passes notifications on until the connection ends. Returns why it ended, or `None` if
-    /// nobody has waited for a while.
+    /// Connects, and passes notifications on until the connection ends. Returns why it ended, or
+    /// `None` if nobody has waited for a while.
     async fn connect_and_listen(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
         let NodeState { dialer, config: node_config, .. } = &*self.node_state;
         let mut guard = match ClientGuard::connect(config, dialer, &votes.peer, RespVersion::RESP3).await {

@@ -22,7 +22,8 @@ use crate::compact::join_all;
 use crate::node::{FindingKind, LockDurations, NodeErrorKind};
 use crate::protocol::safety::failover::MAX_REPLICAS;
 
-/// A replica that has left the pings of all sentinels unanswered for this long is unlikely to answer this client.
+/// A replica that has left the pings of all sentinels unanswered for this long is unlikely to
+/// answer this client.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 /// The timeout for querying such a replica. It is short, so that the replica's outage does not
 /// delay `redlock wait` by a whole connect timeout.

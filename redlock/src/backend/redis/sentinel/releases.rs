@@ -42,7 +42,8 @@ use crate::env::lock;
 use crate::id::{Instant, LockName};
 use crate::node::{Cause, NodeErrorKind, ShutdownHold};
 
-/// A master can still list a replica that was just promoted. So a release gets a second check after this time.
+/// A master can still list a replica that was just promoted. So a release gets a second check after
+/// this time.
 const SECOND_CHECK: Duration = Duration::from_secs(1);
 /// The pause between two checks, so that the releases of a busy client share them.
 const MIN_PAUSE: Duration = Duration::from_millis(5);

@@ -34,7 +34,8 @@ const MAX_TICK: Duration = Duration::from_millis(30);
 /// and a silent replica can reply later.
 pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> Infallible {
     loop {
-        // A new suspect starts a new round, because earlier replies of the sentinels say nothing about it.
+        // A new suspect starts a new round, because earlier replies of the sentinels say nothing
+        // about it.
         tokio::select! {
             biased;
             () = state.failover.inquiry_due.notified() => {}

@@ -1,4 +1,5 @@
-//! Warns while a planned failover could give a lock a second holder, and reports when that has ended.
+//! Warns while a planned failover could give a lock a second holder, and reports when that has
+//! ended.
 
 use std::sync::Mutex;
 use std::time::Duration;

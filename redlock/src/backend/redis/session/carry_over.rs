@@ -51,7 +51,8 @@ pub(crate) fn carry_over<'a>(
     })
 }
 
-/// Whether the marker should state that each write is synced. Only a client with `trustAof` has read the settings.
+/// Whether the marker should state that each write is synced. Only a client with `trustAof` has
+/// read the settings.
 fn is_synced(state: &NodeState, facts: &Facts, text: &Text) -> bool {
     if state.config.trust_aof { facts.aof.is_synced() } else { text.durable }
 }
@@ -105,7 +106,8 @@ async fn update(
     stored
 }
 
-/// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.
+/// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced
+/// its data.
 ///
 /// That would change `master_replid`, but a changed id is not proof. It also changes when the first
 /// replica attaches, which every backup does, and some time after the last one has left.

@@ -7,10 +7,12 @@
 //!    preflight readings if the permissions are known, or else checks the permissions. Finally
 //!    reads the process id again.
 //!
-//! A command is sent when it is first polled, so each `join` is a pipeline in the order of its arguments.
+//! A command is sent when it is first polled, so each `join` is a pipeline in the order of its
+//! arguments.
 //!
-//! The first lock thus takes three round trips after the TCP and TLS handshakes, and less than 10 KB to each node.
-//! Missing scripts, a reconnect, a Cluster or a server without ids can add round trips.
+//! The first lock thus takes three round trips after the TCP and TLS handshakes, and less than
+//! 10 KB to each node. Missing scripts, a reconnect, a Cluster or a server without ids can add
+//! round trips.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
@@ -113,7 +115,8 @@ pub(crate) fn set_up<'a>(
     })
 }
 
-/// Opens a session without loading the scripts. Returns `None` unless a receipt shows that the server has them.
+/// Opens a session without loading the scripts. Returns `None` unless a receipt shows that the
+/// server has them.
 async fn open_with_receipt(
     state: &NodeState,
     config: &RedisConfig,
@@ -296,7 +299,8 @@ fn open<'a>(
     })
 }
 
-/// Takes the readings for preflight if the permissions are known. Otherwise it reads only the permissions.
+/// Takes the readings for preflight if the permissions are known. Otherwise it reads only the
+/// permissions.
 async fn read_preview(
     state: &NodeState,
     config: &RedisConfig,

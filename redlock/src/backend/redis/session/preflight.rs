@@ -183,7 +183,8 @@ pub(crate) async fn is_denied(state: &NodeState, session: &Session, command: Vec
     checked.is_ok_and(|checked| checked.may() == Some(&[check::May::No]))
 }
 
-/// Reads a setting that is not a secret, if the ACL permits that. It leaves no entry in the `ACL LOG`.
+/// Reads a setting that is not a secret, if the ACL permits that. It leaves no entry in the
+/// `ACL LOG`.
 pub(crate) async fn read_setting(state: &NodeState, session: &Session, name: &'static str) -> Option<String> {
     let key = permissions::main_key(&state.config);
     let checked =
@@ -246,7 +247,8 @@ fn read<'a>(
         Server::from_info(&info, &info)?;
         let checked = checked?;
 
-        // With this setting nothing is synced while the server writes a snapshot or rewrites its AOF.
+        // With this setting nothing is synced while the server writes a snapshot or rewrites its
+        // AOF.
         if pauses.as_deref() == Ok("yes")
             && let Some(Ok(fsync)) = settings.first_mut()
             && fsync == "always"

@@ -38,7 +38,8 @@ const REVISION: &str = "c7e22e0fbbe71598313849a94f3dcc03a07e1dd5";
 /// An empty script which shows that a server has all scripts of a [`Bundle`].
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Receipt {
-    /// Lists the hash of every script. It is costly to compute, but versions up to 0.2.7 load and call only this one.
+    /// Lists the hash of every script. It is costly to compute, but versions up to 0.2.7 load and
+    /// call only this one.
     Full,
     /// Contains only the process id, the [`REVISION`] and a digest of the scripts' inputs, so it is
     /// cheap to compute at startup.
@@ -47,7 +48,8 @@ pub(crate) enum Receipt {
 
 /// How a session setup makes sure that the server has the scripts.
 ///
-/// It is prepared before the round trip begins. Otherwise, the time to render scripts would count as the server's latency.
+/// It is prepared before the round trip begins. Otherwise, the time to render scripts would count
+/// as the server's latency.
 pub(crate) enum ScriptStep {
     /// Call the receipt with this hash.
     Test(Str),

@@ -291,7 +291,8 @@ impl Connection {
         Ok(output)
     }
 
-    /// Sets whether requests may be sent in batches. A member of a Cluster only accepts keys of one slot.
+    /// Sets whether requests may be sent in batches. A member of a Cluster only accepts keys of one
+    /// slot.
     pub(crate) fn allow_batches(&self, allow: bool) {
         lock(&self.output).queue.allow_batches(allow && !self.is_sharded());
     }

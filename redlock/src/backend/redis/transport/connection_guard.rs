@@ -52,7 +52,8 @@ impl ConnectionGuard {
         })
     }
 
-    /// Connects to one of the addresses of `server`, and logs in. Also returns the address that was reached.
+    /// Connects to one of the addresses of `server`, and logs in. Also returns the address that was
+    /// reached.
     pub(crate) fn connect<'a>(
         dialer: &'a Dialer,
         server: &'a Endpoint,
@@ -103,7 +104,8 @@ impl ConnectionGuard {
         outcome.of_command("AUTH", self.connection.replies() == 0)
     }
 
-    /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that too.
+    /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that
+    /// too.
     async fn ping(&self) -> Result<(), Failure> {
         let outcome = self.connection.call_first("PING", Vec::new()).await;
         let has_replied = matches!(outcome, Outcome::Replied(_));

@@ -12,13 +12,14 @@ use crate::protocol::{ClockFault, Moved};
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
-    /// Finds out which clock is wrong, if one has moved, and acts on that. Returns whether there was a problem.
+    /// Finds out which clock is wrong, if one has moved, and acts on that. Returns whether there
+    /// was a problem.
     pub(super) async fn inspect_clocks(&self, seen: &[ObservedNode], timeout: Duration) -> bool {
         let now = self.driver.env.now();
         match self.find_clock_fault(now) {
             ClockFault::None => return false,
-            // Too few clocks have been read since the jump to tell which one is wrong. The next inspection probes all
-            // nodes.
+            // Too few clocks have been read since the jump to tell which one is wrong. The next
+            // inspection probes all nodes.
             ClockFault::Undecided => {}
             ClockFault::Past(moved) => self.forget_past_moves(&moved, seen, timeout, now).await,
             ClockFault::Own => self.handle_own_move(now),
@@ -42,15 +43,15 @@ impl NodeMonitor<'_> {
             self.restart_guard.rules.after_own_clock_move(&mut self.restart_guard.state().clocks, now);
         // This is false only in tests that switch the safeguard off.
         if are_lost {
-            // Void pending acquisitions first, so that none of them succeeds just after we have ended the existing
-            // leases.
+            // Void pending acquisitions first, so that none of them succeeds just after we have
+            // ended the existing leases.
             self.restart_guard.void_acquisitions(&mut self.restart_guard.state(), LostReason::ClockMoved);
             self.driver.lose_leases(LostReason::ClockMoved);
         }
     }
 
-    /// Updates the markers of nodes whose clocks have jumped. If an update fails, the jump stays on record, so the
-    /// node's votes still do not count and the next inspection tries again.
+    /// Updates the markers of nodes whose clocks have jumped. If an update fails, the jump stays on
+    /// record, so the node's votes still do not count and the next inspection tries again.
     async fn handle_node_moves(
         &self,
         moves: &[(usize, Moved)],
@@ -81,9 +82,9 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// Forgets clock jumps that were never attributed to either our clock or the node's, once all locks held at the
-    /// time have expired. If a node's clock seemed to jump back, first raises its floor so that it cannot repeat
-    /// fencing tokens.
+    /// Forgets clock jumps that were never attributed to either our clock or the node's, once all
+    /// locks held at the time have expired. If a node's clock seemed to jump back, first raises its
+    /// floor so that it cannot repeat fencing tokens.
     async fn forget_past_moves(
         &self,
         moved: &[(usize, Moved)],
@@ -91,16 +92,16 @@ impl NodeMonitor<'_> {
         timeout: Duration,
         now: Instant,
     ) {
-        // Only handle clocks that were set back. A forward jump no longer matters, because the locks that it shortened
-        // have ended.
+        // Only handle clocks that were set back. A forward jump no longer matters, because the
+        // locks that it shortened have ended.
         let set_back = moved.iter().copied().filter(|(_, moved)| moved.by < 0);
         let requests = self.marks_for(set_back, seen, now);
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
         }
 
-        // `forget` distrusts the clock for one quarantine, counted from the time that it is given. That wait is already
-        // over, so pass a time one quarantine ago.
+        // `forget` distrusts the clock for one quarantine, counted from the time that it is given.
+        // That wait is already over, so pass a time one quarantine ago.
         let quarantine_ago = now.saturating_sub(self.restart_guard.rules.quarantine);
         let mut state = self.restart_guard.state();
         for &(node, _) in moved {
@@ -108,11 +109,12 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// Returns the marker updates for nodes whose clocks have jumped. `after_clock_move` leaves some nodes alone, such
-    /// as those without a marker or with a different `max_ttl`.
+    /// Returns the marker updates for nodes whose clocks have jumped. `after_clock_move` leaves
+    /// some nodes alone, such as those without a marker or with a different `max_ttl`.
     ///
-    /// A node whose clock was set forward gets a quarantine, because its keys may have expired early.
-    /// A node whose clock was set back could repeat fencing tokens. So this call also raises its `min_floor`.
+    /// A node whose clock was set forward gets a quarantine, because its keys may have expired
+    /// early. A node whose clock was set back could repeat fencing tokens. So this call also raises
+    /// its `min_floor`.
     fn marks_for(
         &self,
         moved: impl Iterator<Item = (usize, Moved)>,
@@ -135,8 +137,8 @@ impl NodeMonitor<'_> {
         requests
     }
 
-    /// Logs that the clock of a node has moved: once for each move, even if it takes several attempts to
-    /// handle it.
+    /// Logs that the clock of a node has moved: once for each move, even if it takes several
+    /// attempts to handle it.
     fn log_clock_move(&self, node: usize, moved: Moved) {
         let mut state = self.restart_guard.state();
         let Some(record) = state.nodes.get_mut(node) else { return };

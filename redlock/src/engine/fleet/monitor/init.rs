@@ -1,5 +1,5 @@
-//! Admits all nodes at once, because the operator states that nobody holds a lock. Several clients may do so
-//! at the same time.
+//! Admits all nodes at once, because the operator states that nobody holds a lock. Several clients
+//! may do so at the same time.
 //!
 //! An admitted node may grant locks. A fleet is a group of nodes whose markers share a random id.
 
@@ -13,8 +13,8 @@ use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::most_frequent;
 
-/// The maximum number of passes of `init`. It normally takes three: create the fleet on one node, copy it to the
-/// others, and confirm the result. Conflicts with other clients add more.
+/// The maximum number of passes of `init`. It normally takes three: create the fleet on one node,
+/// copy it to the others, and confirm the result. Conflicts with other clients add more.
 const MAX_PASSES: u32 = 50;
 /// The pause after a conflict grows by this much with each pass.
 const PAUSE: Duration = Duration::from_millis(4);
@@ -31,8 +31,9 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// The configuration for joining an existing fleet, or `None` if no admitted node has this client's settings. If
-    /// such nodes are in several fleets, picks the fleet with the most of them.
+    /// The configuration for joining an existing fleet, or `None` if no admitted node has this
+    /// client's settings. If such nodes are in several fleets, picks the fleet with the most of
+    /// them.
     fn existing_fleet(&self, statuses: &[MemoryStatus]) -> Option<NodeSetConfig> {
         let wanted = self.restart_guard.rules.wanted;
         let admitted = statuses.iter().filter_map(|status| status.admitted());
@@ -40,8 +41,9 @@ impl NodeMonitor<'_> {
         Some(NodeSetConfig { fleet: most_frequent(&fitting)?, ..wanted })
     }
 
-    /// Admits all nodes into a single fleet with this client's settings. This takes several passes, each of which reads
-    /// all markers and writes only if every node replied. A failure does not undo earlier writes.
+    /// Admits all nodes into a single fleet with this client's settings. This takes several passes,
+    /// each of which reads all markers and writes only if every node replied. A failure does not
+    /// undo earlier writes.
     pub(crate) fn init(&self) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let env = &self.driver.env;
@@ -52,8 +54,8 @@ impl NodeMonitor<'_> {
                 match self.init_pass().await {
                     // A pass without a write shows that all nodes are admitted.
                     Ok(marked) if marked.is_empty() => {
-                        // The operator guarantees that nobody holds a lock, so there is no need to wait for the
-                        // previous fleet.
+                        // The operator guarantees that nobody holds a lock, so there is no need to
+                        // wait for the previous fleet.
                         self.restart_guard.state().verdicts.forget_home();
                         let has_changed_markers = pass > 1;
                         return self.start_roster(has_changed_markers).await;
@@ -74,8 +76,8 @@ impl NodeMonitor<'_> {
         })
     }
 
-    /// Resets the roster to this client's list, if the list has new members or the roster has leftovers from a node set
-    /// change.
+    /// Resets the roster to this client's list, if the list has new members or the roster has
+    /// leftovers from a node set change.
     async fn start_roster(&self, has_changed_markers: bool) -> Result<(), Vec<NodeError>> {
         let nodes = self.driver.nodes();
         let Some(marker) = nodes.iter().find_map(|node| node.standing().marker()) else { return Ok(()) };
@@ -89,8 +91,8 @@ impl NodeMonitor<'_> {
         let known = Roster::merged(fleet, &copies);
 
         let has_later_set = known.latest() > Some(number);
-        // An unfinished change can leave a `plan` for a set that was never opened, or an `outside` mark that keeps a
-        // server from voting.
+        // An unfinished change can leave a `plan` for a set that was never opened, or an `outside`
+        // mark that keeps a server from voting.
         let has_trace_of_change =
             copies.iter().any(|copy| copy.plan.is_some() || copy.outside == Some(number));
         let is_list_known = known.set(number).is_some_and(|members| members.covers(&list));
@@ -132,7 +134,8 @@ impl NodeMonitor<'_> {
             return Err(errors);
         }
 
-        // Sort the servers, so that all clients pick the same first one however they list or name them.
+        // Sort the servers, so that all clients pick the same first one however they list or name
+        // them.
         servers.sort_unstable();
         let requests = self.init_requests(servers.iter().map(|&(.., node)| node), floor);
         let marked = requests.iter().map(|&(node, _)| node).collect();
@@ -141,13 +144,15 @@ impl NodeMonitor<'_> {
         if errors.is_empty() { Ok(marked) } else { Err(errors) }
     }
 
-    /// The requests that admit these nodes to the existing fleet, or create a fleet if there is none.
+    /// The requests that admit these nodes to the existing fleet, or create a fleet if there is
+    /// none.
     fn init_requests(&self, nodes: impl Iterator<Item = usize>, floor: u64) -> Vec<(usize, MarkRequest)> {
         let statuses = self.driver.statuses();
         let mut guarded = nodes.filter(|&node| statuses[node] != MemoryStatus::Unguarded);
 
         let Some(config) = self.existing_fleet(&statuses) else {
-            // Create the fleet on the first node only, so that just one of several concurrent clients succeeds.
+            // Create the fleet on the first node only, so that just one of several concurrent
+            // clients succeeds.
             let Some(first) = guarded.next() else { return Vec::new() };
             let mark = Mark::Init { incarnation: new_incarnation(self.driver), floor };
             return vec![(first, MarkRequest::new(self.restart_guard.rules.wanted, mark))];

@@ -12,8 +12,9 @@ use crate::telemetry::events;
 use crate::telemetry::log::Route;
 
 impl NodeMonitor<'_> {
-    /// Creates markers, and begins and ends quarantines. `quarantine_over` says which quarantines were over before the
-    /// nodes were probed. Returns whether there is a problem that needs another inspection soon.
+    /// Creates markers, and begins and ends quarantines. `quarantine_over` says which quarantines
+    /// were over before the nodes were probed. Returns whether there is a problem that needs
+    /// another inspection soon.
     pub(super) async fn inspect_markers(
         &self,
         seen: &[ObservedNode],
@@ -28,17 +29,18 @@ impl NodeMonitor<'_> {
         let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
         self.detect_replaced_set(&judgement.steps);
 
-        // While this client is waiting for the locks of its previous fleet to expire, write the roster only together
-        // with a new marker. Otherwise other clients could find their addresses in the roster, conclude that the new
-        // fleet was created at those addresses, and skip their own wait for the old locks.
+        // While this client is waiting for the locks of its previous fleet to expire, write the
+        // roster only together with a new marker. Otherwise other clients could find their
+        // addresses in the roster, conclude that the new fleet was created at those addresses, and
+        // skip their own wait for the old locks.
         let awaits_old_fleet = self.restart_guard.state().verdicts.is_waiting(now);
         let has_new_marker = requests.iter().any(|(_, request)| !matches!(request.mark, Mark::Raise { .. }));
         let may_spread = !awaits_old_fleet || has_new_marker;
         if may_spread && let Some(roster) = roster {
             self.spread(&roster, &judgement, &mut requests, timeout).await;
 
-            // Drop the requests for nodes whose marker changed in the meantime, because they would overwrite the new
-            // marker.
+            // Drop the requests for nodes whose marker changed in the meantime, because they would
+            // overwrite the new marker.
             requests.retain(|&(node, _)| self.current_status(node) == seen[node].status);
         }
 
@@ -46,7 +48,8 @@ impl NodeMonitor<'_> {
             events::marker_not_changed(&error);
         }
 
-        // Do not count `Confirm` as a problem. Such a node already grants locks, and only waits for its final floor.
+        // Do not count `Confirm` as a problem. Such a node already grants locks, and only waits for
+        // its final floor.
         judgement.steps.iter().any(|step| !matches!(step, Step::Rest | Step::Confirm))
     }
 
@@ -58,7 +61,8 @@ impl NodeMonitor<'_> {
         quarantine_over: &[bool],
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
-        // If the nodes are unused, the first new marker gets a special incarnation that tells other clients so.
+        // If the nodes are unused, the first new marker gets a special incarnation that tells other
+        // clients so.
         let mut founding =
             self.restart_guard.usage.take_founding_incarnation(self.restart_guard.rules.wanted.fleet);
         let mut requests = Vec::new();
@@ -80,8 +84,9 @@ impl NodeMonitor<'_> {
         requests
     }
 
-    /// Returns a request to raise the node's fencing counters above the tokens of the fleet that this client used
-    /// before. `None` if that is not needed, or if this client may not write markers.
+    /// Returns a request to raise the node's fencing counters above the tokens of the fleet that
+    /// this client used before. `None` if that is not needed, or if this client may not write
+    /// markers.
     fn raise_above_old_fleet(
         &self,
         node: usize,
@@ -97,8 +102,8 @@ impl NodeMonitor<'_> {
         RestartGuard::raise_floor(status, floor)
     }
 
-    /// Records that this client's node set has been replaced, if so many nodes have moved to a later set that the rest
-    /// cannot form a quorum.
+    /// Records that this client's node set has been replaced, if so many nodes have moved to a
+    /// later set that the rest cannot form a quorum.
     fn detect_replaced_set(&self, steps: &[Step]) {
         let mut later_sets = Vec::new();
         for &step in steps {
@@ -117,14 +122,15 @@ impl NodeMonitor<'_> {
         self.restart_guard.rules.effective(self.driver.nodes()[node].standing())
     }
 
-    /// Collects the facts about a node's clock that decide whether its quarantine may end. `was_due` means that the
-    /// quarantine had run out before the probes were sent. In that case the latest clock reading is first checked for a
-    /// jump.
+    /// Collects the facts about a node's clock that decide whether its quarantine may end.
+    /// `was_due` means that the quarantine had run out before the probes were sent. In that case
+    /// the latest clock reading is first checked for a jump.
     fn timing(&self, node: usize, was_due: bool, now: Instant) -> NodeTiming {
         let reading = self.driver.nodes()[node].clock();
         let is_watched = self.restart_guard.is_watched(node);
 
-        // Record the latest reading first, because a clock that jumped forward can make the quarantine look finished.
+        // Record the latest reading first, because a clock that jumped forward can make the
+        // quarantine look finished.
         let mut state = self.restart_guard.state();
         if is_watched
             && was_due
@@ -142,8 +148,8 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// The time left in a node's quarantine, rounded up to the next millisecond. It is read from the marker if
-    /// possible, because another client may have started the quarantine earlier.
+    /// The time left in a node's quarantine, rounded up to the next millisecond. It is read from
+    /// the marker if possible, because another client may have started the quarantine earlier.
     fn remaining_quarantine(&self, node: usize, status: MemoryStatus) -> Duration {
         let time = self.time_of(node, self.driver.env.now());
         let Some((marker, time)) = status.marker().zip(time) else {
@@ -178,7 +184,8 @@ impl NodeMonitor<'_> {
                 self.driver.meters.quarantined(node);
                 events::node_quarantined(Route::InPlace, address, self.remaining_quarantine(node, status));
             }
-            // Do not log nodes that were in order from the start, or whose provisional floor became final.
+            // Do not log nodes that were in order from the start, or whose provisional floor became
+            // final.
             LoggedState::Admitted(_) if before.is_none() => {}
             LoggedState::Admitted(incarnation)
                 if before == Some(LoggedState::AdmittedProvisionally(incarnation)) => {}
@@ -195,7 +202,8 @@ impl NodeMonitor<'_> {
     }
 }
 
-/// The state of a node for the log. `None` if it is unknown, or has neither a marker nor an exclusion.
+/// The state of a node for the log. `None` if it is unknown, or has neither a marker nor an
+/// exclusion.
 fn state_to_log(status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Option<LoggedState> {
     if status == MemoryStatus::Unknown {
         return None;
@@ -205,7 +213,8 @@ fn state_to_log(status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Opti
     }
 
     let MemoryStatus::Marked(marker) = status else { return None };
-    // A marker without a floor means that the node is still in quarantine, because admission sets the floor.
+    // A marker without a floor means that the node is still in quarantine, because admission sets
+    // the floor.
     match marker.floor {
         None => Some(LoggedState::Quarantined(marker.incarnation)),
         Some(_) if marker.provisional => Some(LoggedState::AdmittedProvisionally(marker.incarnation)),

@@ -12,11 +12,12 @@ use crate::protocol::safety::membership::Judgement;
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
-    /// Writes the roster to each node whose marker is about to change, and to each member with an incomplete copy.
-    /// `requests` holds the planned marker updates. If a node does not reply, its update is removed from them.
+    /// Writes the roster to each node whose marker is about to change, and to each member with an
+    /// incomplete copy. `requests` holds the planned marker updates. If a node does not reply, its
+    /// update is removed from them.
     ///
-    /// The roster must be written first: a client that found a marker without a roster would not check its list of
-    /// nodes.
+    /// The roster must be written first: a client that found a marker without a roster would not
+    /// check its list of nodes.
     pub(super) async fn spread(
         &self,
         known: &Roster,
@@ -31,16 +32,17 @@ impl NodeMonitor<'_> {
         for (node, error) in self.write_rosters(nodes, timeout, |stored| known.added_to(stored)).await {
             events::marker_not_changed(&error);
 
-            // Skip the marker update after a transient failure, unless the node refuses writes. Such a node still gets
-            // the update, so that the refusal is reported for the marker too.
+            // Skip the marker update after a transient failure, unless the node refuses writes.
+            // Such a node still gets the update, so that the refusal is reported for the marker
+            // too.
             if error.kind.is_transient() && error.kind != NodeErrorKind::ReadOnly {
                 requests.retain(|&(marked, _)| marked != node);
             }
         }
     }
 
-    /// Whether a node gets the roster now: its marker is about to change, or it is a reachable member with an
-    /// incomplete copy.
+    /// Whether a node gets the roster now: its marker is about to change, or it is a reachable
+    /// member with an incomplete copy.
     fn needs_roster(
         &self,
         node: usize,

@@ -38,7 +38,8 @@ struct Group<'a> {
     nodes: Vec<&'a str>,
 }
 
-/// Whether the message already mentions this wait, because its only obstacle is a quarantine at least that long.
+/// Whether the message already mentions this wait, because its only obstacle is a quarantine at
+/// least that long.
 fn is_stated(wait: Duration, groups: &[Group<'_>]) -> bool {
     let [group] = groups else { return false };
     let ObstacleKind::Quarantined { left, .. } = *group.text.kind else { return false };
@@ -82,12 +83,14 @@ impl Readiness {
         write!(f, "{} of {nodes} nodes can grant, and {size} {verb} needed", self.granting())
     }
 
-    /// Writes the node counts that precede the list of obstacles. They are omitted for a single node.
+    /// Writes the node counts that precede the list of obstacles. They are omitted for a single
+    /// node.
     fn write_shortfall(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = self.quorum.nodes();
         let size = self.quorum.size();
         if !self.pending.is_empty() {
-            // Some replies are missing, so report how many nodes cannot grant rather than how many can.
+            // Some replies are missing, so report how many nodes cannot grant rather than how many
+            // can.
             return write!(f, "{size} of {nodes} nodes are needed, {} cannot grant: ", self.obstacles.len());
         }
         if nodes <= 1 {
@@ -119,14 +122,15 @@ impl Readiness {
     fn write_needed_action(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(snapshot) = &self.snapshot else { return Ok(()) };
 
-        // Add no advice if failed nodes alone prevent a quorum. The same goes if a node's configuration differs from
-        // ours, because its error already says what to do.
+        // Add no advice if failed nodes alone prevent a quorum. The same goes if a node's
+        // configuration differs from ours, because its error already says what to do.
         let failures: Vec<_> = self.obstacles.iter().filter_map(|obstacle| obstacle.kind.failure()).collect();
         if self.quorum.blocked_by(failures.len()) || failures.contains(&NodeErrorKind::Foreign) {
             return Ok(());
         }
 
-        // Add no advice if a node lacks a marker, because the next client will start its quarantine automatically.
+        // Add no advice if a node lacks a marker, because the next client will start its quarantine
+        // automatically.
         if snapshot.nodes.iter().any(|node| matches!(node.status, MemoryStatus::Unmarked(_))) {
             return Ok(());
         }
@@ -173,8 +177,8 @@ impl Readiness {
             return obstacle.kind.is_waiting();
         }
 
-        // A new node reports "not ready" while its first marker is being written or read, so use its cached state
-        // instead of that error.
+        // A new node reports "not ready" while its first marker is being written or read, so use
+        // its cached state instead of that error.
         let Some(snapshot) = &self.snapshot else { return false };
         let node = snapshot.nodes.iter().find(|node| node.address == obstacle.node);
         node.and_then(NodeSnapshot::obstacle).is_some_and(|kind| kind.is_waiting())
@@ -222,8 +226,9 @@ impl fmt::Display for ObstacleText<'_> {
         let s = if are_many { "" } else { "s" };
 
         match kind {
-            // Use the short text only if the node as a whole refuses connections. If just one of its servers does, such
-            // as a Cluster master, the next arm prints the full error, which names that server.
+            // Use the short text only if the node as a whole refuses connections. If just one of
+            // its servers does, such as a Cluster master, the next arm prints the full error, which
+            // names that server.
             ObstacleKind::Failed(error) if error.cause == Cause::Refused && !error.is_of_member => {
                 write!(f, " refuse{s} connections")
             }

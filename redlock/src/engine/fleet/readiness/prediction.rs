@@ -14,10 +14,11 @@ use crate::protocol::safety::restart::{self, NodeSets, ObservedNode, Step};
 /// Whether the nodes are brand new, or have been used for locks before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
-    /// There is no evidence either way. For example, all quarantines were started by a client that was already running.
+    /// There is no evidence either way. For example, all quarantines were started by a client that
+    /// was already running.
     Unknown,
-    /// The nodes were empty when this client, or the one that created the fleet, first saw them. This client has not
-    /// seen them used since.
+    /// The nodes were empty when this client, or the one that created the fleet, first saw them.
+    /// This client has not seen them used since.
     New,
     /// Clients may hold locks that the nodes have forgotten.
     Used,
@@ -57,7 +58,8 @@ impl NodeSnapshot {
             return ObservedNode { status: self.status, counter_bound: Some(0) };
         }
 
-        // Keep a node with conflicting settings visible, because it can stop this client from admitting other nodes.
+        // Keep a node with conflicting settings visible, because it can stop this client from
+        // admitting other nodes.
         if failure == Some(NodeErrorKind::Foreign) && self.has_other_settings(wanted) {
             return ObservedNode { status: self.status, counter_bound: None };
         }
@@ -79,9 +81,9 @@ impl NodeSnapshot {
 }
 
 impl FleetSnapshot {
-    /// For each node, an upper bound on the time until it can grant. Assumes that a client is running to end the
-    /// quarantines, and that nothing else changes. `None` if that is not enough, or if the node's quarantine has not
-    /// begun.
+    /// For each node, an upper bound on the time until it can grant. Assumes that a client is
+    /// running to end the quarantines, and that nothing else changes. `None` if that is not enough,
+    /// or if the node's quarantine has not begun.
     pub(super) fn waits(&self, quorum: Quorum, obstacles: &[Obstacle]) -> Vec<Option<Duration>> {
         let mut seen = Vec::new();
         let mut waits = Vec::new();
@@ -92,16 +94,17 @@ impl FleetSnapshot {
         }
 
         for at in self.deadlines() {
-            // Simulate the admissions one at a time, which is the worst case. Once one node is admitted, the next may
-            // have to wait for the fencing counters of nodes that are not replying.
+            // Simulate the admissions one at a time, which is the worst case. Once one node is
+            // admitted, the next may have to wait for the fencing counters of nodes that are not
+            // replying.
             while let Some((node, marker)) = self.next_admission(quorum, &seen, at) {
                 seen[node].status = MemoryStatus::Marked(marker);
                 waits[node].get_or_insert(at);
             }
         }
 
-        // Predict no end for a node that has failed or has an untrusted clock, because it could not vote even after its
-        // admission.
+        // Predict no end for a node that has failed or has an untrusted clock, because it could not
+        // vote even after its admission.
         for (node, wait) in self.nodes.iter().zip(&mut waits) {
             if node.failure(obstacles).is_some() || !node.is_clock_trusted {
                 *wait = None;
@@ -124,8 +127,8 @@ impl FleetSnapshot {
         deadlines
     }
 
-    /// Finds a node that the monitor would admit, or whose provisional floor it would make final, once `at` has
-    /// elapsed. Returns the node's index and its new marker.
+    /// Finds a node that the monitor would admit, or whose provisional floor it would make final,
+    /// once `at` has elapsed. Returns the node's index and its new marker.
     fn next_admission(&self, quorum: Quorum, seen: &[ObservedNode], at: Duration) -> Option<(usize, Marker)> {
         let agreed = restart::agree(self.wanted, seen, NodeSets::Compared);
         let may_write_markers = agreed.marks.is_some();
@@ -141,8 +144,8 @@ impl FleetSnapshot {
             }
 
             let may_admit_alone = match steps[index] {
-                // This node was already admitted with a provisional floor, so the only step left is to give it a final
-                // floor.
+                // This node was already admitted with a provisional floor, so the only step left is
+                // to give it a final floor.
                 Step::Confirm => false,
                 Step::Wait | Step::Join(_) => {
                     let Some(ObstacleKind::Quarantined { left, alone }) = node.obstacle() else { continue };
@@ -150,19 +153,22 @@ impl FleetSnapshot {
                     if is_admitted || at < left {
                         continue;
                     }
-                    // `alone` is the time after which the node stops waiting for the counters of silent nodes.
+                    // `alone` is the time after which the node stops waiting for the counters of
+                    // silent nodes.
                     alone.is_some_and(|alone| alone <= at)
                 }
                 _ => continue,
             };
 
-            // A final floor needs the counters of enough other nodes. After a longer wait, a provisional one is enough.
+            // A final floor needs the counters of enough other nodes. After a longer wait, a
+            // provisional one is enough.
             let has_final_floor = restart::floor(index, seen, quorum, agreed).is_some();
             if has_final_floor
                 || (may_admit_alone && restart::provisional_floor(index, seen, agreed).is_some())
             {
                 let config = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.charter };
-                // Only the presence of a floor matters for the prediction, so 0 stands for any value.
+                // Only the presence of a floor matters for the prediction, so 0 stands for any
+                // value.
                 let admitted =
                     Marker { charter: config, floor: Some(0), provisional: !has_final_floor, ..marker };
                 return Some((index, admitted));

@@ -24,7 +24,8 @@ const MAX_INSPECTED: usize = 1_000;
 /// The number of names in a warning.
 const MAX_LOGGED: usize = 10;
 
-/// Logs a warning if any lock is held. Skips the nodes that show no trace of a marker, and those that fail.
+/// Logs a warning if any lock is held. Skips the nodes that show no trace of a marker, and those
+/// that fail.
 pub(crate) async fn warn_of_held_locks(driver: &Driver) {
     let used: Vec<_> = driver
         .nodes()
@@ -48,7 +49,8 @@ pub(crate) async fn warn_of_held_locks(driver: &Driver) {
     events::preflight_warning("", &found, "stop their holders: other clients may get these locks too");
 }
 
-/// The locks that are held on each node. A list may be incomplete, because only `MAX_INSPECTED` names are inspected.
+/// The locks that are held on each node. A list may be incomplete, because only `MAX_INSPECTED`
+/// names are inspected.
 pub(crate) async fn held_locks(
     env: &dyn Env,
     nodes: &[Arc<dyn Node>],
@@ -78,7 +80,8 @@ async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Resu
 async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
     let mut names = loop {
         match Arc::clone(node).list().await {
-            // Retry after a pause. Another client has changed the marker, and the backend is rereading it.
+            // Retry after a pause. Another client has changed the marker, and the backend is
+            // rereading it.
             Err(error) if error.kind == NodeErrorKind::NotReady => {
                 env.sleep_until(env.now().saturating_add(RETRY_PAUSE)).await;
             }

@@ -1,4 +1,5 @@
-//! Records which server processes have passed the preflight checks. `engine::fleet::voting::vetting` runs the checks.
+//! Records which server processes have passed the preflight checks.
+//! `engine::fleet::voting::vetting` runs the checks.
 
 use std::sync::Mutex;
 
@@ -31,8 +32,8 @@ pub(crate) enum CheckState {
     Due,
     /// The node did not reply to the checks.
     Away(NodeError),
-    /// The server failed the checks, and somebody must change a setting. The checks are repeated in the background, but
-    /// callers do not wait for them.
+    /// The server failed the checks, and somebody must change a setting. The checks are repeated in
+    /// the background, but callers do not wait for them.
     Unfit(NodeError),
     /// The process may vote.
     Passed,
@@ -71,7 +72,8 @@ impl Checks {
         }
     }
 
-    /// Whether a reply comes from processes that passed the checks. Schedules the checks if the processes are new.
+    /// Whether a reply comes from processes that passed the checks. Schedules the checks if the
+    /// processes are new.
     pub(crate) fn observe(&self, node: usize, reply: Processes<'_>) -> bool {
         let mut records = lock(&self.records);
         let record = &mut records[node];
@@ -104,19 +106,21 @@ impl Checks {
         server.is_some() && !self.is_from(server, reply)
     }
 
-    /// Records that a server passed the checks, so that its votes count. If the same server has already passed under
-    /// another address, records nothing and returns the index of that address as the error.
+    /// Records that a server passed the checks, so that its votes count. If the same server has
+    /// already passed under another address, records nothing and returns the index of that address
+    /// as the error.
     pub(crate) fn pass(
         &self,
         node: usize,
         server: Probed,
         is_duplicate: impl Fn(usize, &Identity) -> bool,
     ) -> Result<(), usize> {
-        // The search and the update share one lock, so that two addresses of a server cannot both pass.
+        // The search and the update share one lock, so that two addresses of a server cannot both
+        // pass.
         let mut records = lock(&self.records);
         for (other, record) in records.iter().enumerate() {
-            // Only compare with nodes in the state `Passed`. In any other state, `record.passed` may describe a server
-            // that is no longer at that address.
+            // Only compare with nodes in the state `Passed`. In any other state, `record.passed`
+            // may describe a server that is no longer at that address.
             if other == node || record.state != CheckState::Passed {
                 continue;
             }
@@ -131,7 +135,8 @@ impl Checks {
         Ok(())
     }
 
-    /// Records which server failed the checks, so that a replacement at the same address is checked afresh.
+    /// Records which server failed the checks, so that a replacement at the same address is checked
+    /// afresh.
     pub(crate) fn refuse(&self, node: usize, server: Probed) {
         lock(&self.records)[node].refused = Some(server);
     }

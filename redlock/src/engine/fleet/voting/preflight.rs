@@ -29,8 +29,8 @@ pub(crate) use report::OneLine;
 pub use report::Report;
 pub use restart::{RestartCost, RestartEffect};
 
-/// The minimum time that a node gets to report its configuration. If a node hangs, its backend notices sooner than
-/// this.
+/// The minimum time that a node gets to report its configuration. If a node hangs, its backend
+/// notices sooner than this.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// An examination has several round trips, so it gets this many node timeouts.
 const TIMEOUT_FACTOR: u32 = 4;
@@ -139,8 +139,8 @@ pub(crate) async fn run_on_one(
     report(&examined, costs, criteria).about(nodes[index].address())
 }
 
-/// Like [`run_on_probed`], but for read-only connections, which skip the `trust_aof` checks when they connect. If a
-/// normal client would fail those checks on a node, the report shows that error.
+/// Like [`run_on_probed`], but for read-only connections, which skip the `trust_aof` checks when
+/// they connect. If a normal client would fail those checks on a node, the report shows that error.
 pub(crate) async fn run_for_client(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
@@ -156,8 +156,8 @@ pub(crate) async fn run_for_client(
 
     for (node, cost) in examined.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
-            // Add the warnings about expiring certificates. They only appear in reports for operators, so that they
-            // cannot keep a strict client from starting.
+            // Add the warnings about expiring certificates. They only appear in reports for
+            // operators, so that they cannot keep a strict client from starting.
             examination.findings.append(&mut examination.expiring.findings);
         }
         if cost.effect == RestartEffect::Unusable {
@@ -166,15 +166,16 @@ pub(crate) async fn run_for_client(
         }
     }
 
-    // Remove the passed checks that `diagnose` has put in doubt. Do so only after `judge` has run, because it derives
-    // fleet-wide findings from them.
+    // Remove the passed checks that `diagnose` has put in doubt. Do so only after `judge` has run,
+    // because it derives fleet-wide findings from them.
     let mut findings = findings::judge(&examined, criteria);
     findings.retain(|finding| !unproven.iter().any(|passed| is_same_check(passed, finding)));
     Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
 }
 
-/// Runs the extra checks of a node's addresses and failover setup, and adds their findings to the node. Returns the
-/// good findings that the report should no longer claim, such as "independent master".
+/// Runs the extra checks of a node's addresses and failover setup, and adds their findings to the
+/// node. Returns the good findings that the report should no longer claim, such as
+/// "independent master".
 async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
     let locks = criteria.lock_durations();
 
@@ -186,12 +187,13 @@ async fn diagnose(node: &mut ExaminedNode, criteria: Criteria) -> Vec<Finding> {
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
     let problems = diagnosis.run(locks).await;
 
-    // Withdraw the finding "independent master". Only nodes behind Sentinel get here, and a replica can replace their
-    // master.
+    // Withdraw the finding "independent master". Only nodes behind Sentinel get here, and a replica
+    // can replace their master.
     let mut unproven = vec![FindingKind::IndependentMaster];
     if !problems.is_empty() {
-        // The permission check does not cover the commands used for failover protection. A denied command may have
-        // caused this problem, so the report must not claim that all commands are allowed.
+        // The permission check does not cover the commands used for failover protection. A denied
+        // command may have caused this problem, so the report must not claim that all commands are
+        // allowed.
         unproven.push(FindingKind::Permitted);
     }
 
@@ -203,7 +205,8 @@ fn is_same_check(one: &Finding, other: &Finding) -> bool {
     one.node == other.node && discriminant(&one.kind) == discriminant(&other.kind)
 }
 
-/// Runs the preflight checks for a running client, and adds the known state of the nodes. Also returns each node's outlook.
+/// Runs the preflight checks for a running client, and adds the known state of the nodes. Also
+/// returns each node's outlook.
 pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, (Report, Vec<Outlook>)> {
     Box::pin(async move {
         if driver.is_forked() {
@@ -219,7 +222,8 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         let outlooks = examined.iter().map(|node| Outlook::of(node, &examined, criteria)).collect();
         let mut report = report(&examined, costs, criteria);
 
-        // The probes may have revealed new servers. Wait until they are vetted, unless they could not grant anyway.
+        // The probes may have revealed new servers. Wait until they are vetted, unless they could
+        // not grant anyway.
         let readiness = report.readiness();
         let healthy: Vec<_> =
             (0..nodes.len()).filter(|&node| !readiness.has_obstacle(nodes[node].address())).collect();

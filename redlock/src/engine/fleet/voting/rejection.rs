@@ -16,7 +16,8 @@ const MEDIAN: &str = "the median of the nodes' clocks";
 const UNCHECKED: &str = "its vote counts once it has passed the preflight checks";
 /// The error detail for a grant from a node whose current marker has not been probed yet.
 const UNJUDGED: &str = "its marker is new to this client, and is being checked";
-/// The error detail for a custom store that declares a settable clock, but does not report its time.
+/// The error detail for a custom store that declares a settable clock, but does not report its
+/// time.
 const NO_CLOCK: &str = "it has not reported its time, so its vote does not count; return the store's time from \
     Node::clock, or set settable_clock to false in Node::abilities if nobody can set the clock that ends its TTLs";
 
@@ -109,14 +110,15 @@ pub(crate) fn error(
     }
 }
 
-/// Explains that new clients ignore the node's vote for `window`. The text does not promise that this will end, because
-/// the wait starts over for every new client, such as each job or each check of `redlock wait`.
+/// Explains that new clients ignore the node's vote for `window`. The text does not promise that
+/// this will end, because the wait starts over for every new client, such as each job or each check
+/// of `redlock wait`.
 fn ignored_by_new_clients(window: Duration) -> String {
     format!("as long as that lasts, every new client ignores its vote for {window:.1?}")
 }
 
-/// The error kind and detail for an untrusted clock. The detail has two parts: the clock's `state`, and the
-/// consequence. `for_votes` is the consequence to print if the rejected reply is a vote.
+/// The error kind and detail for an untrusted clock. The detail has two parts: the clock's `state`,
+/// and the consequence. `for_votes` is the consequence to print if the rejected reply is a vote.
 fn clock_problem(purpose: Purpose, state: String, for_votes: &str) -> (NodeErrorKind, String) {
     let consequence =
         if purpose == Purpose::Vote { for_votes } else { "it may have expired locks that are still held" };

@@ -40,9 +40,11 @@ impl Duplicates {
         Self { latest: (0..nodes).map(|_| AtomicU64::new(0)).collect(), reported: Mutex::default() }
     }
 
-    /// Records which server sent a node's vote. Returns whether that differs from the server recorded before.
+    /// Records which server sent a node's vote. Returns whether that differs from the server
+    /// recorded before.
     fn record_server(&self, node: usize, server: Incarnation) -> bool {
-        // Write only if the server has changed, because this runs for every vote and a read is cheaper.
+        // Write only if the server has changed, because this runs for every vote and a read is
+        // cheaper.
         let is_new = self.latest[node].load(Ordering::Relaxed) != server.get();
         if is_new {
             self.latest[node].store(server.get(), Ordering::Relaxed);
@@ -52,8 +54,8 @@ impl Duplicates {
 }
 
 impl Driver {
-    /// Returns the vote if it counts, and an error otherwise. The callback `admit` makes that decision. Also reports
-    /// the vote to the monitor, flow control and the metrics.
+    /// Returns the vote if it counts, and an error otherwise. The callback `admit` makes that
+    /// decision. Also reports the vote to the monitor, flow control and the metrics.
     pub(crate) fn validate_vote(
         &self,
         node: usize,
@@ -63,8 +65,8 @@ impl Driver {
     ) -> Result<Validated<Reply>, NodeError> {
         let facts = match &reply {
             Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
-            // Only a grant can make a lock valid. So other replies do not need any facts about the process, marker or
-            // clock.
+            // Only a grant can make a lock valid. So other replies do not need any facts about the
+            // process, marker or clock.
             Ok(Reply::Refused(_)) | Err(_) => Facts::NoValidity,
         };
         let evidence = Evidence { server: self.sender(node, &reply), facts };
@@ -78,7 +80,8 @@ impl Driver {
             self.detect_duplicate(node, server);
         }
 
-        // Tell flow control if this node cannot vote, so that new calls do not rely on its capacity.
+        // Tell flow control if this node cannot vote, so that new calls do not rely on its
+        // capacity.
         let is_quarantined =
             matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })));
         if rejection.is_some() || is_quarantined {
@@ -89,8 +92,8 @@ impl Driver {
         if reply.is_ok() {
             self.outages.end(node);
         } else if self.dispatcher.must_restore(node) {
-            // This node has failed, so our locks may now depend on a slow node whose requests were skipped. Renew them
-            // now, which writes any missing keys there.
+            // This node has failed, so our locks may now depend on a slow node whose requests were
+            // skipped. Renew them now, which writes any missing keys there.
             self.restore_leases();
         }
 
@@ -103,7 +106,8 @@ impl Driver {
     fn reject_vote(&self, node: usize, evidence: &Evidence, rejection: Rejection) -> NodeError {
         let error = self.reject(node, evidence, rejection);
 
-        // Too few other clocks are known for a comparison, so do not trigger an alert about this node's clock.
+        // Too few other clocks are known for a comparison, so do not trigger an alert about this
+        // node's clock.
         if rejection == Rejection::ClockUnwatched(None) {
             self.meters.voted_too_early(node);
         } else {
@@ -112,8 +116,9 @@ impl Driver {
         error
     }
 
-    /// When a node votes from a new server, checks whether another address leads to the same server, and logs that. A
-    /// round alone can miss the duplicate, because it may end before both addresses have replied.
+    /// When a node votes from a new server, checks whether another address leads to the same
+    /// server, and logs that. A round alone can miss the duplicate, because it may end before both
+    /// addresses have replied.
     #[inline]
     fn detect_duplicate(&self, node: usize, server: Incarnation) {
         let is_new = self.duplicates.record_server(node, server);
@@ -137,7 +142,8 @@ impl Driver {
         GrantFacts { membership, is_checked, is_extension, counter: grant.counter, clock, clock_too_far }
     }
 
-    /// Identifies the server that sent a reply. Returns `None` if the reply says nothing about the lock.
+    /// Identifies the server that sent a reply. Returns `None` if the reply says nothing about the
+    /// lock.
     pub(crate) fn sender(&self, node: usize, reply: &Result<Reply, NodeError>) -> Option<Incarnation> {
         let reply = reply.as_ref().ok()?;
 
@@ -175,7 +181,8 @@ impl Driver {
             return error;
         }
 
-        // Ask for the server to be vetted. If an earlier attempt to vet it failed, add the reason to the error.
+        // Ask for the server to be vetted. If an earlier attempt to vet it failed, add the reason
+        // to the error.
         self.checks.request(node);
         match self.checks.state(node) {
             CheckState::Away(cause) | CheckState::Unfit(cause) => {
@@ -191,7 +198,8 @@ impl Driver {
         }
     }
 
-    /// Logs that `node` and `first` lead to the same server, unless that server was already reported.
+    /// Logs that `node` and `first` lead to the same server, unless that server was already
+    /// reported.
     #[cold]
     fn report_duplicate(&self, server: Incarnation, node: usize, first: usize) {
         if self.is_new_duplicate(server) {
@@ -203,17 +211,17 @@ impl Driver {
         }
     }
 
-    /// Records that `server` was seen under two addresses. Returns `true` the first time, so that it is logged only
-    /// once.
+    /// Records that `server` was seen under two addresses. Returns `true` the first time, so that
+    /// it is logged only once.
     pub(crate) fn is_new_duplicate(&self, server: Incarnation) -> bool {
         lock(&self.duplicates.reported).insert(server)
     }
 
-    /// Checks that the cached markers are still current. This is for queries whose own replies would not reveal a
-    /// change.
+    /// Checks that the cached markers are still current. This is for queries whose own replies
+    /// would not reveal a change.
     ///
-    /// Returns as soon as a quorum is confirmed, and fails if the markers keep changing. Other failures are left for
-    /// the query to report, so `Ok` does not guarantee a quorum.
+    /// Returns as soon as a quorum is confirmed, and fails if the markers keep changing. Other
+    /// failures are left for the query to report, so `Ok` does not guarantee a quorum.
     pub(crate) fn confirm_markers(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let mut pauses = REREAD_PAUSES.into_iter();
@@ -232,7 +240,8 @@ impl Driver {
                     return Ok(());
                 }
 
-                // Only a changed marker is worth another attempt. The query itself reports any other failure.
+                // Only a changed marker is worth another attempt. The query itself reports any
+                // other failure.
                 let mut errors = replies.iter().filter_map(|(_, reply)| reply.as_ref().err());
                 if !errors.any(|error| error.kind == NodeErrorKind::NotReady) {
                     return Ok(());
@@ -247,8 +256,8 @@ impl Driver {
         })
     }
 
-    /// Probes a node, and fails if its marker has changed. In that case the probe lacks a counter bound, and the
-    /// backend rereads the marker in the background.
+    /// Probes a node, and fails if its marker has changed. In that case the probe lacks a counter
+    /// bound, and the backend rereads the marker in the background.
     async fn confirm_marker(&self, node: usize) -> Result<(), NodeError> {
         let identity = self.probe(node).await?;
         if identity.ceiling.is_some() {
@@ -259,8 +268,8 @@ impl Driver {
         Err(NodeError::not_applied(&self.addresses[node], NodeErrorKind::NotReady, detail))
     }
 
-    /// Creates the validator for a query's replies. Call this before sending the requests, because it records the
-    /// current time and which server is behind each address.
+    /// Creates the validator for a query's replies. Call this before sending the requests, because
+    /// it records the current time and which server is behind each address.
     pub(crate) fn query_validator(&self, purpose: Purpose) -> QueryValidator<'_> {
         // A forked child gets no replies, and must not lock its parent's mutexes.
         if self.is_forked() {
@@ -361,12 +370,12 @@ impl QueryValidator<'_> {
         let mut evidence = Vec::with_capacity(seen.len());
         for (index, (membership, clock)) in verdicts.into_iter().enumerate() {
             let node = &driver.nodes[index];
-            // Pass on the server that was known before the query, so that validation can detect a restart or a
-            // replacement.
+            // Pass on the server that was known before the query, so that validation can detect a
+            // restart or a replacement.
             let earlier_server = self.servers[index];
 
-            // Judge the quarantine as of when the query was sent, which is the earliest that the node could have run
-            // it.
+            // Judge the quarantine as of when the query was sent, which is the earliest that the
+            // node could have run it.
             let time = node.clock().map(|clock| clock.at(self.sent_at));
             let may_have_forgotten = validation::may_have_forgotten(seen[index].status, time);
 
@@ -388,8 +397,9 @@ impl QueryValidator<'_> {
         self.statuses(replies).iter().filter(|status| status.is_accepted()).count()
     }
 
-    /// Whether a query must keep waiting for a listed node that belongs to another fleet. Only that node can show the
-    /// other fleet's locks, because the nodes of our fleet do not know about them.
+    /// Whether a query must keep waiting for a listed node that belongs to another fleet. Only that
+    /// node can show the other fleet's locks, because the nodes of our fleet do not know about
+    /// them.
     pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
         let Some(restart_guard) = self.restart_guard else { return false };
 
@@ -419,8 +429,8 @@ impl QueryValidator<'_> {
         validated
     }
 
-    /// How many valid replies are needed to rule out a holder, including one that uses the previous or the next node
-    /// set.
+    /// How many valid replies are needed to rule out a holder, including one that uses the previous
+    /// or the next node set.
     pub(crate) fn witnesses(&self) -> usize {
         validation::witnesses(self.driver.quorum, self.has_markers(), &self.driver.protections)
     }

@@ -1,6 +1,7 @@
 //! The state of the restart guard: the nodes' markers and clocks, and whether their grants count.
 //!
-//! This module does not send requests. The monitor inspects the nodes, and records its results here.
+//! This module does not send requests. The monitor inspects the nodes, and records its results
+//! here.
 
 mod evidence;
 mod mismatches;
@@ -40,7 +41,8 @@ pub(crate) struct RestartGuardState {
     pub(crate) closed: AtomicBool,
     /// The number of times that this client has given up all its leases.
     total_losses: AtomicU64,
-    /// The node set that has replaced this client's. Once it is set, the client can no longer acquire locks.
+    /// The node set that has replaced this client's. Once it is set, the client can no longer
+    /// acquire locks.
     pub(crate) replaced: OnceLock<u64>,
     pub(crate) usage: UsageRecord,
 }
@@ -59,8 +61,8 @@ pub(crate) struct State {
 /// The known state of a node, apart from its clock and its verdict.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct NodeRecord {
-    /// The highest value that its fencing counters may have reached before its clock was set back. Its floor must be at
-    /// least this.
+    /// The highest value that its fencing counters may have reached before its clock was set back.
+    /// Its floor must be at least this.
     pub(crate) min_floor: u64,
     /// When the node was last probed.
     pub(crate) probed_at: Option<Instant>,
@@ -70,16 +72,16 @@ pub(crate) struct NodeRecord {
     pub(crate) moved: Option<Instant>,
 }
 
-/// A node's state, as reported in the log. It includes the incarnation, so that a second quarantine of the same node
-/// counts as a change and is logged too.
+/// A node's state, as reported in the log. It includes the incarnation, so that a second quarantine
+/// of the same node counts as a change and is logged too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoggedState {
     /// The node has a marker, but may not grant new locks yet.
     Quarantined(Incarnation),
     /// The node grants locks.
     Admitted(Incarnation),
-    /// The node grants locks, but its floor is provisional. Too few other nodes reported their fencing counters, so the
-    /// floor relies on the current time.
+    /// The node grants locks, but its floor is provisional. Too few other nodes reported their
+    /// fencing counters, so the floor relies on the current time.
     AdmittedProvisionally(Incarnation),
     /// This client does not count the node's votes.
     Foreign(ConfigMismatch),
@@ -120,15 +122,15 @@ impl RestartGuardState {
         self.total_losses.load(Ordering::SeqCst)
     }
 
-    /// Invalidates the acquisitions that are under way. Call this before ending all leases, so that no acquisition can
-    /// complete with its earlier votes just afterwards.
+    /// Invalidates the acquisitions that are under way. Call this before ending all leases, so that
+    /// no acquisition can complete with its earlier votes just afterwards.
     pub(crate) fn void_acquisitions(&self, state: &mut State, reason: LostReason) {
         state.total_loss = Some(reason);
         self.total_losses.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// If this client has given up all its leases since [`total_losses`](Self::total_losses) returned `losses`, returns
-    /// the reason.
+    /// If this client has given up all its leases since [`total_losses`](Self::total_losses)
+    /// returned `losses`, returns the reason.
     pub(crate) fn loss_since(&self, losses: u64) -> Option<LostReason> {
         if self.total_losses() == losses {
             return None;
@@ -137,13 +139,15 @@ impl RestartGuardState {
         self.state().total_loss
     }
 
-    /// If this client's node set has been replaced, returns the old and the new set's numbers. It only counts as
-    /// replaced once so many nodes refuse this client that it can no longer reach a quorum.
+    /// If this client's node set has been replaced, returns the old and the new set's numbers. It
+    /// only counts as replaced once so many nodes refuse this client that it can no longer reach a
+    /// quorum.
     pub(crate) fn replaced(&self) -> Option<(u64, u64)> {
         self.replaced.get().map(|&theirs| (self.rules.wanted.epoch, theirs))
     }
 
-    /// Records the node set that has replaced this client's. That is final, even if nodes forget the new set later.
+    /// Records the node set that has replaced this client's. That is final, even if nodes forget
+    /// the new set later.
     pub(crate) fn note_replaced(&self, theirs: Option<u64>) {
         if let Some(theirs) = theirs {
             self.replaced.get_or_init(|| theirs);

@@ -1,4 +1,5 @@
-//! Passes probes and markers to `protocol::safety::verdict`, and carries out the effects on the leases.
+//! Passes probes and markers to `protocol::safety::verdict`, and carries out the effects on the
+//! leases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +16,8 @@ use crate::protocol::safety::membership::Judgement;
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ObservedNode;
 
-/// The pause before waiting for new servers to be vetted. Without it, an acquisition would retry in a busy loop if a
-/// node's grants always appeared to come from a different server than its probes.
+/// The pause before waiting for new servers to be vetted. Without it, an acquisition would retry in
+/// a busy loop if a node's grants always appeared to come from a different server than its probes.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 
 impl Driver {
@@ -31,8 +32,9 @@ impl Driver {
         Ok(identity)
     }
 
-    /// Records and judges the reply to a probe. The caller must capture `status_before` and `sent` before sending the
-    /// probe, because the reply only confirms a marker that did not change in between.
+    /// Records and judges the reply to a probe. The caller must capture `status_before` and `sent`
+    /// before sending the probe, because the reply only confirms a marker that did not change in
+    /// between.
     pub(crate) fn note_probe(
         &self,
         node: usize,
@@ -40,8 +42,8 @@ impl Driver {
         status_before: MemoryStatus,
         sent: Instant,
     ) {
-        // Flow control derives the node's initial window size from the round trip. The error of a clock reading is half
-        // of its round trip.
+        // Flow control derives the node's initial window size from the round trip. The error of a
+        // clock reading is half of its round trip.
         let store = &self.nodes[node];
         let round_trip = store.clock().map(|reading| reading.error().saturating_mul(2));
         self.dispatcher.note_probe(node, round_trip);
@@ -68,9 +70,10 @@ impl Driver {
         }
     }
 
-    /// Decides which nodes may vote, and applies the consequences to this client's leases. They all end if another
-    /// fleet may have granted the same locks. Otherwise, if a new server has become a voter, they are renewed so that
-    /// it gets their keys. Returns `None` without the restart guard.
+    /// Decides which nodes may vote, and applies the consequences to this client's leases. They all
+    /// end if another fleet may have granted the same locks. Otherwise, if a new server has become
+    /// a voter, they are renewed so that it gets their keys. Returns `None` without the restart
+    /// guard.
     pub(crate) fn judge(&self, seen: &[ObservedNode]) -> Option<Judgement> {
         let restart_guard = self.restart_guard.as_ref()?;
         let now = self.env.now();
@@ -78,7 +81,8 @@ impl Driver {
         let mut state = restart_guard.state();
         let (judgement, effects) = state.verdicts.judge(seen, now);
         if effects.ends_leases {
-            // Do this while holding the mutex, so that a pending acquisition cannot succeed under the new verdicts.
+            // Do this while holding the mutex, so that a pending acquisition cannot succeed under
+            // the new verdicts.
             restart_guard.void_acquisitions(&mut state, LostReason::OtherFleet);
         }
         drop(state);
@@ -102,8 +106,8 @@ impl Driver {
         }
     }
 
-    /// Renews all leases now, because a server lacks their keys. This is urgent, because `init` could end that server's
-    /// quarantine at any time.
+    /// Renews all leases now, because a server lacks their keys. This is urgent, because `init`
+    /// could end that server's quarantine at any time.
     pub(crate) fn restore_leases(&self) {
         let Some(renewal) = self.renewal() else { return };
         if self.protections.prompt_restore() {
@@ -125,14 +129,14 @@ impl Driver {
             .is_some_and(|restart_guard| restart_guard.state().verdicts.needs_probe(node, status))
     }
 
-    /// Whether the server last seen at this address has passed the preflight checks, and its marker needs no further
-    /// probe.
+    /// Whether the server last seen at this address has passed the preflight checks, and its marker
+    /// needs no further probe.
     pub(crate) fn is_vetted(&self, node: usize) -> bool {
         self.checks.state(node) == CheckState::Passed && !self.needs_probe(node)
     }
 
-    /// Waits for new servers to be checked, if their grants could have completed a quorum in this round. Returns
-    /// whether another round is worthwhile.
+    /// Waits for new servers to be checked, if their grants could have completed a quorum in this
+    /// round. Returns whether another round is worthwhile.
     pub(crate) async fn await_new_servers(&self, round: &[NodeReport], deadline: Instant) -> bool {
         let mut unvetted = Vec::new();
         let mut may_grant = 0;
@@ -144,7 +148,8 @@ impl Driver {
             }
         }
 
-        // Do not wait unless the round is short of a quorum, and the unvetted servers could make up the difference.
+        // Do not wait unless the round is short of a quorum, and the unvetted servers could make up
+        // the difference.
         let needed = self.quorum.size().saturating_sub(may_grant);
         if needed == 0 || needed > unvetted.len() {
             return false;

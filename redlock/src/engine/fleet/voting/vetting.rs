@@ -1,9 +1,9 @@
-//! Vets each server before its votes count. A probe of its marker shows whether it belongs to our fleet, and the
-//! preflight checks show whether its settings are safe.
+//! Vets each server before its votes count. A probe of its marker shows whether it belongs to our
+//! fleet, and the preflight checks show whether its settings are safe.
 //!
-//! Each node has its own task, so that a hung node cannot delay the others. The task sleeps until a reply reveals an
-//! unknown marker or process. Startup passes its own replies to [`conclude`], so all servers are judged by the same
-//! code.
+//! Each node has its own task, so that a hung node cannot delay the others. The task sleeps until a
+//! reply reveals an unknown marker or process. Startup passes its own replies to [`conclude`], so
+//! all servers are judged by the same code.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,14 +20,14 @@ use crate::telemetry::log::Route;
 
 /// The interval between attempts, and the minimum timeout of their probes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The initial pause between attempts to vet a node. The pause doubles while the node replies but does not pass.
-/// Without it, every grant from that node would trigger another attempt right away.
+/// The initial pause between attempts to vet a node. The pause doubles while the node replies but
+/// does not pass. Without it, every grant from that node would trigger another attempt right away.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 /// The longest pause between attempts.
 const MAX_PAUSE: Duration = Duration::from_millis(250);
 
-/// Starts the tasks. If `criteria` is `None`, the preflight checks are skipped. With `strict`, warnings also fail a
-/// server.
+/// Starts the tasks. If `criteria` is `None`, the preflight checks are skipped. With `strict`,
+/// warnings also fail a server.
 pub(crate) fn start(driver: &Arc<Driver>, criteria: Option<Criteria>, strict: bool) {
     for node in 0..driver.nodes().len() {
         let shared = Arc::clone(driver);
@@ -43,7 +43,8 @@ pub(crate) fn start(driver: &Arc<Driver>, criteria: Option<Criteria>, strict: bo
     }
 }
 
-/// Vets each new server of one node, and repeats that until it passes. Logs each problem once. Never returns.
+/// Vets each new server of one node, and repeats that until it passes. Logs each problem once.
+/// Never returns.
 async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: bool) {
     let env = &*driver.env;
     let checks = &driver.checks;
@@ -56,8 +57,8 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
             pause = Duration::ZERO;
             checks.requested(node).await;
 
-            // Judge the markers now. We may have been woken for a marker that has been probed but not judged yet, and
-            // `vet` does not run in that case.
+            // Judge the markers now. We may have been woken for a marker that has been probed but
+            // not judged yet, and `vet` does not run in that case.
             driver.judge_promptly();
             checks.attempted.notify_waiters();
             continue;
@@ -138,8 +139,8 @@ async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: b
     CheckState::Passed
 }
 
-/// Decides after a failed probe whether the node is `Away` or `Unfit`. A node that consists of several servers, such as
-/// a Cluster, can still pass if one of them is down.
+/// Decides after a failed probe whether the node is `Away` or `Unfit`. A node that consists of
+/// several servers, such as a Cluster, can still pass if one of them is down.
 async fn vet_after_failed_probe(
     driver: &Driver,
     node: usize,
@@ -152,25 +153,27 @@ async fn vet_after_failed_probe(
         && let Some(server) = driver.checks.passed(node)
         && let Some(criteria) = criteria
     {
-        // The node's other servers hold different locks, so vet them without waiting for the failed member.
+        // The node's other servers hold different locks, so vet them without waiting for the failed
+        // member.
         let report =
             preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria).await;
         return conclude(driver, node, server, Some(&report), strict);
     }
 
-    // Mark the node as unfit if the error is permanent, it is a replica, or it refuses the login or TLS handshake.
-    // Callers do not wait for an unfit node.
+    // Mark the node as unfit if the error is permanent, it is a replica, or it refuses the login or
+    // TLS handshake. Callers do not wait for an unfit node.
     let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
 
-    // Change the error's kind to the transient `NotReady`. If the node grants a lock before it is vetted, the grant is
-    // rejected with this kind. The node is evidently working again by then, so the caller should keep waiting rather
-    // than give up.
+    // Change the error's kind to the transient `NotReady`. If the node grants a lock before it is
+    // vetted, the grant is rejected with this kind. The node is evidently working again by then, so
+    // the caller should keep waiting rather than give up.
     let error = NodeError { kind: NodeErrorKind::NotReady, ..error };
     if is_unfit { CheckState::Unfit(error) } else { CheckState::Away(error) }
 }
 
-/// Lets a server vote if it passed the examination and is not a duplicate of another node. `report` is `None` if the
-/// process does not need an examination: the checks are off, or it has passed them before.
+/// Lets a server vote if it passed the examination and is not a duplicate of another node. `report`
+/// is `None` if the process does not need an examination: the checks are off, or it has passed them
+/// before.
 pub(crate) fn conclude(
     driver: &Driver,
     node: usize,
@@ -182,8 +185,8 @@ pub(crate) fn conclude(
     let address = driver.nodes()[node].address();
     let report = report.clone().about(address);
 
-    // Record the result for the processes that were actually examined. A server may have restarted between the probe
-    // and the examination.
+    // Record the result for the processes that were actually examined. A server may have restarted
+    // between the probe and the examination.
     if let Some(examined) = report.processes(address) {
         server.identity.processes = examined.to_vec();
     }
@@ -207,11 +210,12 @@ pub(crate) fn conclude(
     pass_if_distinct(driver, node, server)
 }
 
-/// Lets a server pass, unless it has already passed under another address that is still connected. That would give it
-/// two votes.
+/// Lets a server pass, unless it has already passed under another address that is still connected.
+/// That would give it two votes.
 fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState {
     let statuses = driver.statuses();
-    // Only tests switch this protection off. A server without an id is never treated as a duplicate.
+    // Only tests switch this protection off. A server without an id is never treated as a
+    // duplicate.
     let own = if driver.protections.distinct_servers() { server.identity.instance.clone() } else { None };
 
     let result = driver.checks.pass(node, server, |other, theirs| {

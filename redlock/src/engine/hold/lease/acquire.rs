@@ -1,4 +1,5 @@
-//! One round of acquire. It goes to every node, and succeeds when a quorum has granted and stores the fencing token.
+//! One round of acquire. It goes to every node, and succeeds when a quorum has granted and stores
+//! the fencing token.
 //!
 //! A raise is a second request, to a node whose fencing counter is behind that token.
 
@@ -70,8 +71,8 @@ pub(crate) struct RoundError {
     /// The replies at the time of the decision.
     pub(crate) nodes: Vec<NodeReport>,
     pub(crate) started: Instant,
-    /// Whether the caller's deadline shortened the round, so that the nodes had less than a full node timeout to
-    /// reply.
+    /// Whether the caller's deadline shortened the round, so that the nodes had less than a full
+    /// node timeout to reply.
     pub(crate) cut_short: bool,
     lease: Arc<Lease>,
 }
@@ -119,7 +120,8 @@ pub(super) fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
         NodeVote::Pending => AcquireVote::Pending,
         NodeVote::Failed(_) => AcquireVote::Unusable,
         NodeVote::Refused(refusal) => match refusal.reason {
-            // `Missing` means that the node lost our key before the raise, which does not imply another owner.
+            // `Missing` means that the node lost our key before the raise, which does not imply
+            // another owner.
             RefusalReason::Stale | RefusalReason::Quarantined | RefusalReason::Missing => {
                 AcquireVote::Unusable
             }
@@ -130,7 +132,8 @@ pub(super) fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
 }
 
 impl Inner {
-    /// Creates the state of a new lease. It is already subscribed to its first round, so that no reply is missed.
+    /// Creates the state of a new lease. It is already subscribed to its first round, so that no
+    /// reply is missed.
     #[inline]
     fn acquiring(machine: LeaseMachine, round: RoundId, info: HolderInfo) -> Self {
         Self {
@@ -161,13 +164,13 @@ impl Lease {
         let terms = options.terms;
         let Claim { name, owner, hint, queue, budget, reservation } = claim;
         let give_up_at = budget.map(|budget| budget.deadline);
-        // Remember how often the client has given up all its leases. If that happens again during the round, the grant
-        // is void.
+        // Remember how often the client has given up all its leases. If that happens again during
+        // the round, the grant is void.
         let total_losses = driver.total_losses();
         let info = options.info.now(&*driver.env);
 
-        // The validity counts from before the first request. From here on, every node is assumed to possibly have a
-        // key, so that a release cannot miss one.
+        // The validity counts from before the first request. From here on, every node is assumed to
+        // possibly have a key, so that a release cannot miss one.
         let started = driver.env.now();
         let (machine, Acquire { round, ttl, deadline, span }) = LeaseMachine::acquire(
             driver.quorum,
@@ -213,7 +216,8 @@ impl Lease {
             return RoundOutcome::Failed(lease.into_error(&replies, started));
         }
 
-        // Check the validity again. The round was logged synchronously, and a blocked log could have outlasted it.
+        // Check the validity again. The round was logged synchronously, and a blocked log could
+        // have outlasted it.
         if rounds::may_log() && lease.state().held().is_err() {
             return RoundOutcome::Failed(lease.into_late_error(&replies, round, started));
         }
@@ -235,8 +239,8 @@ impl Lease {
         let deadline = request.deadline;
         let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
 
-        // Let a request wait in the outbox for at most half of the time until the deadline, leaving the rest for the
-        // node to reply.
+        // Let a request wait in the outbox for at most half of the time until the deadline, leaving
+        // the rest for the node to reply.
         let mut envelope =
             Envelope::new(RequestKind::Acquire(self.owner), self.node_timeout, started).within(budget);
         envelope.expires_at = started.saturating_add(deadline.saturating_since(started) / 2);
@@ -253,21 +257,23 @@ impl Lease {
         }
     }
 
-    /// Builds the error for a lease that expired right after it was granted, as if the quorum had come too late.
+    /// Builds the error for a lease that expired right after it was granted, as if the quorum had
+    /// come too late.
     #[cold]
     fn into_late_error(self: Arc<Self>, replies: &Replies, round: RoundId, started: Instant) -> RoundError {
         self.inner().keep_collecting(round, replies);
         self.into_error(replies, started)
     }
 
-    /// Describes the failed round. The error holds on to the lease, which keeps collecting late replies.
+    /// Describes the failed round. The error holds on to the lease, which keeps collecting late
+    /// replies.
     fn into_error(self: Arc<Self>, replies: &Replies, started: Instant) -> RoundError {
         let votes = replies.votes(self.driver.nodes().len());
         let acquire_votes: Vec<_> = votes.iter().map(acquire_vote).collect();
         let cause = classify_failure(&acquire_votes, self.driver.quorum);
 
-        // Check whether the caller's deadline shortened the round. It may have cut off either the votes, or a later
-        // request to raise a fencing counter.
+        // Check whether the caller's deadline shortened the round. It may have cut off either the
+        // votes, or a later request to raise a fencing counter.
         let timeout_at = started.saturating_add(self.node_timeout);
         let cut_short = self.give_up_at.is_some_and(|at| at < timeout_at || at <= self.now());
 

@@ -22,8 +22,8 @@ use crate::telemetry::{LockEvent, events};
 impl Lease {
     /// Extends the lease, and returns the end of its validity.
     ///
-    /// Cancel safe: the requests of a dropped future affect only this owner's keys, and only within the old
-    /// validity. Keys that they restore are released with the rest.
+    /// Cancel safe: the requests of a dropped future affect only this owner's keys, and only within
+    /// the old validity. Keys that they restore are released with the rest.
     pub(crate) fn extend(
         self: &Arc<Self>,
         length: Length,
@@ -40,9 +40,9 @@ impl Lease {
         })
     }
 
-    /// Runs a round of extensions, and repeats it in two cases. It is repeated once if new servers had to be checked
-    /// before their votes could count. It is also repeated whenever the caller was polled too late, unless it only had
-    /// to store a description.
+    /// Runs a round of extensions, and repeats it in two cases. It is repeated once if new servers
+    /// had to be checked before their votes could count. It is also repeated whenever the caller
+    /// was polled too late, unless it only had to store a description.
     async fn run_rounds(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {
         let mut may_await_vetting = true;
         loop {
@@ -57,10 +57,11 @@ impl Lease {
                 }
             }
 
-            // Do not record a failed renewal if the only problem is that the caller was polled late.
+            // Do not record a failed renewal if the only problem is that the caller was polled
+            // late.
             let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
-            // Detect a late poll. Even with a quorum of grants, a round fails if its result is read after the
-            // previous validity has ended, or after the one that it has asked for.
+            // Detect a late poll. Even with a quorum of grants, a round fails if its result is read
+            // after the previous validity has ended, or after the one that it has asked for.
             let has_quorum = grants >= self.driver.quorum.size();
             let is_late = has_quorum || self.now() >= deadline;
             if !is_late || self.state().held().is_err() {
@@ -70,14 +71,14 @@ impl Lease {
             // If the lease has ended, report that rather than the failed round.
             self.state().held()?;
 
-            // Half a TTL is only requested to store a description. The nodes have done that, however late their
-            // replies are read. The validity stays as the renewals have left it.
+            // Half a TTL is only requested to store a description. The nodes have done that,
+            // however late their replies are read. The validity stays as the renewals have left it.
             if has_quorum && length == Length::HalfTtl {
                 return Ok(self.inner().machine.session().valid_until());
             }
 
-            // If the previous validity has ended and the lease is still held, another round must have renewed it
-            // meanwhile, so try again. Do the same if only the caller was late.
+            // If the previous validity has ended and the lease is still held, another round must
+            // have renewed it meanwhile, so try again. Do the same if only the caller was late.
             let was_renewed = self.now() >= deadline;
             let is_late_caller = has_quorum && kind != RequestKind::Renewal;
             if !was_renewed && !is_late_caller {
@@ -86,12 +87,14 @@ impl Lease {
         }
     }
 
-    /// Whether another round may start. The renewal limit and a stall stop renewals, but not explicit extensions.
+    /// Whether another round may start. The renewal limit and a stall stop renewals, but not
+    /// explicit extensions.
     fn may_repeat(&self, kind: RequestKind) -> bool {
         kind != RequestKind::Renewal || self.inspect(LeaseMachine::may_renew)
     }
 
-    /// Sends an extension to every node. Returns the new end of the validity if a quorum grants in time.
+    /// Sends an extension to every node. Returns the new end of the validity if a quorum grants in
+    /// time.
     async fn round(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {
         let driver = &self.driver;
         let incarnations: Vec<_> = driver.nodes().iter().map(|node| node.incarnation()).collect();
@@ -121,7 +124,8 @@ impl Lease {
                 self.state().held()?;
                 Err(ExtendError::Lost(reason))
             }
-            // The node granted, but its counter revealed another holder. Report a loss rather than a node failure.
+            // The node granted, but its counter revealed another holder. Report a loss rather than
+            // a node failure.
             Conclusion::Failed if self.state() == LockState::Lost(LostReason::Superseded) => {
                 Err(ExtendError::Lost(LostReason::Superseded))
             }
@@ -143,8 +147,8 @@ impl Lease {
         started: Instant,
     ) {
         let Extension { round, ttl, deadline, restore, raise_to, shortfall } = extension;
-        // Nodes keep the fencing counter for the TTL plus the retention. If this extension is shorter than a full TTL,
-        // add the difference to the retention.
+        // Nodes keep the fencing counter for the TTL plus the retention. If this extension is
+        // shorter than a full TTL, add the difference to the retention.
         let retention = self.retention.saturating_add(shortfall);
 
         let mut request = ExtendRequest::new(self.name.clone(), self.owner, ttl, deadline);
@@ -156,7 +160,8 @@ impl Lease {
         envelope.expires_at = envelope.expires_at.min(deadline);
 
         for (node, mut request) in std::iter::repeat_n(request, self.driver.nodes().len()).enumerate() {
-            // With `restore`, a node that lacks the key creates it. The release must account for such requests.
+            // With `restore`, a node that lacks the key creates it. The release must account for
+            // such requests.
             request.restore = restore.contains(node);
             let creates_until = request.restore.then_some(deadline);
             let vote = VoteRequest { round, creates_until, is_extension: true };
@@ -172,9 +177,9 @@ impl Lease {
         }
     }
 
-    /// The node timeout of a renewal. It is longer after a failure, because the nodes may just be slow, for example
-    /// under load from other clients. Some stores need several steps for one request, so one retry pause is added for
-    /// each step.
+    /// The node timeout of a renewal. It is longer after a failure, because the nodes may just be
+    /// slow, for example under load from other clients. Some stores need several steps for one
+    /// request, so one retry pause is added for each step.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();
         if inner.failed_renewal.is_none() {
@@ -187,8 +192,8 @@ impl Lease {
         self.node_timeout.saturating_add(pause.saturating_mul(max_steps))
     }
 
-    /// Waits up to one node timeout for new servers to be checked, so that their votes can count. Returns whether
-    /// another round is worthwhile.
+    /// Waits up to one node timeout for new servers to be checked, so that their votes can count.
+    /// Returns whether another round is worthwhile.
     async fn await_vetting(&self, round: &[NodeReport]) -> bool {
         let deadline =
             self.inspect(|machine, now| now.saturating_add(self.node_timeout).min(machine.lost_at()));
@@ -208,8 +213,8 @@ impl Lease {
         self.changed.notify_waiters();
     }
 
-    /// Marks the lease as suspect. Only the first of consecutive failures is logged and announced, and only while the
-    /// lease is held.
+    /// Marks the lease as suspect. Only the first of consecutive failures is logged and announced,
+    /// and only while the lease is held.
     fn record_failure(&self, nodes: &[NodeReport]) {
         let has_ended = self.state().held().is_err();
 

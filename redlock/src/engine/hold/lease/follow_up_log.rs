@@ -1,7 +1,7 @@
 //! Logs the rounds that a lease sends by itself: raises and releases.
 //!
-//! Often nobody waits for them, so their replies are collected here and the round is logged when the last one arrives.
-//! This only happens if [`rounds::may_log`] is true.
+//! Often nobody waits for them, so their replies are collected here and the round is logged when
+//! the last one arrives. This only happens if [`rounds::may_log`] is true.
 
 use super::Lease;
 use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary};
@@ -105,7 +105,8 @@ impl Lease {
                 NextRequest::Release { node, .. } => (Operation::CleanUp, node),
             };
 
-            // A request triggered by a late grant is logged as part of the round that is already open.
+            // A request triggered by a late grant is logged as part of the round that is already
+            // open.
             let round = follow_ups.slot(operation).get_or_insert_with(|| FollowUp {
                 operation,
                 started: now,
@@ -142,7 +143,8 @@ impl FollowUps {
         }
     }
 
-    /// Records the outcome on one node. If no reply is pending any more, removes and returns the round.
+    /// Records the outcome on one node. If no reply is pending any more, removes and returns the
+    /// round.
     fn record(&mut self, operation: Operation, node: usize, outcome: NodeOutcome) -> Option<FollowUp> {
         let slot = self.slot(operation);
         let round = slot.as_mut()?;

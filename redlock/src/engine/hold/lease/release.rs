@@ -1,4 +1,5 @@
-//! Releases a lease and waits for the nodes to confirm. Also retries failed releases in the background.
+//! Releases a lease and waits for the nodes to confirm. Also retries failed releases in the
+//! background.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,15 +21,16 @@ use crate::telemetry::{LockEvent, events};
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// How many retries use exponential backoff. Later retries happen on a tick that all leases share.
 const EARLY_RETRIES: u32 = 4;
-/// Later retries happen at multiples of this interval. The many releases left by an outage then share a timer, and are
-/// sent together.
+/// Later retries happen at multiples of this interval. The many releases left by an outage then
+/// share a timer, and are sent together.
 const RETRY_TICK: Duration = Duration::from_millis(500);
-/// A shorter tick, used while a node may be reconnecting, because not every store reports its reconnects.
+/// A shorter tick, used while a node may be reconnecting, because not every store reports its
+/// reconnects.
 const RECONNECT_TICK: Duration = Duration::from_millis(100);
 
 impl Lease {
-    /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer can. The rest goes
-    /// on in the background.
+    /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer
+    /// can. The rest goes on in the background.
     pub(crate) fn release(self: &Arc<Self>) -> impl Future<Output = Result<(), ReleaseError>> {
         let (outcome, state) = self.step_with(Event::Release, |inner, outcome| {
             if outcome != Outcome::Refused {
@@ -37,8 +39,8 @@ impl Lease {
             (outcome, inner.machine.state())
         });
 
-        // Do not wait for replies if the keys must stay, for example for a minimum hold time. No release is sent in
-        // that case.
+        // Do not wait for replies if the keys must stay, for example for a minimum hold time. No
+        // release is sent in that case.
         let subscription =
             if outcome == Outcome::Refused { None } else { Some(Subscription::new(self, Topic::Release)) };
 
@@ -60,7 +62,8 @@ impl Lease {
         }
     }
 
-    /// Decides whether the lock was held to its end. `state` and `outcome` come from the step that began the release.
+    /// Decides whether the lock was held to its end. `state` and `outcome` come from the step that
+    /// began the release.
     fn release_result(
         &self,
         state: State,
@@ -73,7 +76,8 @@ impl Lease {
 
         match confirmation {
             ReleaseOutcome::Released => Ok(()),
-            // A repeated release finds no keys because the first call removed them, so this is a success.
+            // A repeated release finds no keys because the first call removed them, so this is a
+            // success.
             ReleaseOutcome::NotHeld if outcome == Outcome::Repeated => Ok(()),
             ReleaseOutcome::NotHeld => {
                 if self.may_log(LockEvent::NotHeld) {
@@ -93,7 +97,8 @@ impl Lease {
 
     /// Logs a release that no quorum has confirmed, and returns the error for it.
     ///
-    /// On entry, `votes` only records which requests failed. The other nodes' replies are filled in from the session.
+    /// On entry, `votes` only records which requests failed. The other nodes' replies are filled in
+    /// from the session.
     fn unconfirmed(&self, mut votes: Vec<NodeVote>) -> ReleaseError {
         let inner = self.inner();
         for (node, vote) in votes.iter_mut().enumerate() {
@@ -127,13 +132,13 @@ impl Lease {
         let mut retries = 0_u32;
 
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
-            // Retry as soon as a node reconnects. A restarted server may still have the key, which could block other
-            // clients.
+            // Retry as soon as a node reconnects. A restarted server may still have the key, which
+            // could block other clients.
             let retry_at = self.next_retry_at(retries, &mut backoff);
             before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;
 
-            // A shutdown does not wait for a dead minority. Retry at least once first, because a single slow failure
-            // can be enough to make a node look dead.
+            // A shutdown does not wait for a dead minority. Retry at least once first, because a
+            // single slow failure can be enough to make a node look dead.
             if retries > 0 && self.dead_at().is_some_and(|at| at <= env.now()) {
                 self.allow_shutdown();
             }
@@ -158,8 +163,8 @@ impl Lease {
         self.now().next_tick(tick)
     }
 
-    /// The time from which all nodes that may still have the key count as dead. A shutdown need not wait for them
-    /// after that: they are a minority, so their keys cannot block other clients.
+    /// The time from which all nodes that may still have the key count as dead. A shutdown need not
+    /// wait for them after that: they are a minority, so their keys cannot block other clients.
     ///
     /// Returns `None` if one of them is replying, or if too few nodes are replying for a quorum.
     fn dead_at(&self) -> Option<Instant> {

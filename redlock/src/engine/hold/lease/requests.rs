@@ -1,7 +1,8 @@
 //! Sends the requests of a lease, and turns their replies into events.
 //!
-//! Callbacks run on the thread that reads the reply, so the caller's task is only woken once the result is decided.
-//! Each callback keeps the lease alive, so requests are still tracked after the caller is cancelled.
+//! Callbacks run on the thread that reads the reply, so the caller's task is only woken once the
+//! result is decided. Each callback keeps the lease alive, so requests are still tracked after the
+//! caller is cancelled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,8 +33,8 @@ pub(super) struct VoteRequest {
 }
 
 impl Lease {
-    /// Dispatches a request. The node timeout starts only when the request is actually sent, but never runs past
-    /// `deadline`.
+    /// Dispatches a request. The node timeout starts only when the request is actually sent, but
+    /// never runs past `deadline`.
     pub(super) fn request<T: 'static>(
         self: &Arc<Self>,
         node: usize,
@@ -46,8 +47,8 @@ impl Lease {
         let dispatcher = &self.driver.dispatcher;
         let timeout =
             if envelope.kind == RequestKind::Renewal { self.renewal_timeout() } else { self.node_timeout };
-        // Check whether this request may have to wait for replicas, as extensions do behind Sentinel. Explicit
-        // extensions have the kind `FollowUp`.
+        // Check whether this request may have to wait for replicas, as extensions do behind
+        // Sentinel. Explicit extensions have the kind `FollowUp`.
         let may_extend = matches!(envelope.kind, RequestKind::Renewal | RequestKind::FollowUp);
         let awaits_replicas = may_extend && self.driver.nodes()[node].abilities().awaits_replicas;
 
@@ -69,7 +70,8 @@ impl Lease {
         dispatcher.enqueue(node, &self.name, envelope, now, Box::new(job));
     }
 
-    /// Passes a request to its node, with a callback that frees its capacity and then calls `on_reply`.
+    /// Passes a request to its node, with a callback that frees its capacity and then calls
+    /// `on_reply`.
     #[inline]
     fn submit<T: 'static>(
         self: &Arc<Self>,
@@ -91,8 +93,8 @@ impl Lease {
             return submit(self.env(), target, request(callback), give_up_at);
         }
 
-        // Waiting for replicas does not load the node. So free the request's capacity as soon as the node signals that
-        // the master has replied, or at the latest with the final reply.
+        // Waiting for replicas does not load the node. So free the request's capacity as soon as
+        // the node signals that the master has replied, or at the latest with the final reply.
         let notice = self.reply_notice(node, sent);
         let fallback = notice.clone();
         let mut request = request(Box::new(move |reply| {
@@ -105,7 +107,8 @@ impl Lease {
         submit(self.env(), target, request, give_up_at);
     }
 
-    /// Creates a callback that frees the capacity used by a request. Only its first call has an effect.
+    /// Creates a callback that frees the capacity used by a request. Only its first call has an
+    /// effect.
     fn reply_notice(&self, node: usize, sent: Sent) -> ReplyNotice {
         let dispatcher = Arc::clone(&self.driver.dispatcher);
         ReplyNotice::new(move |error| dispatcher.finish(node, sent, error))
@@ -120,7 +123,8 @@ impl Lease {
     ) {
         let VoteRequest { round, creates_until, is_extension } = request;
 
-        // Read the effects before the validation: a reply that does not count may still leave a key or a queue entry.
+        // Read the effects before the validation: a reply that does not count may still leave a key
+        // or a queue entry.
         let key_effect = creates_until.map(|until| key_effect_of(&reply, until));
         if is_extension && matches!(key_effect, Some(KeyEffect::Key(_))) {
             self.driver.meters.restored(node);
@@ -135,8 +139,8 @@ impl Lease {
         });
         let counted = reply.as_ref().ok();
 
-        // A revocation replaces the key with a tombstone. A single tombstone ends the lease, whatever the other nodes
-        // reply.
+        // A revocation replaces the key with a tombstone. A single tombstone ends the lease,
+        // whatever the other nodes reply.
         if is_extension && counted.is_some_and(|reply| is_revocation(reply, &self.owner)) {
             self.step(Event::Lose(LostReason::Revoked));
         }
@@ -155,8 +159,8 @@ impl Lease {
             inner.machine.session().is_closing()
         });
 
-        // Announce a late vote. The caller of a failed round may be waiting for it, to learn whom to watch on this
-        // node.
+        // Announce a late vote. The caller of a failed round may be waiting for it, to learn whom
+        // to watch on this node.
         if is_late {
             self.changed.notify_waiters();
         }
@@ -164,8 +168,8 @@ impl Lease {
 
     /// Validates a reply to a raise, and passes the node's counter to the machine.
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, reply: Result<Reply, NodeError>) {
-        // Check the server's identity again, because the address may have moved since the grant. The other checks are
-        // not needed, because a raise does not extend the validity.
+        // Check the server's identity again, because the address may have moved since the grant.
+        // The other checks are not needed, because a raise does not extend the validity.
         let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::NoValidity };
         let decision = self.inner().machine.validate_vote(round, node, &evidence);
         let reply = match decision {
@@ -177,17 +181,17 @@ impl Lease {
         let reply = reply.map(Validated::into_inner);
         self.log_raise_reply(node, &reply);
         self.step_with(Event::Raised { round, node, counter }, |inner, _| {
-            // Report this reply in place of the node's earlier grant, because that grant is useless unless the node
-            // also stores the fencing token.
+            // Report this reply in place of the node's earlier grant, because that grant is useless
+            // unless the node also stores the fencing token.
             inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
         });
     }
 
-    /// Passes a release reply to the machine. `is_leaving` means that the request was also meant to remove the holder's
-    /// wait queue entry.
+    /// Passes a release reply to the machine. `is_leaving` means that the request was also meant to
+    /// remove the holder's wait queue entry.
     fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>, is_leaving: bool) {
-        // If the release did not remove the queue entry, remove it separately so that it does not block the next
-        // waiter.
+        // If the release did not remove the queue entry, remove it separately so that it does not
+        // block the next waiter.
         let has_left = reply.as_ref().is_ok_and(|released| released.has_left);
         if is_leaving
             && !has_left
@@ -212,8 +216,8 @@ impl Lease {
         });
     }
 
-    /// Checks that this reply may count towards the outcome of the release. A server with two addresses counts only
-    /// once.
+    /// Checks that this reply may count towards the outcome of the release. A server with two
+    /// addresses counts only once.
     fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
         let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::NoValidity };
 
@@ -222,8 +226,8 @@ impl Lease {
             return result.map_err(|rejection| self.driver.reject(node, &evidence, rejection));
         }
 
-        // If this server has a second address, the release sent there may have removed the key first. "Not held" proves
-        // nothing in that case.
+        // If this server has a second address, the release sent there may have removed the key
+        // first. "Not held" proves nothing in that case.
         if let Some(duplicate) = self.driver.duplicate_of(node) {
             return Err(self.driver.reject(node, &evidence, Rejection::SameServer(duplicate)));
         }
@@ -269,8 +273,8 @@ impl Lease {
         );
     }
 
-    /// Removes the key from one node. `unknown_until` is set if an earlier request has an unknown effect, and may
-    /// still create the key until that time.
+    /// Removes the key from one node. `unknown_until` is set if an earlier request has an unknown
+    /// effect, and may still create the key until that time.
     fn send_release(self: &Arc<Self>, node: usize, unknown_until: Option<Instant>, now: Instant) {
         let mut request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
         request.mode = self.mode;
@@ -282,7 +286,8 @@ impl Lease {
         let is_leaving = request.leaving.is_some();
         let hold = ReleaseHold::attach(&self.driver, node, &mut request.hold);
 
-        // Let the release wait in the outbox for up to a TTL, because it is useful until the key expires.
+        // Let the release wait in the outbox for up to a TTL, because it is useful until the key
+        // expires.
         let mut envelope = Envelope::new(RequestKind::Release(self.owner), self.node_timeout, now);
         envelope.expires_at = now.saturating_add(self.ttl);
 
@@ -304,7 +309,8 @@ impl Lease {
     }
 }
 
-/// The end of the wait for a reply: `timeout` after the request was sent, but no later than `deadline`.
+/// The end of the wait for a reply: `timeout` after the request was sent, but no later than
+/// `deadline`.
 #[inline]
 fn reply_deadline(sent: &Sent, timeout: Duration, deadline: Option<Instant>) -> Instant {
     let timeout_at = sent.at.saturating_add(timeout);
@@ -317,8 +323,8 @@ fn is_revocation(reply: &Validated<Reply>, owner: &OwnerToken) -> bool {
     refusal.owner.is_some_and(|holder| holder.token() == Some(owner.tombstone()))
 }
 
-/// Tells from `reply` whether the request left a key on the node. If that is unknown, a key may still appear up to
-/// the deadline `until`.
+/// Tells from `reply` whether the request left a key on the node. If that is unknown, a key may
+/// still appear up to the deadline `until`.
 fn key_effect_of(reply: &Result<Reply, NodeError>, until: Instant) -> KeyEffect {
     match reply {
         Ok(Reply::Granted(grant)) => KeyEffect::Key(grant.incarnation),
@@ -334,7 +340,8 @@ fn counter_of(reply: &Validated<Reply>) -> Option<Validated<u64>> {
     Some(reply.with(grant.counter?))
 }
 
-/// Whether the reply is a grant, and the node knows that a writer stored the fencing counter that it reports.
+/// Whether the reply is a grant, and the node knows that a writer stored the fencing counter that
+/// it reports.
 fn has_writers_counter(reply: &Validated<Reply>) -> bool {
     matches!(reply.get(), Reply::Granted(grant) if grant.is_writers_counter)
 }

@@ -60,7 +60,8 @@ impl Replies {
         (0..nodes).map(|node| self.vote(node)).collect()
     }
 
-    /// The vote of one node. A later refusal or error, for example from a failed raise, overrides its grant.
+    /// The vote of one node. A later refusal or error, for example from a failed raise, overrides
+    /// its grant.
     pub(super) fn vote(&self, node: usize) -> NodeVote {
         match self.others.iter().rfind(|&&(of, _)| of == node) {
             Some((_, vote)) => vote.clone(),
@@ -82,7 +83,8 @@ impl Inner {
         self.subscribers.iter_mut().find(|subscriber| subscriber.topic == topic)
     }
 
-    /// Whether a caller is waiting to be woken. This is usually false for replies that arrive after the quorum.
+    /// Whether a caller is waiting to be woken. This is usually false for replies that arrive after
+    /// the quorum.
     pub(super) fn is_awaited(&self) -> bool {
         self.subscribers.iter().any(|subscriber| subscriber.waker.is_some())
     }
@@ -124,7 +126,8 @@ impl Inner {
         }
     }
 
-    /// Goes on recording the votes of a failed acquire, because late replies show the caller whom to wait for.
+    /// Goes on recording the votes of a failed acquire, because late replies show the caller whom
+    /// to wait for.
     pub(super) fn keep_collecting(&mut self, round: RoundId, replies: &Replies) {
         self.subscribers.push(Subscriber {
             topic: Topic::Acquire(round),
@@ -140,8 +143,8 @@ impl Inner {
     }
 }
 
-/// The handle with which a caller waits for the result of its [`Subscriber`]. Dropping it early cancels an acquire or
-/// an extension, but not a release.
+/// The handle with which a caller waits for the result of its [`Subscriber`]. Dropping it early
+/// cancels an acquire or an extension, but not a release.
 pub(super) struct Subscription<'a> {
     lease: &'a Arc<Lease>,
     /// `None` once the result is taken.
@@ -203,7 +206,8 @@ impl<'a> Subscription<'a> {
         .await
     }
 
-    /// Calls `poll` with the task's waker until it has a result. Wakers are cloned and dropped outside of the mutex.
+    /// Calls `poll` with the task's waker until it has a result. Wakers are cloned and dropped
+    /// outside of the mutex.
     async fn until<T>(
         mut self,
         poll: impl Fn(Topic, &mut Option<Waker>) -> Option<(T, Subscriber)>,
@@ -213,7 +217,8 @@ impl<'a> Subscription<'a> {
             let mut waker = Some(context.waker().clone());
             let Some((result, subscriber)) = poll(topic, &mut waker) else { return Poll::Pending };
 
-            // Clear the topic, so that dropping the subscription does not cancel the finished round.
+            // Clear the topic, so that dropping the subscription does not cancel the finished
+            // round.
             self.topic = None;
             Poll::Ready((result, subscriber.replies))
         })
@@ -225,7 +230,8 @@ impl Drop for Subscription<'_> {
     fn drop(&mut self) {
         let Some(topic) = self.topic else { return };
 
-        // Avoid the mutex in a forked child, because one of the parent's threads may have held it during the fork.
+        // Avoid the mutex in a forked child, because one of the parent's threads may have held it
+        // during the fork.
         if self.lease.is_forked() {
             return;
         }

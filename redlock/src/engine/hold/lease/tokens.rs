@@ -1,4 +1,5 @@
-//! Issues the work tokens of a hold. The lease's mutex resolves races between taking a token and dropping the guard.
+//! Issues the work tokens of a hold. The lease's mutex resolves races between taking a token and
+//! dropping the guard.
 
 use std::sync::{Arc, Weak};
 
@@ -8,12 +9,13 @@ use crate::id::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Tokens {
-    /// Shared by the work tokens of the current hold. The lease is not handed off while any of them exists.
+    /// Shared by the work tokens of the current hold. The lease is not handed off while any of them
+    /// exists.
     work: Weak<Work>,
     /// The number of holds whose guard has ended.
     ended_guards: usize,
-    /// Set when a guard ends while work tokens still exist. Contains the number of that hold, and the time when its
-    /// guard ended.
+    /// Set when a guard ends while work tokens still exist. Contains the number of that hold, and
+    /// the time when its guard ended.
     left_to_tokens: Option<(usize, Instant)>,
 }
 
@@ -22,7 +24,8 @@ impl Tokens {
         self.work.strong_count() > 0
     }
 
-    /// The time at which the guard of `hold` ended. Returns `None` unless work tokens outlived that guard.
+    /// The time at which the guard of `hold` ended. Returns `None` unless work tokens outlived that
+    /// guard.
     fn left_at(&self, hold: usize) -> Option<Instant> {
         let (number, at) = self.left_to_tokens?;
         (number == hold).then_some(at)
@@ -71,8 +74,8 @@ impl Hold {
         Some(work)
     }
 
-    /// Records that the guard has ended, and returns any work that is still running. If there is none, new work tokens
-    /// are refused from now on.
+    /// Records that the guard has ended, and returns any work that is still running. If there is
+    /// none, new work tokens are refused from now on.
     pub(crate) fn end_guard(&self) -> Option<Arc<Work>> {
         let mut inner = self.lease.inner();
         inner.tokens.ended_guards = self.number + 1;
@@ -98,8 +101,8 @@ impl Hold {
         self.lease.until_true(|| self.is_left_to_tokens()).await;
     }
 
-    /// One TTL after the guard ended, when any remaining work tokens count as overdue. `None` unless the guard ended
-    /// while work tokens existed.
+    /// One TTL after the guard ended, when any remaining work tokens count as overdue. `None`
+    /// unless the guard ended while work tokens existed.
     pub(crate) fn tokens_overdue_at(&self) -> Option<Instant> {
         let left_at = self.lease.inner().tokens.left_at(self.number)?;
         Some(left_at.saturating_add(self.ttl.get()))

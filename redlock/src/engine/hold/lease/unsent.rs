@@ -1,8 +1,8 @@
 //! Keeps an old description from overwriting a new one.
 //!
-//! An extension reads the description under the lease's mutex, but is sent after the unlock. A thread that
-//! changes the description could overtake it there, so it waits until all such extensions are sent.
-//! Nodes then run them in order. Renewals never wait.
+//! An extension reads the description under the lease's mutex, but is sent after the unlock. A
+//! thread that changes the description could overtake it there, so it waits until all such
+//! extensions are sent. Nodes then run them in order. Renewals never wait.
 
 use super::{Inner, Lease};
 
@@ -31,7 +31,8 @@ impl Drop for Sending<'_> {
 }
 
 impl Lease {
-    /// Call this under the same lock under which the description is read. Drop the result after the unlock.
+    /// Call this under the same lock under which the description is read. Drop the result after the
+    /// unlock.
     pub(super) fn begin_sending(&self, inner: &mut Inner) -> Sending<'_> {
         inner.unsent.rounds += 1;
         Sending(self)

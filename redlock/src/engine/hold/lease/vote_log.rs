@@ -43,7 +43,8 @@ impl Lease {
         let route = match conclusion {
             Some(Conclusion::Held { .. }) => Route::InPlace,
             Some(_) if !is_extension => Route::InPlace,
-            // Log in the background, so that a slow log cannot delay a cancellation or the news of a lost lock.
+            // Log in the background, so that a slow log cannot delay a cancellation or the news of
+            // a lost lock.
             Some(_) | None => Route::Queued,
         };
 
@@ -51,8 +52,8 @@ impl Lease {
         self.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));
     }
 
-    /// Formats one vote. It does not use `Driver::report`, which also records clock readings. Whether a clock is
-    /// trusted must not depend on the log level.
+    /// Formats one vote. It does not use `Driver::report`, which also records clock readings.
+    /// Whether a clock is trusted must not depend on the log level.
     fn describe_vote(&self, node: usize, mut vote: NodeVote) -> String {
         if let Some(restart_guard) = &self.driver.restart_guard {
             vote = restart_guard.explain(node, &self.driver.nodes()[node].address().into(), vote);
@@ -72,8 +73,8 @@ impl Lease {
         }
 
         match (refusal.reason, refusal.remaining) {
-            // Omit the remaining time of a queue entry. It would be misleading, because waiters keep refreshing their
-            // entries.
+            // Omit the remaining time of a queue entry. It would be misleading, because waiters
+            // keep refreshing their entries.
             (RefusalReason::Queued, _) | (_, None) => refusal.reason.to_string(),
             (reason, Some(remaining)) => format!("{reason} ({:?} left)", rounded(remaining)),
         }
@@ -87,8 +88,8 @@ impl Lease {
 
         let votes: Vec<_> = votes.iter().map(acquire_vote).collect();
         match classify_failure(&votes, self.driver.quorum) {
-            // Report both as busy. A round that is decided early sees only some of a holder's keys, which looks like a
-            // split vote.
+            // Report both as busy. A round that is decided early sees only some of a holder's keys,
+            // which looks like a split vote.
             RoundFailure::Held { .. } | RoundFailure::Split => "busy",
             RoundFailure::Queued => "queued",
             RoundFailure::Unreachable => "unavailable",

@@ -1,5 +1,5 @@
-//! The local queue of writers, or of a semaphore. Only its head starts a round, or is handed the lease by the previous
-//! holder. A release in this process wakes the head at once.
+//! The local queue of writers, or of a semaphore. Only its head starts a round, or is handed the
+//! lease by the previous holder. A release in this process wakes the head at once.
 
 use std::collections::hash_map::Entry;
 use std::sync::Arc;
@@ -11,7 +11,8 @@ use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::protocol::{Budget, yielding::Gap};
 
-/// How many waiters' limits are considered when shortening a gap. This bounds the time spent under the mutex.
+/// How many waiters' limits are considered when shortening a gap. This bounds the time spent under
+/// the mutex.
 const MAX_CHECKED_WAITERS: usize = 256;
 
 /// The state that passes from one holder or head of a queue to the next.
@@ -22,14 +23,16 @@ pub(super) struct Handoff {
     offered: Vec<Box<LeaseGuard>>,
     /// The latest period in which this process left the lock free for other processes.
     gap: Option<Gap>,
-    /// Since when the tasks of this process have been passing the lock among themselves without leaving a gap.
+    /// Since when the tasks of this process have been passing the lock among themselves without
+    /// leaving a gap.
     busy_since: Option<Instant>,
     /// The latest release by a holder from this queue.
     released_at: Instant,
     contention: Contention,
 }
 
-/// What is known about other users of a semaphore. Each head of the local queue leaves this for the next one.
+/// What is known about other users of a semaphore. Each head of the local queue leaves this for the
+/// next one.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Contention {
     /// A recent head of the queue got a slot without being refused.
@@ -90,7 +93,8 @@ impl LocalQueue {
 }
 
 impl State {
-    /// Removes the lease, unless another lease has replaced it. Drop the result after the mutex is released.
+    /// Removes the lease, unless another lease has replaced it. Drop the result after the mutex is
+    /// released.
     fn take_holder(&mut self, lease: &Arc<Lease>) -> Option<Arc<Lease>> {
         match self.holders.entry(lease.name.clone()) {
             Entry::Occupied(entry) if Arc::ptr_eq(entry.get(), lease) => Some(entry.remove()),
@@ -111,7 +115,8 @@ impl State {
 }
 
 impl LocalQueues {
-    /// Whether a caller in this process is waiting for this lock and has not been offered a lease yet.
+    /// Whether a caller in this process is waiting for this lock and has not been offered a lease
+    /// yet.
     pub(crate) fn is_waited_for(&self, key: &LockKey) -> bool {
         let mut state = self.state();
         state.queue_of(key).is_some_and(|queue| state.queues[queue].unserved_handoff().is_some())
@@ -122,8 +127,8 @@ impl LocalQueues {
         Some(self.state().handoff_of(key)?.gap?.end)
     }
 
-    /// Tells the next head of the queue since when this process has kept the lock. The head copies the time to its
-    /// guard, because the queue is removed when its last waiter leaves.
+    /// Tells the next head of the queue since when this process has kept the lock. The head copies
+    /// the time to its guard, because the queue is removed when its last waiter leaves.
     pub(crate) fn set_busy_since(&self, key: &LockKey, since: Instant) {
         if let Some(handoff) = self.state().handoff_of(key) {
             handoff.busy_since = Some(since);
@@ -149,8 +154,8 @@ impl LocalQueues {
         drop(forgotten);
     }
 
-    /// Offers a lease to the head of its queue. Gives the lease back as the error if nobody is waiting, or if every
-    /// waiter already has an offer.
+    /// Offers a lease to the head of its queue. Gives the lease back as the error if nobody is
+    /// waiting, or if every waiter already has an offer.
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let state = self.state();
         let Some(queue) = state.queue_of(&guard.key) else { return Err(guard) };
@@ -175,8 +180,8 @@ impl LocalQueues {
         drop(offers);
     }
 
-    /// Records a release in this process, and wakes the first waiter of each queue that competes for the lock. If a
-    /// `gap` is given, the waiters for `key` let others go first until it ends.
+    /// Records a release in this process, and wakes the first waiter of each queue that competes
+    /// for the lock. If a `gap` is given, the waiters for `key` let others go first until it ends.
     pub(crate) fn released(&self, key: &LockKey, lease: &Arc<Lease>, gap: Option<Gap>, env: &dyn Env) {
         let mut state = self.state();
         let former_holder = state.take_holder(lease);
@@ -192,7 +197,8 @@ impl LocalQueues {
                 handoff.on_release(gap, env.now());
             }
 
-            // Ignore the number of permits when comparing kinds, because semaphores of different sizes share slots.
+            // Ignore the number of permits when comparing kinds, because semaphores of different
+            // sizes share slots.
             let competes = std::mem::discriminant(&kind) == std::mem::discriminant(&key.kind);
             if competes {
                 queue.mark_changed();
@@ -207,20 +213,21 @@ impl LocalQueues {
 }
 
 impl Place<'_> {
-    /// Accesses the handoff state without waking any caller. Returns the default in a queue of another kind.
+    /// Accesses the handoff state without waking any caller. Returns the default in a queue of
+    /// another kind.
     fn with_handoff<T: Default>(&self, access: impl FnOnce(&mut Handoff) -> T) -> T {
         self.with_queue(|queue| queue.handoff().map(access)).unwrap_or_default()
     }
 
-    /// Tells the head of the queue what to do next, given the `names` of the lock's slots. Takes an offered lease if
-    /// there is one. Also shortens the current gap to fit the head's `budget` and the wait limits of the callers behind
-    /// it.
+    /// Tells the head of the queue what to do next, given the `names` of the lock's slots. Takes an
+    /// offered lease if there is one. Also shortens the current gap to fit the head's `budget` and
+    /// the wait limits of the callers behind it.
     pub(crate) fn inspect(&self, names: &[LockName], budget: Option<Budget>, env: &dyn Env) -> HeadView {
         let State { queues, holders, .. } = &mut *self.local_queues.state();
         let queue = &mut queues[self.queue];
         if names.len() > 1 {
-            // Clear notifications about permits that earlier heads already took. They would only trigger a needless
-            // round.
+            // Clear notifications about permits that earlier heads already took. They would only
+            // trigger a needless round.
             queue.has_changed = false;
         }
 
@@ -257,7 +264,8 @@ impl Place<'_> {
         })
     }
 
-    /// Since when this process has kept the lock, as [recorded](LocalQueues::set_busy_since) by the previous holder.
+    /// Since when this process has kept the lock, as [recorded](LocalQueues::set_busy_since) by the
+    /// previous holder.
     pub(crate) fn busy_since(&self) -> Option<Instant> {
         self.with_handoff(|handoff| handoff.busy_since)
     }
@@ -270,8 +278,8 @@ impl Place<'_> {
         self.with_handoff(|handoff| handoff.contention = contention);
     }
 
-    /// When a holder from this queue last released. The head's ticket is never dated earlier, so that other processes
-    /// get their turn.
+    /// When a holder from this queue last released. The head's ticket is never dated earlier, so
+    /// that other processes get their turn.
     pub(crate) fn released_at(&self) -> Instant {
         self.with_handoff(|handoff| handoff.released_at)
     }

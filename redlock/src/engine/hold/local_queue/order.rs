@@ -12,7 +12,8 @@ use crate::protocol::Budget;
 pub(super) struct Waiting {
     /// `None` while the caller is busy with a round.
     pub(super) waker: Option<Waker>,
-    /// The caller's wait limit. Later callers may [overtake](Order::pass_late) it when little of that time is left.
+    /// The caller's wait limit. Later callers may [overtake](Order::pass_late) it when little of
+    /// that time is left.
     pub(super) budget: Option<Budget>,
 }
 
@@ -23,8 +24,8 @@ pub(super) struct Order {
     active: SmallVec<[u64; 2]>,
     /// The callers behind the active ones, in order of arrival.
     waiting: BTreeMap<u64, Waiting>,
-    /// The callers that were overtaken because they were about to time out. They become active only if nobody else is
-    /// waiting.
+    /// The callers that were overtaken because they were about to time out. They become active only
+    /// if nobody else is waiting.
     passed: BTreeMap<u64, Waiting>,
     /// The callers to wake after the mutex is released.
     pub(super) woken: SmallVec<[Waker; 1]>,
@@ -85,8 +86,8 @@ impl Order {
         Some(&mut self.waiting_mut(id)?.waker)
     }
 
-    /// Moves waiters that are short of time aside, and returns the first one with enough time. Each waiter is moved at
-    /// most once.
+    /// Moves waiters that are short of time aside, and returns the first one with enough time. Each
+    /// waiter is moved at most once.
     pub(super) fn pass_late(&mut self, is_late: impl Fn(Budget) -> bool) -> Option<u64> {
         loop {
             let first = self.waiting.first_entry()?;
@@ -106,7 +107,8 @@ impl Order {
         self.woken.extend(earlier.into_values().filter_map(|caller| caller.waker));
     }
 
-    /// Removes the active callers, so that the next [`resize`](Self::resize) gives their places to others.
+    /// Removes the active callers, so that the next [`resize`](Self::resize) gives their places to
+    /// others.
     pub(super) fn dismiss_active(&mut self) {
         self.active.clear();
     }

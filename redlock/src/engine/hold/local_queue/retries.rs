@@ -1,5 +1,6 @@
-//! The callers with a retry limit. Each makes its own attempts, but they share one ticket, so that a process has one
-//! place in the wait queue of the nodes. Only the first of them watches for its turn.
+//! The callers with a retry limit. Each makes its own attempts, but they share one ticket, so that
+//! a process has one place in the wait queue of the nodes. Only the first of them watches for its
+//! turn.
 
 use std::sync::Arc;
 
@@ -19,8 +20,9 @@ pub(super) struct SharedTicket {
 }
 
 impl LocalQueue {
-    /// Removes the shared ticket if it was drawn by `caller`, which is leaving. Otherwise a series of overlapping
-    /// calls could keep one old ticket, and stay at the front of the wait queue forever.
+    /// Removes the shared ticket if it was drawn by `caller`, which is leaving. Otherwise a series
+    /// of overlapping calls could keep one old ticket, and stay at the front of the wait queue
+    /// forever.
     pub(super) fn take_ticket_of(&mut self, caller: u64) -> Option<Enqueued> {
         let Rule::Retries(shared) = &mut self.rule else { return None };
         if shared.drawn_by != caller {
@@ -54,7 +56,8 @@ impl Place<'_> {
         });
     }
 
-    /// Records that a round with `ticket` won the lock. If that is still the shared ticket, removes and returns it.
+    /// Records that a round with `ticket` won the lock. If that is still the shared ticket, removes
+    /// and returns it.
     pub(crate) fn take_ticket(&self, ticket: Ticket, now: Instant) -> Option<Enqueued> {
         self.with_queue(|queue| {
             let Rule::Retries(shared) = &mut queue.rule else { return None };
@@ -79,7 +82,8 @@ impl Place<'_> {
 
     /// When a shared ticket of this queue last won the lock.
     ///
-    /// Writers date their next ticket no earlier than this, which sends the process to the back of the wait queue.
+    /// Writers date their next ticket no earlier than this, which sends the process to the back of
+    /// the wait queue.
     pub(crate) fn ticket_used_at(&self) -> Instant {
         self.with_queue(|queue| match &queue.rule {
             Rule::Retries(shared) => shared.used_at,

@@ -1,9 +1,9 @@
-//! The local queue of `try_acquire`, and of callers with a retry limit. A caller stays in this queue for just one
-//! round.
+//! The local queue of `try_acquire`, and of callers with a retry limit. A caller stays in this
+//! queue for just one round.
 //!
-//! A few callers send rounds at a time, or only one after a refusal. The waiting callers reuse the refusal of a
-//! round, but only if they arrived before it was sent. A caller thus never gets a result from before its call. Grants
-//! are never shared.
+//! A few callers send rounds at a time, or only one after a refusal. The waiting callers reuse the
+//! refusal of a round, but only if they arrived before it was sent. A caller thus never gets a
+//! result from before its call. Grants are never shared.
 
 use std::sync::Arc;
 
@@ -11,8 +11,8 @@ use super::{LocalQueue, Place, Rule};
 use crate::engine::hold::lease::RoundError;
 use crate::node::{LockMode, ReaderEntry};
 
-/// The most writers that may have a round in flight at once. More would only split the votes. After a refusal, the
-/// limit drops to one.
+/// The most writers that may have a round in flight at once. More would only split the votes. After
+/// a refusal, the limit drops to one.
 const MAX_ACTIVE_WRITERS: usize = 4;
 
 #[derive(Debug)]
@@ -46,7 +46,8 @@ impl<'a> Place<'a> {
     pub(crate) fn shared_refusal(&self) -> Option<RoundError> {
         let (refusal, sent_before) = self.with_queue(|queue| queue.tries()?.refusal.clone())?;
 
-        // Ignore a round that was sent before this caller arrived, because the lock may have been released since.
+        // Ignore a round that was sent before this caller arrived, because the lock may have been
+        // released since.
         if self.id >= sent_before {
             return None;
         }
@@ -82,10 +83,12 @@ impl Try<'_> {
         });
     }
 
-    /// Shares the refusal with the callers that arrived before the round. Later ones send one at a time.
+    /// Shares the refusal with the callers that arrived before the round. Later ones send one at a
+    /// time.
     pub(crate) fn refused(self, failure: &RoundError) {
         let Self { place, sent_before } = self;
-        // The queue counts this caller too. Avoid cloning the failure if there is nobody to share it with.
+        // The queue counts this caller too. Avoid cloning the failure if there is nobody to share
+        // it with.
         let has_others = place.waiting() > 1;
         let mut refusal = has_others.then(|| (Arc::new(failure.clone()), sent_before));
 
@@ -94,8 +97,8 @@ impl Try<'_> {
             let Some(tries) = queue.tries() else { return };
             tries.width = 1;
 
-            // Keep the refusal of the later round, because more callers can share it. The other one is dropped outside
-            // of the mutex.
+            // Keep the refusal of the later round, because more callers can share it. The other one
+            // is dropped outside of the mutex.
             let is_latest = tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before);
             if has_others && is_latest {
                 std::mem::swap(&mut tries.refusal, &mut refusal);

@@ -1,4 +1,5 @@
-//! Watches the nodes while failed renewals wait for their retry. One watch serves all locks of a client.
+//! Watches the nodes while failed renewals wait for their retry. One watch serves all locks of a
+//! client.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,7 +16,8 @@ pub(super) struct OutageWatch(Option<Outage>);
 struct Outage {
     /// The nodes to which a failed renewal had no connection.
     absent: NodeMask,
-    /// When the last of those renewals is retried anyway. There is no point in watching beyond that.
+    /// When the last of those renewals is retried anyway. There is no point in watching beyond
+    /// that.
     until: Instant,
     reconnected: BoxFuture<'static, ()>,
 }
@@ -35,8 +37,8 @@ impl OutageWatch {
             until = outage.until;
         }
 
-        // Restart the watch with this node included. The old watch may have counted a reply that the node sent before
-        // it failed.
+        // Restart the watch with this node included. The old watch may have counted a reply that
+        // the node sent before it failed.
         absent.insert(node);
         let reconnected = Box::pin(Arc::clone(driver).await_return(absent));
         self.0 = Some(Outage { absent, until, reconnected });

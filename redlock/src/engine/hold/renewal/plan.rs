@@ -1,9 +1,9 @@
-//! The order of renewals: first by the time when they are due, then by the time when the lock would be lost.
-//! Pure code without a clock.
+//! The order of renewals: first by the time when they are due, then by the time when the lock would
+//! be lost. Pure code without a clock.
 //!
-//! With 100,000 locks, each operation here runs about 30,000 times a second, and even a lock that is released
-//! immediately must be added and removed. So operations avoid searching: entries are addressed by index, and renewals
-//! share points in time (see [`Grid`]).
+//! With 100,000 locks, each operation here runs about 30,000 times a second, and even a lock that
+//! is released immediately must be added and removed. So operations avoid searching: entries are
+//! addressed by index, and renewals share points in time (see [`Grid`]).
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -13,8 +13,8 @@ use slab::Slab;
 
 use crate::id::{Instant, nanos};
 
-/// Identifies an entry of the plan. Indices are reused and serial numbers are not, so an old ticket does not
-/// match a new entry.
+/// Identifies an entry of the plan. Indices are reused and serial numbers are not, so an old ticket
+/// does not match a new entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RenewalTicket {
     index: usize,
@@ -39,27 +39,27 @@ pub(super) struct Plan<T> {
     added: u64,
     /// Indices of the entries, by the time when they are due.
     times: BTreeMap<Instant, Vec<usize>>,
-    /// Entries that are due and not taken yet, ordered by the end of their validity. Removed entries are
-    /// skipped later.
+    /// Entries that are due and not taken yet, ordered by the end of their validity. Removed
+    /// entries are skipped later.
     backlog: BinaryHeap<Reverse<(Instant, RenewalTicket)>>,
 }
 
 #[derive(Debug)]
 struct Slot<T> {
     serial: u64,
-    /// The entry's index in the list that `Plan::times` keeps for its due time. `None` while the entry is in the
-    /// backlog or being renewed.
+    /// The entry's index in the list that `Plan::times` keeps for its due time. `None` while the
+    /// entry is in the backlog or being renewed.
     at: Option<usize>,
     times: Times,
-    /// The time of a call to `hasten` that no renewal has served yet. If the entry was being renewed during that
-    /// call, its next renewal is due by this time.
+    /// The time of a call to `hasten` that no renewal has served yet. If the entry was being
+    /// renewed during that call, its next renewal is due by this time.
     hastened: Option<Instant>,
     early_retry: EarlyRetry,
     value: T,
 }
 
-/// Whether a reconnect may trigger an early retry of a failed renewal. A full pause follows each early retry, so a
-/// flapping node at most doubles the retries.
+/// Whether a reconnect may trigger an early retry of a failed renewal. A full pause follows each
+/// early retry, so a flapping node at most doubles the retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum EarlyRetry {
     /// There is no failed renewal to retry.
@@ -108,15 +108,16 @@ impl<T> Plan<T> {
 
     /// Removes an entry. `None` if it was removed before.
     pub(super) fn remove(&mut self, ticket: RenewalTicket) -> Option<T> {
-        // Check the ticket first, so that an old one cannot remove a newer entry with the same index.
+        // Check the ticket first, so that an old one cannot remove a newer entry with the same
+        // index.
         self.get(ticket)?;
 
         self.unschedule(ticket.index);
         self.slots.try_remove(ticket.index).map(|slot| slot.value)
     }
 
-    /// Schedules the entry's next renewal, replacing any that was already scheduled. Returns `false` if the entry was
-    /// removed.
+    /// Schedules the entry's next renewal, replacing any that was already scheduled. Returns
+    /// `false` if the entry was removed.
     pub(super) fn schedule(&mut self, ticket: RenewalTicket, mut times: Times) -> bool {
         if self.get(ticket).is_none() {
             return false;
@@ -135,7 +136,8 @@ impl<T> Plan<T> {
         true
     }
 
-    /// Makes every entry due now. An entry that is currently being renewed is due again as soon as that renewal ends.
+    /// Makes every entry due now. An entry that is currently being renewed is due again as soon as
+    /// that renewal ends.
     pub(super) fn hasten(&mut self, now: Instant) {
         for (_, slot) in &mut self.slots {
             slot.hastened = Some(now);
@@ -159,8 +161,8 @@ impl<T> Plan<T> {
         }
     }
 
-    /// Allows [`hasten_retries`](Self::hasten_retries) to retry this entry's failed renewal early. Does nothing if
-    /// that renewal was itself an early retry.
+    /// Allows [`hasten_retries`](Self::hasten_retries) to retry this entry's failed renewal early.
+    /// Does nothing if that renewal was itself an early retry.
     pub(super) fn allow_early_retry(&mut self, ticket: RenewalTicket) {
         if self.get(ticket).is_none() {
             return;
@@ -188,7 +190,8 @@ impl<T> Plan<T> {
         }
     }
 
-    /// Cancels the planned renewal of an entry. Does nothing if it is in the backlog or being renewed.
+    /// Cancels the planned renewal of an entry. Does nothing if it is in the backlog or being
+    /// renewed.
     fn unschedule(&mut self, index: usize) {
         let Some(slot) = self.slots.get_mut(index) else { return };
         let Some(position) = slot.at.take() else { return };
@@ -224,8 +227,8 @@ impl<T> Plan<T> {
         }
     }
 
-    /// Takes the entry that expires first from the backlog. `must_wait` is told whether that entry is urgent, and can
-    /// return `true` to leave it there.
+    /// Takes the entry that expires first from the backlog. `must_wait` is told whether that entry
+    /// is urgent, and can return `true` to leave it there.
     pub(super) fn take_due(
         &mut self,
         now: Instant,
@@ -249,7 +252,8 @@ impl<T> Plan<T> {
         Some((ticket, &slot.value))
     }
 
-    /// Discards the tickets of removed entries from the front of the backlog, and returns the first live one.
+    /// Discards the tickets of removed entries from the front of the backlog, and returns the first
+    /// live one.
     fn first_in_backlog(&mut self) -> Option<RenewalTicket> {
         loop {
             let &Reverse((_, ticket)) = self.backlog.peek()?;
@@ -278,8 +282,8 @@ impl<T> Plan<T> {
     }
 }
 
-/// Rounds points in time down to a grid. Renewals that are due at about the same time then share one wake-up,
-/// and a node can process their requests together.
+/// Rounds points in time down to a grid. Renewals that are due at about the same time then share
+/// one wake-up, and a node can process their requests together.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Grid {
     /// The offset of the grid. It is random, so that the clients of a machine do not renew in step.
@@ -296,10 +300,11 @@ impl Grid {
         Self { phase: random % Self::MAX_SPACING_NANOS }
     }
 
-    /// The last point of the grid at or before `at`. The spacing depends on the TTL, and the points of a coarser grid
-    /// are a subset of those of a finer one.
+    /// The last point of the grid at or before `at`. The spacing depends on the TTL, and the points
+    /// of a coarser grid are a subset of those of a finer one.
     pub(super) fn before(self, at: Instant, ttl: Duration) -> Instant {
-        // Round the spacing down to a power of two, so that the grids for different TTLs share their points.
+        // Round the spacing down to a power of two, so that the grids for different TTLs share
+        // their points.
         let max_spacing = (nanos(ttl) / Self::MIN_POINTS_PER_TTL).clamp(1, Self::MAX_SPACING_NANOS);
         let spacing = 1 << max_spacing.ilog2();
 

@@ -41,8 +41,8 @@ pub struct NodeState {
     pub standing: MemoryStatus,
     /// The remaining quarantine time, by its own clock; `None` if it is not in quarantine.
     pub quarantined_for: Option<Duration>,
-    /// How far its clock is ahead of this machine's wall clock, in microseconds. The error is up to half a
-    /// round trip. `None` if the node does not report the time of day.
+    /// How far its clock is ahead of this machine's wall clock, in microseconds. The error is up to
+    /// half a round trip. `None` if the node does not report the time of day.
     pub clock_ahead: Option<i64>,
 }
 
@@ -57,8 +57,9 @@ impl FleetView {
         self.reached() >= self.quorum.size()
     }
 
-    /// The nodes that refuse clients with this configuration, because they belong to another node set. Either
-    /// the configuration was not updated after a change of the set, or the nodes were unreachable during it.
+    /// The nodes that refuse clients with this configuration, because they belong to another node
+    /// set. Either the configuration was not updated after a change of the set, or the nodes were
+    /// unreachable during it.
     pub fn of_other_sets(&self) -> impl Iterator<Item = &NodeState> {
         self.nodes.iter().filter(|node| node.is_of_another_set(self.node_set))
     }
@@ -87,7 +88,8 @@ impl NodeState {
             _ => None,
         };
 
-        // Only compare settable clocks with our wall clock, because the others do not show the time of day.
+        // Only compare settable clocks with our wall clock, because the others do not show the time
+        // of day.
         let is_comparable = node.abilities().settable_clock && identity.is_ok();
         let clock_ahead = match time {
             Some(time) if is_comparable => Some(lead_over_wall_clock(time, env)),
@@ -98,7 +100,8 @@ impl NodeState {
     }
 }
 
-/// How many microseconds a node's time is ahead of this machine's wall clock. Negative if it is behind.
+/// How many microseconds a node's time is ahead of this machine's wall clock. Negative if it is
+/// behind.
 fn lead_over_wall_clock(time: u64, env: &dyn Env) -> i64 {
     let theirs = i64::try_from(time).unwrap_or(i64::MAX);
     let ours = i64::try_from(env.wall_micros()).unwrap_or(i64::MAX);

@@ -17,21 +17,24 @@ pub struct Holding {
     pub holder: Option<Holder>,
     /// How long it has held the lock. Compares the holder's wall clock with ours.
     pub held_for: Option<Duration>,
-    /// How long a quorum of nodes will keep the lock if it is not renewed; `None` if it never expires.
+    /// How long a quorum of nodes will keep the lock if it is not renewed; `None` if it never
+    /// expires.
     pub remaining: Option<Duration>,
-    /// The highest fencing counter that a quorum of the holder's nodes has reached. The holder's token is
-    /// this number, or a smaller one if the holder may hand the lock over within its process. The next
-    /// holder's token is greater. `None` for readers.
+    /// The highest fencing counter that a quorum of the holder's nodes has reached. The holder's
+    /// token is this number, or a smaller one if the holder may hand the lock over within its
+    /// process. The next holder's token is greater. `None` for readers.
     pub token: Option<FencingToken>,
     /// How many of the nodes that replied have granted the lock to this holder.
     pub votes: usize,
-    /// If true, nobody holds the lock: its holder was [revoked](crate::Locks::revoke), and others are kept
-    /// out until its validity would have ended. [`Holding::holder`] and [`Holding::held_for`] then tell who
-    /// revoked it, and how long ago.
+    /// If true, nobody holds the lock: its holder was [revoked](crate::Locks::revoke), and others
+    /// are kept out until its validity would have ended. [`Holding::holder`] and
+    /// [`Holding::held_for`] then tell who revoked it, and how long ago.
     pub is_revoked: bool,
-    /// The number of [readers](LockView::readers) that this value stands for; 0 for an exclusive holder.
+    /// The number of [readers](LockView::readers) that this value stands for; 0 for an exclusive
+    /// holder.
     pub readers: usize,
-    /// Whether the acquisition spent its entire wait behind one and the same holder in this process.
+    /// Whether the acquisition spent its entire wait behind one and the same holder in this
+    /// process.
     pub(crate) is_own: bool,
 }
 
@@ -41,8 +44,9 @@ impl Holding {
         Self::of_replies(view, owner, view.replies().filter(|reply| reply.owner == Some(owner)).collect())
     }
 
-    /// Describes an owner from its `replies`. For the remaining time and the counter, uses the highest value that a
-    /// quorum reaches. With fewer replies than a quorum, uses the lowest value.
+    /// Describes an owner from its `replies`. For the remaining time and the counter, uses the
+    /// highest value that a quorum reaches. With fewer replies than a quorum, uses the lowest
+    /// value.
     pub(super) fn of_replies(view: &LockView, owner: OwnerId, replies: Vec<&Inspection>) -> Self {
         let votes = replies.len();
 
@@ -73,10 +77,12 @@ impl Holding {
         }
     }
 
-    /// Describes a holder in this process that kept an acquisition waiting until it gave up. The `Busy` error then
-    /// points out that the caller may have been waiting for a lock that it holds itself.
+    /// Describes a holder in this process that kept an acquisition waiting until it gave up. The
+    /// `Busy` error then points out that the caller may have been waiting for a lock that it holds
+    /// itself.
     ///
-    /// `shown` is the holder that an inspection found. If there is none, the description comes from local state.
+    /// `shown` is the holder that an inspection found. If there is none, the description comes from
+    /// local state.
     pub(crate) fn of_this_process(hold: &Hold, shown: Option<Self>) -> Self {
         let now = hold.lease.now();
         if let Some(shown) = shown {
@@ -103,8 +109,8 @@ fn nth_largest<T: Ord + Copy>(all: impl Iterator<Item = T>, n: usize) -> Option<
     all.into_iter().rev().nth(n)
 }
 
-/// The holder description that appears in the most replies. Nodes can disagree, because some may still have the text
-/// from before the last renewal.
+/// The holder description that appears in the most replies. Nodes can disagree, because some may
+/// still have the text from before the last renewal.
 fn most_frequent_description<'a>(replies: &[&'a Inspection]) -> Option<&'a Description> {
     let all: Vec<&Description> = replies.iter().filter_map(|reply| reply.description.as_ref()).collect();
     all.iter().copied().max_by_key(|&one| all.iter().filter(|&&other| other == one).count())

@@ -18,11 +18,13 @@ use crate::protocol::safety::validation::Purpose;
 /// How many names are inspected concurrently.
 const MAX_CONCURRENT_INSPECTIONS: usize = 64;
 
-/// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder is unknown.
+/// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder
+/// is unknown.
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub struct ListError {
-    /// How many nodes have listed their locks. Nodes that have lost their data, or belong to another set, do not count.
+    /// How many nodes have listed their locks. Nodes that have lost their data, or belong to
+    /// another set, do not count.
     pub listed: usize,
     /// How many nodes must list their locks to be sure that none is missed.
     pub needed: usize,
@@ -57,7 +59,8 @@ fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
     views.iter().filter(|view| view.occupancy() == Occupancy::Unknown)
 }
 
-/// Lists all held locks. If the list may be incomplete, returns an error that contains the locks found so far.
+/// Lists all held locks. If the list may be incomplete, returns an error that contains the locks
+/// found so far.
 pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockView>, ListError> {
     let validator = driver.query_validator(Purpose::Query);
     let needed = validator.witnesses();
@@ -68,8 +71,8 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     let listed = count_validated(&replies);
     driver.log_list("list", started, listed >= needed, &replies);
 
-    // A listed key does not prove that the lock is held, so inspect each name. Drop it only if it certainly has no
-    // holder.
+    // A listed key does not prove that the lock is held, so inspect each name. Drop it only if it
+    // certainly has no holder.
     let inspections = futures::stream::iter(names).map(|name| inspect_with_retries(driver, name, timeout));
     let views = inspections.buffered(MAX_CONCURRENT_INSPECTIONS);
     let found: Vec<LockView> =
@@ -85,11 +88,11 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     Err(ListError { listed, needed, nodes: undecided.doubts(), found })
 }
 
-/// Collects lock names from the nodes until `needed` of them have returned a valid list. Returns the names, and the
-/// outcome of each request that finished.
+/// Collects lock names from the nodes until `needed` of them have returned a valid list. Returns
+/// the names, and the outcome of each request that finished.
 ///
-/// Also waits for any node that has ended up in another fleet (a separate group of voting nodes). Our other nodes do
-/// not know about the locks that are held there.
+/// Also waits for any node that has ended up in another fleet (a separate group of voting nodes).
+/// Our other nodes do not know about the locks that are held there.
 async fn collect_names(
     driver: &Driver,
     validator: &QueryValidator<'_>,
@@ -119,8 +122,8 @@ async fn collect_names(
 async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     let names = names_of(driver, node).await?;
 
-    // Check the clock with a probe, because a list does not include the time. A clock that jumped forward may have
-    // expired keys early.
+    // Check the clock with a probe, because a list does not include the time. A clock that jumped
+    // forward may have expired keys early.
     let is_clock_watched = driver.restart_guard.is_some() && driver.nodes()[node].abilities().settable_clock;
     if is_clock_watched {
         for (_, reply) in driver.probe_each([node], driver.admin_timeout()).await {
@@ -130,7 +133,8 @@ async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<Loc
     Ok(names)
 }
 
-/// Lists the lock names on one node. Retries if the node is not ready, which happens just after its marker has changed.
+/// Lists the lock names on one node. Retries if the node is not ready, which happens just after its
+/// marker has changed.
 async fn names_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     for pause in RETRY_PAUSES {
         match driver.list(node).await {

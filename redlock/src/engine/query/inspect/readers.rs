@@ -7,8 +7,8 @@ use super::{Holding, LockView};
 use crate::node::{Inspection, OwnerId, ReaderEntry};
 
 impl LockView {
-    /// The readers of a [shared](crate::Lock::shared) lock that a quorum of nodes names, the oldest first. Revoked
-    /// readers that still keep writers out come last.
+    /// The readers of a [shared](crate::Lock::shared) lock that a quorum of nodes names, the oldest
+    /// first. Revoked readers that still keep writers out come last.
     pub fn readers(&self) -> Vec<Holding> {
         let confirmed =
             self.named_readers().filter(|&reader| self.votes_of_reader(reader) >= self.quorum.size());
@@ -25,8 +25,8 @@ impl LockView {
         Holding { readers: 1, ..Holding::of_replies(self, reader, replies.iter().collect()) }
     }
 
-    /// Whether some reader is short of a quorum, but could still reach one with the outstanding replies. `more` is the
-    /// number of those replies.
+    /// Whether some reader is short of a quorum, but could still reach one with the outstanding
+    /// replies. `more` is the number of those replies.
     pub(super) fn has_undecided_reader(&self, more: usize) -> bool {
         let undecided = self.quorum.size().saturating_sub(more)..self.quorum.size();
         self.named_readers().any(|reader| undecided.contains(&self.votes_of_reader(reader)))
@@ -45,9 +45,9 @@ impl LockView {
 }
 
 impl Holding {
-    /// Merges `readers` into one `Holding`. It describes the first reader, but has the number of readers and the latest
-    /// expiry among them. Revoked readers are sorted last, and are only included in the number if all readers are
-    /// revoked.
+    /// Merges `readers` into one `Holding`. It describes the first reader, but has the number of
+    /// readers and the latest expiry among them. Revoked readers are sorted last, and are only
+    /// included in the number if all readers are revoked.
     pub(crate) fn of_readers(readers: &[Self]) -> Option<Self> {
         let first = readers.first()?;
         Some(Self {
@@ -58,8 +58,8 @@ impl Holding {
     }
 }
 
-/// Converts a reader's entry to the form used for an exclusive lock. The counter is omitted, because later readers may
-/// have advanced it beyond this reader's token.
+/// Converts a reader's entry to the form used for an exclusive lock. The counter is omitted,
+/// because later readers may have advanced it beyond this reader's token.
 fn as_exclusive(entry: &ReaderEntry) -> Inspection {
     Inspection::new(true, Some(entry.remaining)).of_owner(entry.owner, entry.description.clone())
 }

@@ -12,15 +12,15 @@ use crate::id::LockName;
 use crate::node::{Inspection, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::safety::validation::Purpose;
 
-/// The pauses before a query with an unknown result is repeated. It may have coincided with a round in flight, or a
-/// node that is reconnecting.
+/// The pauses before a query with an unknown result is repeated. It may have coincided with a round
+/// in flight, or a node that is reconnecting.
 pub(super) const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
-/// How many times an inspection is repeated because flow control skipped a node. A slow node may be skipped for as long
-/// as the load lasts, so this needs a limit.
+/// How many times an inspection is repeated because flow control skipped a node. A slow node may be
+/// skipped for as long as the load lasts, so this needs a limit.
 const MAX_SKIPS: usize = 2;
 
-/// Inspects a lock, and waits for every node even if the result is already certain. Reports use this to show all nodes.
-/// Revocations use it to find the nodes that still need a tombstone.
+/// Inspects a lock, and waits for every node even if the result is already certain. Reports use
+/// this to show all nodes. Revocations use it to find the nodes that still need a tombstone.
 pub(crate) async fn inspect_all_nodes(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inspection = async {
         let validator = driver.query_validator(Purpose::Query);
@@ -39,7 +39,8 @@ pub(crate) async fn inspect(driver: &Driver, name: LockName, timeout: Duration) 
     inspect_with_rank(Rank::Query, driver, name, timeout).await
 }
 
-/// Like [`inspect`]. Repeats it up to `MAX_SKIPS` times if flow control has dropped a request that the result needs.
+/// Like [`inspect`]. Repeats it up to `MAX_SKIPS` times if flow control has dropped a request that
+/// the result needs.
 pub(crate) fn inspect_with_rank(
     mut rank: Rank,
     driver: &Driver,
@@ -87,7 +88,8 @@ fn is_decided(
         return false;
     }
     if validator.awaits_second_fleet(replies) {
-        // A configured node belongs to another fleet, and has not replied. Only it can show that fleet's holders.
+        // A configured node belongs to another fleet, and has not replied. Only it can show that
+        // fleet's holders.
         return false;
     }
 
@@ -114,7 +116,8 @@ pub(crate) fn inspect_with_retries(
     })
 }
 
-/// Validates the replies, and puts them in the order of the nodes. A missing reply becomes an error, never "vacant".
+/// Validates the replies, and puts them in the order of the nodes. A missing reply becomes an
+/// error, never "vacant".
 fn view(
     driver: &Driver,
     name: LockName,

@@ -1,5 +1,6 @@
-//! Remembers which ZooKeeper ensemble each address led to. A survey (one query to every address) identifies ensembles
-//! by markers that vanish with their sessions, so replies from different surveys cannot be compared directly.
+//! Remembers which ZooKeeper ensemble each address led to. A survey (one query to every address)
+//! identifies ensembles by markers that vanish with their sessions, so replies from different
+//! surveys cannot be compared directly.
 
 use std::collections::{HashMap, HashSet};
 
@@ -30,8 +31,8 @@ impl StoreIdentity for Ensemble {
 #[derive(Debug, Default)]
 pub(crate) struct History {
     ids: HashMap<usize, String>,
-    /// Pairs of addresses that led to different ensembles when both last replied. This is the only way to tell a copy
-    /// of an ensemble from the original, because both have the same id.
+    /// Pairs of addresses that led to different ensembles when both last replied. This is the only
+    /// way to tell a copy of an ensemble from the original, because both have the same id.
     apart: HashSet<(usize, usize)>,
 }
 
@@ -52,7 +53,8 @@ impl History {
         }
     }
 
-    /// Converts the replies to evidence, substituting the last known reply for each address that failed.
+    /// Converts the replies to evidence, substituting the last known reply for each address that
+    /// failed.
     pub(crate) fn complete(&self, replies: &[Evidence<impl StoredId>]) -> Vec<Evidence<Ensemble>> {
         // Fall back on old replies only when there are no more fresh ones to wait for.
         let is_any_pending = replies.iter().any(|reply| matches!(reply, Evidence::Pending));
@@ -77,8 +79,8 @@ impl History {
         evidence
     }
 
-    /// The ensemble that a silent address last led to. Returns `None` if that is unknown, or if none of the addresses
-    /// replied.
+    /// The ensemble that a silent address last led to. Returns `None` if that is unknown, or if
+    /// none of the addresses replied.
     pub(crate) fn recall(&self, silent: usize, replies: &[Evidence<impl StoredId>]) -> Option<Ensemble> {
         let mut possible = group_by_store(replies);
         if possible.is_empty() {

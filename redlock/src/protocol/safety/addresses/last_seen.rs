@@ -1,15 +1,16 @@
-//! Remembers which store each address led to, for stores with a stable identity such as etcd and Redis Cluster.
+//! Remembers which store each address led to, for stores with a stable identity such as etcd and
+//! Redis Cluster.
 
 use super::{Evidence, StoreIdentity, group_by_store};
 
 /// Controls when an address that fails is assumed to still lead to the store from its last reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Retention {
-    /// Always use the last reply. A client then switches to a replacement store only once a majority of the addresses
-    /// lead to it.
+    /// Always use the last reply. A client then switches to a replacement store only once a
+    /// majority of the addresses lead to it.
     Always,
-    /// Use the last reply only while the addresses disagree. At other times failed addresses are ignored, so a single
-    /// reply is enough to switch to a replacement store.
+    /// Use the last reply only while the addresses disagree. At other times failed addresses are
+    /// ignored, so a single reply is enough to switch to a replacement store.
     WhileDivided,
 }
 
@@ -27,19 +28,20 @@ impl<T: StoreIdentity + Clone> LastSeen<T> {
         Self { stores: vec![None; addresses], retention, is_divided: false }
     }
 
-    /// Remembers the new replies, and returns the evidence to compare. If the [`Retention`] allows it, an address
-    /// that failed is represented by its last reply.
+    /// Remembers the new replies, and returns the evidence to compare. If the [`Retention`] allows
+    /// it, an address that failed is represented by its last reply.
     pub(crate) fn complete(&mut self, mut evidence: Vec<Evidence<T>>) -> Vec<Evidence<T>> {
         let recalls_failed = self.is_divided || self.retention == Retention::Always;
         for (current, last) in evidence.iter_mut().zip(&mut self.stores) {
             match current {
                 Evidence::Store(store) => *last = Some(store.clone()),
-                // Reuse the last reply, so that the wrong store cannot win just because the other addresses are down.
+                // Reuse the last reply, so that the wrong store cannot win just because the other
+                // addresses are down.
                 Evidence::Missing if recalls_failed => {
                     *current = last.clone().map_or(Evidence::Missing, Evidence::Store);
                 }
-                // While the addresses disagree, wait for this address's own reply. The server that lists it may have
-                // moved to another store and kept an outdated member list.
+                // While the addresses disagree, wait for this address's own reply. The server that
+                // lists it may have moved to another store and kept an outdated member list.
                 Evidence::Listed if self.is_divided => *current = Evidence::Pending,
                 _ => {}
             }

@@ -1,8 +1,8 @@
-//! Remembers which sentinels were outvoted. Their old replies cannot be reused as evidence, because a failover
-//! legitimately changes the master.
+//! Remembers which sentinels were outvoted. Their old replies cannot be reused as evidence, because
+//! a failover legitimately changes the master.
 
-/// The sentinels that a majority overruled, each with the master that it named. They stay excluded even if that
-/// majority stops replying.
+/// The sentinels that a majority overruled, each with the master that it named. They stay excluded
+/// even if that majority stops replying.
 #[derive(Debug)]
 pub(crate) struct Overruled<M> {
     strays: Vec<(usize, M)>,
@@ -15,8 +15,8 @@ impl<M> Default for Overruled<M> {
 }
 
 impl<M: PartialEq> Overruled<M> {
-    /// Records the sentinels that were overruled in a comparison. Sentinels that did not name a master this time keep
-    /// their entries.
+    /// Records the sentinels that were overruled in a comparison. Sentinels that did not name a
+    /// master this time keep their entries.
     pub(crate) fn record<C>(&mut self, claims: &[Option<C>], strays: Vec<(usize, M)>) {
         self.strays.retain(|(sentinel, _)| claims[*sentinel].is_none());
         self.strays.extend(strays);
@@ -27,7 +27,8 @@ impl<M: PartialEq> Overruled<M> {
         self.strays.retain(|(_, master)| master != agreed);
     }
 
-    /// Whether this sentinel was overruled for naming this master, so that its reply must be ignored.
+    /// Whether this sentinel was overruled for naming this master, so that its reply must be
+    /// ignored.
     pub(crate) fn contains(&self, sentinel: usize, master: &M) -> bool {
         self.strays.iter().any(|(stray, its_master)| *stray == sentinel && its_master == master)
     }

@@ -154,7 +154,8 @@ fn single_node_is_its_own_median() {
     assert_eq!(clocks.trust(0, now), Trust::Trusted);
 }
 
-/// Whether a prompt clock that is `ahead` is trusted, after readings of all others with these bounds.
+/// Whether a prompt clock that is `ahead` is trusted, after readings of all others with these
+/// bounds.
 fn is_trusted_beside(ahead: i64, readings: &[(i64, i64)]) -> bool {
     let mut world = World::new();
     for &(least, most) in readings {

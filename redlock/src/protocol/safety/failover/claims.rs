@@ -1,7 +1,8 @@
 //! Decides which master to use if sentinels name different ones.
 //!
-//! The disagreement is harmless if the addresses lead to the same server, if one master has replaced the other, or if
-//! one is gone. Any other disagreement is settled by the [rule for addresses](crate::protocol::safety::addresses).
+//! The disagreement is harmless if the addresses lead to the same server, if one master has
+//! replaced the other, or if one is gone. Any other disagreement is settled by the
+//! [rule for addresses](crate::protocol::safety::addresses).
 
 use crate::protections::Protections;
 use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity};
@@ -24,7 +25,8 @@ pub(crate) struct Claim<A> {
 /// The result of the client's own query to a named master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It is a master. `history` is its replication id, and `predecessor` is that of the master it replaced.
+    /// It is a master. `history` is its replication id, and `predecessor` is that of the master it
+    /// replaced.
     Master {
         history: String,
         predecessor: Option<String>,
@@ -41,8 +43,8 @@ impl<A: PartialEq> Claim<A> {
         matches!(self.role, Role::Master { .. })
     }
 
-    /// Whether the server can no longer grant locks. Being unreachable from here is not enough: if its sentinel reaches
-    /// it, other clients may too.
+    /// Whether the server can no longer grant locks. Being unreachable from here is not enough: if
+    /// its sentinel reaches it, other clients may too.
     pub(crate) fn is_gone(&self) -> bool {
         match self.role {
             Role::Master { .. } => false,
@@ -73,8 +75,8 @@ impl<A: PartialEq> Claim<A> {
 
     /// Whether a failover has replaced the other master by this one.
     fn replaces(&self, other: &Self) -> bool {
-        // Only compare different servers that are related by replication. Epochs from independent groups of sentinels
-        // are not comparable.
+        // Only compare different servers that are related by replication. Epochs from independent
+        // groups of sentinels are not comparable.
         if self.is_same_server(other) || !self.is_related(other) {
             return false;
         }
@@ -92,7 +94,8 @@ impl<A: PartialEq> StoreIdentity for Claim<A> {
     }
 }
 
-/// The result of comparing the masters that the sentinels name. Each sentinel is given as its index in the claims.
+/// The result of comparing the masters that the sentinels name. Each sentinel is given as its index
+/// in the claims.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Choice {
     pub(crate) agreement: Agreement,
@@ -101,10 +104,11 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
-    /// Compares the claims of all configured sentinels. The claim is `None` for a sentinel that did not name a master.
+    /// Compares the claims of all configured sentinels. The claim is `None` for a sentinel that did
+    /// not name a master.
     pub(crate) fn of<A: Clone + PartialEq>(claims: &[Option<Claim<A>>], protections: Protections) -> Self {
-        // Include dead masters at first. A majority of sentinels wins even while its master is dead, because it will
-        // promote a replica.
+        // Include dead masters at first. A majority of sentinels wins even while its master is
+        // dead, because it will promote a replica.
         let mut agreement = compare(claims, protections, |_| true);
         if let Agreement::Conflict { .. } = agreement {
             agreement = compare(claims, protections, |claim| !claim.is_gone());
@@ -122,13 +126,13 @@ impl Choice {
             }
 
             match chosen {
-                // Two different masters remain, and neither has replaced the other. This happens when two replicas of
-                // one master were promoted, so report a conflict.
+                // Two different masters remain, and neither has replaced the other. This happens
+                // when two replicas of one master were promoted, so report a conflict.
                 Some((first, earlier)) if !earlier.is_same_server(claim) && protections.one_store() => {
                     return Self { agreement: Agreement::Conflict { first, second: sentinel }, chosen: None };
                 }
-                // Both sentinels name the same server, perhaps under different addresses. Keep the address that
-                // replied, because this client may be unable to reach the other.
+                // Both sentinels name the same server, perhaps under different addresses. Keep the
+                // address that replied, because this client may be unable to reach the other.
                 Some((_, earlier)) if earlier.is_running() => {}
                 _ => chosen = Some((sentinel, claim)),
             }

@@ -1,27 +1,30 @@
 //! Decides whether a replica that has left its master may be the next master.
 //!
-//! The replica's own reply is the best evidence, because it also reveals a manual promotion. If it does not reply, we
-//! ask the sentinels. The sentinel that leads a failover flags the chosen replica as `promoted`, from before the
-//! promotion until it announces the new master. Only that sentinel shows the flag, so all of them must reply.
+//! The replica's own reply is the best evidence, because it also reveals a manual promotion. If it
+//! does not reply, we ask the sentinels. The sentinel that leads a failover flags the chosen
+//! replica as `promoted`, from before the promotion until it announces the new master. Only that
+//! sentinel shows the flag, so all of them must reply.
 //!
-//! A refused connection does not count as a reply, because it may come from a proxy in front of a running server. It
-//! never overrides a sentinel's report.
+//! A refused connection does not count as a reply, because it may come from a proxy in front of a
+//! running server. It never overrides a sentinel's report.
 
 use std::time::Duration;
 
 use super::{Decision, Gap, Objection, PendingGrant, max_wait};
 use crate::id::Instant;
 
-/// How long a replica stays a suspect. If the sentinels have not announced it as the new master by then, we assume
-/// that it was detached manually. The value allows for Sentinel's TILT mode, a pause of 30 s.
+/// How long a replica stays a suspect. If the sentinels have not announced it as the new master by
+/// then, we assume that it was detached manually. The value allows for Sentinel's TILT mode, a
+/// pause of 30 s.
 const MAX_FAILOVER: Duration = Duration::from_secs(60);
-/// A replica that is silent for this long is not being promoted: sentinels never choose one that has been silent for
-/// 5 s.
+/// A replica that is silent for this long is not being promoted: sentinels never choose one that
+/// has been silent for 5 s.
 pub(super) const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// How long grants wait for evidence, counted from when the replica left. After that they fail immediately.
+/// How long grants wait for evidence, counted from when the replica left. After that they fail
+/// immediately.
 const MAX_EVIDENCE_WAIT: Duration = Duration::from_secs(2);
-/// The time allowed for a suspect's own reply is at most the lock's TTL divided by this. The default node timeout is
-/// the same fraction of the TTL.
+/// The time allowed for a suspect's own reply is at most the lock's TTL divided by this. The
+/// default node timeout is the same fraction of the TTL.
 const REPLY_PART_OF_TTL: u32 = 20;
 
 /// The result of a query to a suspect.
@@ -29,10 +32,11 @@ const REPLY_PART_OF_TTL: u32 = 20;
 pub(crate) enum Inquiry {
     /// It was promoted to replace its master.
     Promoted,
-    /// The suspect is still a replica, or it is a former master that the current master has replaced.
+    /// The suspect is still a replica, or it is a former master that the current master has
+    /// replaced.
     NotPromoted,
-    /// The suspect is a master with an unrelated replication history. It has probably restarted, so we cannot tell
-    /// whether it was promoted before that.
+    /// The suspect is a master with an unrelated replication history. It has probably restarted, so
+    /// we cannot tell whether it was promoted before that.
     Restarted,
     /// Its address refuses connections. It has probably stopped.
     Stopped,
@@ -58,8 +62,8 @@ pub(crate) enum SentinelReport {
 }
 
 impl SentinelReport {
-    /// Whether this report supersedes an earlier one from the same sentinel. A failed query never replaces an actual
-    /// reply.
+    /// Whether this report supersedes an earlier one from the same sentinel. A failed query never
+    /// replaces an actual reply.
     fn replaces(self, earlier: Self) -> bool {
         match self {
             Self::Failover | Self::NoFailover => true,
@@ -77,7 +81,8 @@ pub(super) enum SentinelEvidence {
     Failover,
     /// A majority of sentinels report that there is no failover, and all others have stopped.
     NoFailover,
-    /// A failover cannot be ruled out, because it may be led by a sentinel that gave no usable reply.
+    /// A failover cannot be ruled out, because it may be led by a sentinel that gave no usable
+    /// reply.
     Inconclusive,
     /// The first queries have not ended.
     Pending,
@@ -95,8 +100,8 @@ impl SentinelEvidence {
             return Self::Inconclusive;
         }
 
-        // Require actual replies from a majority. If most sentinels seem stopped, the real cause may be a failed
-        // gateway in front of them.
+        // Require actual replies from a majority. If most sentinels seem stopped, the real cause
+        // may be a failed gateway in front of them.
         let replies = reports.iter().filter(|&&report| report == SentinelReport::NoFailover).count();
         if replies * 2 <= reports.len() {
             return Self::Inconclusive;
@@ -108,7 +113,8 @@ impl SentinelEvidence {
 
 /// The time for which a grant waits for a suspect's own reply.
 fn reply_time(grant: &PendingGrant) -> Duration {
-    // A release has no TTL to limit the wait. Cap it anyway, so that a long node timeout cannot make the release fail.
+    // A release has no TTL to limit the wait. Cap it anyway, so that a long node timeout cannot
+    // make the release fail.
     if grant.ttl.is_zero() {
         return grant.node_timeout.min(MAX_EVIDENCE_WAIT);
     }
@@ -125,13 +131,16 @@ pub(super) struct Suspect<A> {
     since: Instant,
     /// How long the replica had already been silent when it left.
     earlier_silence: Duration,
-    /// The result of the latest query to this replica. It is `Silent` until the first query has ended.
+    /// The result of the latest query to this replica. It is `Silent` until the first query has
+    /// ended.
     inquiry: Inquiry,
-    /// Whether the replica has ever confirmed its promotion. This stays set even if it stops replying.
+    /// Whether the replica has ever confirmed its promotion. This stays set even if it stops
+    /// replying.
     was_promoted: bool,
     /// The report of each sentinel. Empty until the first queries have begun.
     reports: Vec<SentinelReport>,
-    /// How long this client has waited for the reports, excluding any time for which its process was paused.
+    /// How long this client has waited for the reports, excluding any time for which its process
+    /// was paused.
     report_wait: Duration,
 }
 
@@ -159,15 +168,15 @@ impl<A: Clone> Suspect<A> {
             return Decision::Refuse(Objection::Reported(self.address.clone()));
         }
 
-        // Accept the grant if the replica had long been silent when it left, because sentinels never promote such a
-        // replica.
+        // Accept the grant if the replica had long been silent when it left, because sentinels
+        // never promote such a replica.
         if self.earlier_silence >= MAX_SILENCE {
             return Decision::Count(Vec::new());
         }
 
         if sentinels == SentinelEvidence::Pending {
-            // If the replica seems to have stopped, wait only briefly for the sentinels. Stopping a replica is
-            // routine, and must not block lock holders just because a sentinel hangs.
+            // If the replica seems to have stopped, wait only briefly for the sentinels. Stopping a
+            // replica is routine, and must not block lock holders just because a sentinel hangs.
             if self.seems_stopped() && self.report_wait >= max_wait(grant.ttl) {
                 return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
             }
@@ -177,15 +186,15 @@ impl<A: Clone> Suspect<A> {
         let silence = self.earlier_silence.saturating_add(self.age(now));
         let is_unreachable = self.inquiry == Inquiry::Unreachable || self.seems_stopped();
 
-        // Accept the grant if the sentinels report no failover. They would not know about a manual promotion, though,
-        // so first give a reachable replica time to reply.
+        // Accept the grant if the sentinels report no failover. They would not know about a manual
+        // promotion, though, so first give a reachable replica time to reply.
         let reply_time = reply_time(grant).min(MAX_SILENCE);
         if sentinels == SentinelEvidence::NoFailover && (is_unreachable || silence >= reply_time) {
             return Decision::Count(Vec::new());
         }
 
-        // Accept the grant and report the risk, because no further evidence will come. A machine that hosts both a
-        // replica and a sentinel has probably failed.
+        // Accept the grant and report the risk, because no further evidence will come. A machine
+        // that hosts both a replica and a sentinel has probably failed.
         if is_unreachable || silence >= MAX_SILENCE {
             return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
         }
@@ -207,7 +216,8 @@ impl<A: Clone> Suspect<A> {
         self.reports.clear();
     }
 
-    /// Records the reports received so far in one round of queries, and how long that round has been running.
+    /// Records the reports received so far in one round of queries, and how long that round has
+    /// been running.
     pub(super) fn record_sentinels(&mut self, reports: &[SentinelReport], waited: Duration) {
         self.report_wait = self.report_wait.max(waited);
         self.reports.resize(reports.len(), SentinelReport::Pending);
@@ -229,8 +239,8 @@ impl<A: Clone> Suspect<A> {
         }
     }
 
-    /// Whether the promotion is still in doubt: the replica has not confirmed it, and the sentinels have not ruled it
-    /// out.
+    /// Whether the promotion is still in doubt: the replica has not confirmed it, and the sentinels
+    /// have not ruled it out.
     pub(super) fn needs_sentinels(&self) -> bool {
         self.inquiry != Inquiry::Promoted && !self.is_ruled_out_by_sentinels()
     }

@@ -13,14 +13,15 @@ use crate::protocol::safety::validation::Validated;
 pub(crate) enum Event {
     /// A node has replied to an acquire or an extension.
     Vote(VoteEvent),
-    /// A node replied to a request to raise its fencing counter. `counter` is `None` unless the request succeeded.
+    /// A node replied to a request to raise its fencing counter. `counter` is `None` unless the
+    /// request succeeded.
     Raised { round: RoundId, node: usize, counter: Option<Validated<u64>> },
     /// A node has replied to a release, or that request has failed.
     ReleaseReply { node: usize, reply: ReleaseReply },
     /// The pause after failed releases is over.
     RetryReleases,
-    /// The caller of a round asks for its result. `may_acquire` is false if the client gave up all its leases after
-    /// the round began. An acquisition then fails even if a quorum has granted it.
+    /// The caller of a round asks for its result. `may_acquire` is false if the client gave up all
+    /// its leases after the round began. An acquisition then fails even if a quorum has granted it.
     Conclude { round: RoundId, may_acquire: bool },
     /// The caller stopped waiting for this round.
     Cancel(RoundId),
@@ -34,8 +35,8 @@ pub(crate) enum Event {
     RestartTimes,
     /// The work of the holder has stalled. The lease keeps its validity, and is not renewed again.
     Stall,
-    /// Declares that the holder may keep working after the lease is lost. A loss then leaves the keys on the nodes
-    /// until the guard is released or dropped, or until they expire.
+    /// Declares that the holder may keep working after the lease is lost. A loss then leaves the
+    /// keys on the nodes until the guard is released or dropped, or until they expire.
     KeepUntilStopped,
     /// Raises the fencing token of the current hold to at least this value.
     RaiseToken(FencingToken),
@@ -62,14 +63,16 @@ pub(crate) enum Event {
 pub(crate) enum Outcome {
     /// The event was applied.
     Done,
-    /// The event is not allowed. For `Release`, this means that the hold has ended but its keys stay on the nodes.
+    /// The event is not allowed. For `Release`, this means that the hold has ended but its keys
+    /// stay on the nodes.
     Refused,
     /// `Release`: the hold was already released.
     Repeated,
-    /// In response to `Offer`: the lease is not handed off, because it is time to give other processes a turn.
+    /// In response to `Offer`: the lease is not handed off, because it is time to give other
+    /// processes a turn.
     Yield,
-    /// In response to `Begin`, `RestartTimes` or `RaiseToken`: the caller must extend the lease on the nodes before
-    /// it continues.
+    /// In response to `Begin`, `RestartTimes` or `RaiseToken`: the caller must extend the lease on
+    /// the nodes before it continues.
     NeedsExtension,
     /// `Conclude`: the result of the round, or `None` while it is open.
     Concluded(Option<Conclusion>),

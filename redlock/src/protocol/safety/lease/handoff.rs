@@ -1,23 +1,24 @@
-//! Hands a lease to the next holder in this process, without contacting the nodes (docs/protocol.md, "Handoff").
+//! Hands a lease to the next holder in this process, without contacting the nodes
+//! (docs/protocol.md, "Handoff").
 //!
-//! A *hold* is one holder's use of the lease. The *span* is the range of fencing tokens that the acquisition has
-//! reserved, one for each hold. `top` is its last token. For example, with 3 handoffs and a `top` of 104, the holds get
-//! the tokens 101 to 104.
+//! A *hold* is one holder's use of the lease. The *span* is the range of fencing tokens that the
+//! acquisition has reserved, one for each hold. `top` is its last token. For example, with 3
+//! handoffs and a `top` of 104, the holds get the tokens 101 to 104.
 
 use std::time::Duration;
 
 use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
 use crate::id::{FencingToken, Instant};
 
-/// Handoffs end this long after the grant. By then the cost of acquiring again is small in comparison, and other
-/// processes have waited long enough.
+/// Handoffs end this long after the grant. By then the cost of acquiring again is small in
+/// comparison, and other processes have waited long enough.
 const MAX_HANDOFF_AGE: Duration = Duration::from_millis(100);
 
 impl Terms {
     /// The number of handoffs that these terms allow. `None` if the lease stays with one holder.
     pub(super) fn handoffs(&self) -> Option<u32> {
-        // Never hand off a shared lease, because it could reach a writer. A minimum hold time also rules out handoffs,
-        // because nobody else may get the lock during it.
+        // Never hand off a shared lease, because it could reach a writer. A minimum hold time also
+        // rules out handoffs, because nobody else may get the lock during it.
         if self.is_shared || self.at_least.is_some() {
             return None;
         }
@@ -27,9 +28,9 @@ impl Terms {
 }
 
 impl LeaseMachine {
-    /// Records the range of reserved fencing tokens, which ends at `top`, and gives the lowest one to the first hold.
-    /// Even that token exceeds those of all earlier leases, because each node advanced its counter by the size of the
-    /// whole range.
+    /// Records the range of reserved fencing tokens, which ends at `top`, and gives the lowest one
+    /// to the first hold. Even that token exceeds those of all earlier leases, because each node
+    /// advanced its counter by the size of the whole range.
     pub(super) fn take_span(&mut self, top: Option<FencingToken>) {
         self.top = top;
         self.token = top;
@@ -40,16 +41,17 @@ impl LeaseMachine {
 
         match top.get().checked_sub(handoffs.into()).and_then(FencingToken::new) {
             Some(first) => self.token = Some(first),
-            // `top` is too small to be the end of a whole span, so the node must have issued a single token. Disable
-            // handoffs, because there are no tokens for them.
+            // `top` is too small to be the end of a whole span, so the node must have issued a
+            // single token. Disable handoffs, because there are no tokens for them.
             None => self.handoffs = None,
         }
     }
 
     /// Raises the fencing token of the current hold to at least `token`.
     ///
-    /// Returns `NeedsExtension` if `token` is above `top`, the highest token reserved for this lease. The caller must
-    /// then extend the lease, which stores the token on the nodes, before using the token.
+    /// Returns `NeedsExtension` if `token` is above `top`, the highest token reserved for this
+    /// lease. The caller must then extend the lease, which stores the token on the nodes, before
+    /// using the token.
     pub(super) fn raise_token(&mut self, token: FencingToken) -> Outcome {
         let is_stored = self.top >= Some(token);
         self.token = self.token.max(Some(token));
@@ -61,8 +63,8 @@ impl LeaseMachine {
         if is_stored { Outcome::Done } else { Outcome::NeedsExtension }
     }
 
-    /// Ends a hold, and offers the lease to the next holder with the next fencing token. Both happen in one step, so
-    /// that a loss of the lease always affects exactly one of the two holds.
+    /// Ends a hold, and offers the lease to the next holder with the next fencing token. Both
+    /// happen in one step, so that a loss of the lease always affects exactly one of the two holds.
     pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Outcome {
         let is_held = self.state == State::Held && hold == self.hold() && now < self.lost_at();
         if !is_held {
@@ -70,7 +72,8 @@ impl LeaseMachine {
         }
         let Some(handoffs) = self.handoffs else { return Outcome::Refused };
 
-        // Give other processes a turn once the lease has run out of handoffs, or is too old for another one.
+        // Give other processes a turn once the lease has run out of handoffs, or is too old for
+        // another one.
         let protections = &self.session.protections;
         let is_too_old =
             now.saturating_since(self.granted_at) >= MAX_HANDOFF_AGE && protections.handoff_bound();
@@ -83,7 +86,8 @@ impl LeaseMachine {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
 
-        // Undo any `KeepUntilStopped` event. It applied only to the outgoing holder, which has stopped working.
+        // Undo any `KeepUntilStopped` event. It applied only to the outgoing holder, which has
+        // stopped working.
         self.removal = Removal::Release;
 
         self.former.push(self.session.valid_until());
@@ -91,25 +95,27 @@ impl LeaseMachine {
         Outcome::Done
     }
 
-    /// Offers an undelivered lease to a waiter. The token is unchanged, because no caller has seen it.
+    /// Offers an undelivered lease to a waiter. The token is unchanged, because no caller has seen
+    /// it.
     pub(super) fn set_aside(&mut self, now: Instant) {
         if self.state == State::Undelivered {
             self.await_holder(now);
         }
     }
 
-    /// Puts the lease on offer. It is renewed for only one more TTL, in case the waiter's future is never polled and
-    /// so never takes it.
+    /// Puts the lease on offer. It is renewed for only one more TTL, in case the waiter's future is
+    /// never polled and so never takes it.
     pub(super) fn await_holder(&mut self, now: Instant) {
         self.state = State::Offered;
         self.held_since = now;
         self.renewal = Renewal::Until(now.saturating_add(self.terms.ttl.get()));
     }
 
-    /// Whether this lease can be given to a waiter that asks for the `wanted` terms. The TTL need not match, because
-    /// an extension can make up for it.
+    /// Whether this lease can be given to a waiter that asks for the `wanted` terms. The TTL need
+    /// not match, because an extension can make up for it.
     fn can_serve(&self, wanted: Terms) -> bool {
-        // The first hold is not a handoff, so it is always allowed on the terms that the lease was acquired with.
+        // The first hold is not a handoff, so it is always allowed on the terms that the lease was
+        // acquired with.
         if self.former.is_empty() && wanted == self.terms {
             return true;
         }
@@ -123,13 +129,14 @@ impl LeaseMachine {
             return false;
         }
 
-        // The waiter must allow handoffs too. It also needs the same takeover delay, which is already part of the keys'
-        // expiry.
+        // The waiter must allow handoffs too. It also needs the same takeover delay, which is
+        // already part of the keys' expiry.
         wanted.handoffs().is_some() && wanted.takeover_delay == self.terms.takeover_delay
     }
 
-    /// Begins the next hold with the new holder's `terms`. The holder must start with at least half of its TTL left.
-    /// If the validity is too short, the lease stays offered and this returns `NeedsExtension`.
+    /// Begins the next hold with the new holder's `terms`. The holder must start with at least half
+    /// of its TTL left. If the validity is too short, the lease stays offered and this returns
+    /// `NeedsExtension`.
     pub(super) fn begin(&mut self, terms: Terms, now: Instant) -> Outcome {
         if self.state != State::Offered || !self.can_serve(terms) {
             return Outcome::Refused;
@@ -138,7 +145,8 @@ impl LeaseMachine {
         let remaining = self.session.valid_until().saturating_since(now);
         let has_enough_validity = self.terms.ttl >= terms.ttl && remaining >= terms.ttl.get() / 2;
 
-        // Adopt the new terms even if the hold cannot begin yet, so that the extension requests the new TTL.
+        // Adopt the new terms even if the hold cannot begin yet, so that the extension requests the
+        // new TTL.
         self.terms = terms;
         if !has_enough_validity && self.session.protections.handoff_validity() {
             return Outcome::NeedsExtension;

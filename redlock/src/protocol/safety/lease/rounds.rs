@@ -9,8 +9,8 @@ use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRe
 use crate::protocol::safety::validation::{Evidence, Rejection, Validated};
 use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
 
-/// For this long after its grant, a lease counts as fresh: its minimum hold time (`hold_at_least`) can be restarted
-/// without extending the keys on the nodes.
+/// For this long after its grant, a lease counts as fresh: its minimum hold time (`hold_at_least`)
+/// can be restarted without extending the keys on the nodes.
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
 
 /// The number of handoffs if the safeguard `handoff_bound` is switched off.
@@ -22,7 +22,8 @@ pub(crate) struct Acquire {
     pub(crate) round: RoundId,
     pub(crate) ttl: Ttl,
     pub(crate) deadline: Instant,
-    /// How many fencing tokens to reserve: one for the first hold, and one for each possible handoff.
+    /// How many fencing tokens to reserve: one for the first hold, and one for each possible
+    /// handoff.
     pub(crate) span: u64,
 }
 
@@ -36,7 +37,8 @@ pub(crate) struct Extension {
     pub(crate) restore: NodeMask,
     /// The minimum value that the node's fencing counter must have.
     pub(crate) raise_to: Option<FencingToken>,
-    /// How much shorter this extension is than a full TTL. Nodes must keep the fencing counter that much longer.
+    /// How much shorter this extension is than a full TTL. Nodes must keep the fencing counter that
+    /// much longer.
     pub(crate) shortfall: Duration,
 }
 
@@ -45,12 +47,14 @@ pub(crate) struct Extension {
 pub(crate) enum Length {
     /// The TTL of the current hold.
     FullTtl,
-    /// Half of the TTL. This usually leaves the keys' expiry unchanged, so the nodes do not wake any waiters.
+    /// Half of the TTL. This usually leaves the keys' expiry unchanged, so the nodes do not wake
+    /// any waiters.
     HalfTtl,
 }
 
 impl LeaseMachine {
-    /// Begins the first round. Validity counts from `now`, which must be read before anything is sent.
+    /// Begins the first round. Validity counts from `now`, which must be read before anything is
+    /// sent.
     pub(crate) fn acquire(
         quorum: Quorum,
         protections: Protections,
@@ -91,8 +95,8 @@ impl LeaseMachine {
         (lease, Acquire { round, ttl, deadline, span })
     }
 
-    /// Begins an extension round, which must finish before the current validity ends. `incarnations` are the current
-    /// incarnations of the nodes.
+    /// Begins an extension round, which must finish before the current validity ends.
+    /// `incarnations` are the current incarnations of the nodes.
     pub(crate) fn extend(
         &mut self,
         length: Length,
@@ -107,7 +111,8 @@ impl LeaseMachine {
         };
         let shortfall = full_ttl.get().saturating_sub(wanted_ttl.get());
 
-        // The round must finish within the current validity, because somebody else may take the lock after that.
+        // The round must finish within the current validity, because somebody else may take the
+        // lock after that.
         let deadline = self.session.valid_until();
         let (ttl, times) = self.round_times(wanted_ttl, deadline, drift, now);
 
@@ -118,19 +123,21 @@ impl LeaseMachine {
         Extension { round, ttl, deadline, restore, raise_to: self.token_to_store(), shortfall }
     }
 
-    /// The fencing token to send with an extension, so that a node that has lost its counter can restore it.
+    /// The fencing token to send with an extension, so that a node that has lost its counter can
+    /// restore it.
     fn token_to_store(&self) -> Option<FencingToken> {
         let protections = &self.session.protections;
         if !protections.fence_extend() {
             return None;
         }
 
-        // Store the highest reserved token rather than the current hold's token, because later holders of this lease
-        // may use every token up to the highest.
+        // Store the highest reserved token rather than the current hold's token, because later
+        // holders of this lease may use every token up to the highest.
         if protections.fence_top() { self.top } else { self.token }
     }
 
-    /// Computes the TTL to send to the nodes and the timing of a round. The holder's validity is based on `ttl`.
+    /// Computes the TTL to send to the nodes and the timing of a round. The holder's validity is
+    /// based on `ttl`.
     fn round_times(
         &self,
         ttl: Ttl,
@@ -140,23 +147,24 @@ impl LeaseMachine {
     ) -> (Ttl, RoundRequest) {
         let on_nodes = self.on_nodes(ttl, now);
 
-        // Add the drift allowance, because a node with a slow clock keeps the key longer. Failed releases are retried
-        // until this time is over.
+        // Add the drift allowance, because a node with a slow clock keeps the key longer. Failed
+        // releases are retried until this time is over.
         let keeps_for = on_nodes.get().saturating_add(drift.allowance(on_nodes));
         let valid_until = drift.valid_until(now, ttl, self.session.protections.drift_allowance());
         (on_nodes, RoundRequest { deadline, keeps_for, valid_until })
     }
 
-    /// How long the nodes must keep the key: the TTL plus the takeover delay, or the remaining minimum hold time if
-    /// that is longer.
+    /// How long the nodes must keep the key: the TTL plus the takeover delay, or the remaining
+    /// minimum hold time if that is longer.
     pub(crate) fn on_nodes(&self, ttl: Ttl, now: Instant) -> Ttl {
         let with_delay = ttl.get().saturating_add(self.takeover_delay());
         let remaining_min_hold = self.kept_until.saturating_since(now);
         Ttl::new(with_delay.max(remaining_min_hold)).unwrap_or(ttl)
     }
 
-    /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to raise a fencing
-    /// counter. The session records the sender, so that a server with two addresses counts only once.
+    /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to
+    /// raise a fencing counter. The session records the sender, so that a server with two addresses
+    /// counts only once.
     pub(crate) fn validate_vote(
         &mut self,
         round: RoundId,
@@ -171,8 +179,8 @@ impl LeaseMachine {
         self.session.validate_release(node, reply)
     }
 
-    /// Records a vote. If it reveals that another client held the lock, the lease is lost, even if the round was
-    /// cancelled.
+    /// Records a vote. If it reveals that another client held the lock, the lease is lost, even if
+    /// the round was cancelled.
     pub(super) fn on_vote(&mut self, vote: VoteEvent, now: Instant) {
         self.session.on_reply(vote);
 
@@ -181,11 +189,12 @@ impl LeaseMachine {
         }
     }
 
-    /// Whether another client held the lock after the node lost its data and before we restored our key. Without the
-    /// restart guard nothing prevents that, and the only trace is a fencing counter above our own tokens.
+    /// Whether another client held the lock after the node lost its data and before we restored our
+    /// key. Without the restart guard nothing prevents that, and the only trace is a fencing
+    /// counter above our own tokens.
     fn shows_rival(&self, vote: &VoteEvent) -> bool {
-        // This only works with a single node, where every grant is a quorum. With several nodes, failed attempts raise
-        // counters too.
+        // This only works with a single node, where every grant is a quorum. With several nodes,
+        // failed attempts raise counters too.
         if !self.session.may_be_restored_on_only_node() {
             return false;
         }
@@ -195,8 +204,8 @@ impl LeaseMachine {
             return false;
         }
 
-        // Compare with the highest reserved token rather than the current hold's token, because this lease has itself
-        // raised the node's counter that far.
+        // Compare with the highest reserved token rather than the current hold's token, because
+        // this lease has itself raised the node's counter that far.
         let Some(top) = self.top else { return false };
         vote.counter.is_some_and(|counter| *counter.get() > top.get())
     }
@@ -212,15 +221,16 @@ impl LeaseMachine {
             Some(Conclusion::Held { token, .. }) if is_acquiring => self.on_granted(token, now),
             Some(Conclusion::Failed) if is_acquiring => self.abandon(),
             Some(Conclusion::Lost(reason)) => self.lose(reason, now),
-            // The lease's state stays the same. The session has already updated the validity if an extension succeeded.
+            // The lease's state stays the same. The session has already updated the validity if an
+            // extension succeeded.
             Some(Conclusion::Held { .. } | Conclusion::Failed) | None => {}
         }
 
         Outcome::Concluded(conclusion)
     }
 
-    /// Records that a quorum has granted the lease, and begins the first hold unless the round took too long. `top` is
-    /// the highest fencing token reserved for the lease.
+    /// Records that a quorum has granted the lease, and begins the first hold unless the round took
+    /// too long. `top` is the highest fencing token reserved for the lease.
     fn on_granted(&mut self, top: Option<u64>, now: Instant) {
         self.take_span(top.and_then(FencingToken::new));
         self.state = State::Undelivered;
@@ -228,15 +238,17 @@ impl LeaseMachine {
         self.held_since = now;
         self.restart_renew_limit(now);
 
-        // If the round used up more than half of the TTL, require an extension before the first hold begins. This
-        // happens when the caller was polled late. A round that finished within its node timeout is exempt.
+        // If the round used up more than half of the TTL, require an extension before the first
+        // hold begins. This happens when the caller was polled late. A round that finished within
+        // its node timeout is exempt.
         let max_round_time = (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
         if self.took() > max_round_time && self.session.protections.validity_check() {
             self.await_holder(now);
         }
     }
 
-    /// Drops a round that its caller stopped waiting for. If it was the acquire round, its grants are released.
+    /// Drops a round that its caller stopped waiting for. If it was the acquire round, its grants
+    /// are released.
     pub(super) fn cancel(&mut self, round: RoundId) {
         self.session.forget(round);
         if self.state == State::Acquiring {
@@ -244,12 +256,12 @@ impl LeaseMachine {
         }
     }
 
-    /// Restarts the renewal limit and the minimum hold time. Since the grant, the caller may have been waiting for
-    /// other locks, and that wait must not count against either of them.
+    /// Restarts the renewal limit and the minimum hold time. Since the grant, the caller may have
+    /// been waiting for other locks, and that wait must not count against either of them.
     ///
-    /// Returns `NeedsExtension` in two cases. Either renewal had already stopped, or the lease has a minimum hold
-    /// time and was not granted just now. In the second case the keys could expire too early, because their expiry
-    /// was set for the original minimum hold time.
+    /// Returns `NeedsExtension` in two cases. Either renewal had already stopped, or the lease has
+    /// a minimum hold time and was not granted just now. In the second case the keys could expire
+    /// too early, because their expiry was set for the original minimum hold time.
     pub(super) fn restart_times(&mut self, now: Instant) -> Outcome {
         // A round can only exceed its timeout if the caller was slow to poll it.
         let was_polled_late = self.took() > self.terms.node_timeout;

@@ -1,4 +1,5 @@
-//! The rules that the model checker leaves out: minimum hold times, takeover delays, limits and clocks.
+//! The rules that the model checker leaves out: minimum hold times, takeover delays, limits and
+//! clocks.
 
 mod holds;
 mod rivals;

@@ -1,11 +1,12 @@
-//! Decides the steps for adding or removing one node. The new set is first *open* (clients of both sets work), then
-//! *closed* (old clients are refused), and finally *settled* (their locks have expired). See docs/protocol.md,
-//! "Changing the node set".
+//! Decides the steps for adding or removing one node. The new set is first *open* (clients of both
+//! sets work), then *closed* (old clients are refused), and finally *settled* (their locks have
+//! expired). See docs/protocol.md, "Changing the node set".
 //!
-//! Majorities of two sets that differ by one node intersect, so their clients may work concurrently. The next change
-//! may begin only when no client of the old set can hold a lock.
+//! Majorities of two sets that differ by one node intersect, so their clients may work
+//! concurrently. The next change may begin only when no client of the old set can hold a lock.
 //!
-//! A node's marker stores its configuration as `charter`. There, `epoch` is the number of the node set.
+//! A node's marker stores its configuration as `charter`. There, `epoch` is the number of the node
+//! set.
 
 mod finish;
 #[cfg(test)]
@@ -28,21 +29,24 @@ pub enum Progress {
     NotBegun,
     /// Too few nodes serve clients of the new set. Call [`open`](crate::NodeSetChange::open) again.
     Opening,
-    /// Clients of both sets work. Restart them with the new list one by one, then call [`finish`](crate::NodeSetChange::finish).
+    /// Clients of both sets work. Restart them with the new list one by one, then call
+    /// [`finish`](crate::NodeSetChange::finish).
     Open,
-    /// Clients of the old set are being shut out. Call [`finish`](crate::NodeSetChange::finish) again to continue.
+    /// Clients of the old set are being shut out. Call [`finish`](crate::NodeSetChange::finish)
+    /// again to continue.
     Closing,
     /// The new set is in force, and may be changed again.
     Done,
 }
 
-/// The reason why a change cannot go on. Users see it as a [`NodeSetError`](crate::NodeSetError). Nodes are indices.
+/// The reason why a change cannot go on. Users see it as a [`NodeSetError`](crate::NodeSetError).
+/// Nodes are indices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
     /// This node does not keep a marker, so it cannot refuse clients of another set.
     Unguarded(usize),
-    /// The change was configured with a different `maxExpiration` from the one in the markers. Contains the markers'
-    /// value.
+    /// The change was configured with a different `maxExpiration` from the one in the markers.
+    /// Contains the markers' value.
     MaxTtl(Duration),
     /// None of the old nodes returned a marker.
     NoFleet,
@@ -60,16 +64,18 @@ pub(crate) enum Refusal {
     StillServing(Vec<usize>),
     /// The step needs more nodes that are reachable and in the right state.
     TooFew { needed: usize, found: usize },
-    /// Another change has already planned a different list under the new set's number. Contains that list.
+    /// Another change has already planned a different list under the new set's number. Contains
+    /// that list.
     OtherPlan(Members),
-    /// Another change has already opened a set with the same number. Contains its list, if that is known.
+    /// Another change has already opened a set with the same number. Contains its list, if that is
+    /// known.
     OtherChange(Option<Members>),
     /// The nodes store a different list for the old set. Contains that list, if it is known.
     OtherList(Option<Members>),
     /// The previous change is not settled.
     Unfinished,
-    /// The operator asked to add a node that is already in the list, or to remove one that is not. Repeating the last
-    /// change does not cause this error.
+    /// The operator asked to add a node that is already in the list, or to remove one that is not.
+    /// Repeating the last change does not cause this error.
     Mistyped,
 }
 
@@ -153,14 +159,16 @@ pub(crate) struct View<'a> {
 }
 
 impl<'a> View<'a> {
-    /// Builds the view. Fails if a node does not keep markers, because it could not refuse old clients. Also fails if
-    /// the nodes have a different `maxExpiration`, because their locks could outlast our wait.
+    /// Builds the view. Fails if a node does not keep markers, because it could not refuse old
+    /// clients. Also fails if the nodes have a different `maxExpiration`, because their locks could
+    /// outlast our wait.
     pub(crate) fn new(plan: &'a Plan, nodes: Vec<SeenNode<'a>>) -> Result<Self, Refusal> {
         if let Some(node) = nodes.iter().find(|node| node.status == MemoryStatus::Unguarded) {
             return Err(Refusal::Unguarded(node.index));
         }
 
-        // Only look at the old nodes, because the node being added may have a marker from earlier use.
+        // Only look at the old nodes, because the node being added may have a marker from earlier
+        // use.
         let old_nodes = nodes.iter().filter(|node| node.role != Role::Joins);
         let configs: Vec<_> = old_nodes.filter_map(|node| Some(node.status.marker()?.charter)).collect();
         if let Some(theirs) = configs.iter().find(|config| config.max_ttl != plan.new.wanted.max_ttl) {
@@ -222,7 +230,8 @@ impl<'a> View<'a> {
         self.new_nodes().filter(|node| self.stage(node).is_some()).count()
     }
 
-    /// How many nodes of the new set are settled and admitted. Their fencing counters are above those of the old set.
+    /// How many nodes of the new set are settled and admitted. Their fencing counters are above
+    /// those of the old set.
     pub(crate) fn settled(&self) -> usize {
         self.new_nodes()
             .filter(|node| self.stage(node) == Some(Stage::Settled) && node.status.may_grant())
@@ -243,7 +252,8 @@ impl<'a> View<'a> {
         }
     }
 
-    /// How far the change has come. Fails unless enough nodes show that the previous change was finished.
+    /// How far the change has come. Fails unless enough nodes show that the previous change was
+    /// finished.
     pub(crate) fn progress(&self) -> Result<Progress, Refusal> {
         if self.fleet.is_none() {
             return Err(Refusal::NoFleet);
@@ -256,8 +266,8 @@ impl<'a> View<'a> {
             return Err(Refusal::OtherSet(latest));
         }
 
-        // Report the furthest stage reached. A phase has begun once one node is in it, and is complete once a quorum
-        // is.
+        // Report the furthest stage reached. A phase has begun once one node is in it, and is
+        // complete once a quorum is.
         let new_quorum = self.plan.new.quorum.size();
         if self.settled() >= new_quorum {
             return Ok(Progress::Done);
@@ -276,13 +286,14 @@ impl<'a> View<'a> {
         Ok(Progress::NotBegun)
     }
 
-    /// Fails unless the previous change has finished, which means that a quorum is settled in the old set. For
-    /// example, a change from set 2 to set 3 must not begin while clients of set 1 may still hold locks.
+    /// Fails unless the previous change has finished, which means that a quorum is settled in the
+    /// old set. For example, a change from set 2 to set 3 must not begin while clients of set 1 may
+    /// still hold locks.
     fn validate_previous_change(&self) -> Result<(), Refusal> {
         let settled: Vec<_> = self.old_nodes().filter(|node| self.is_settled_in_old_set(node)).collect();
 
-        // It is also enough if the settled nodes that stay form a quorum of the new set. This allows removing the
-        // dead node from a set of two, for example.
+        // It is also enough if the settled nodes that stay form a quorum of the new set. This
+        // allows removing the dead node from a set of two, for example.
         let staying = settled.iter().filter(|node| node.role == Role::Stays).count();
         if staying >= self.plan.new.quorum.size() {
             return Ok(());
@@ -291,8 +302,9 @@ impl<'a> View<'a> {
         require(self.plan.before.size(), settled.len())
     }
 
-    /// Fails if the node to be added cannot be reached, or serves another fleet. The change replaces the node's marker,
-    /// so the other fleet would lose a vote. A node in quarantine passes, because it does not grant new locks.
+    /// Fails if the node to be added cannot be reached, or serves another fleet. The change
+    /// replaces the node's marker, so the other fleet would lose a vote. A node in quarantine
+    /// passes, because it does not grant new locks.
     pub(crate) fn validate_joining(&self) -> Result<(), Refusal> {
         let Some(node) = self.nodes.iter().find(|node| node.role == Role::Joins) else { return Ok(()) };
 
@@ -308,8 +320,8 @@ impl<'a> View<'a> {
         Ok(())
     }
 
-    /// The marker update that brings a node to `stage`. Returns `None` if no update is needed, or none is possible.
-    /// `fresh` generates a new incarnation.
+    /// The marker update that brings a node to `stage`. Returns `None` if no update is needed, or
+    /// none is possible. `fresh` generates a new incarnation.
     pub(crate) fn next_mark(
         &self,
         node: &SeenNode<'_>,
@@ -328,22 +340,22 @@ impl<'a> View<'a> {
         let must_advance = match theirs.epoch.cmp(&ours.epoch) {
             Ordering::Greater => false,
             Ordering::Equal => rank(theirs.stage) < rank(stage),
-            // Leave the marker of a node that is being removed unchanged until the old set is closed, so that it
-            // keeps serving the old clients.
+            // Leave the marker of a node that is being removed unchanged until the old set is
+            // closed, so that it keeps serving the old clients.
             Ordering::Less => node.role != Role::Leaves || refuses_old_set(stage),
         };
         if !must_advance {
             return None;
         }
 
-        // Use `Raise` to store the new stage along with the floor. The node keeps its incarnation, so it does not need
-        // a quarantine.
+        // Use `Raise` to store the new stage along with the floor. The node keeps its incarnation,
+        // so it does not need a quarantine.
         Some(MarkRequest::new(ours, Mark::Raise { floor }))
     }
 }
 
-/// Whether a node needs a quarantine as it enters the new set, because it may lack locks that are still valid. `ours`
-/// is the configuration of the new set.
+/// Whether a node needs a quarantine as it enters the new set, because it may lack locks that are
+/// still valid. `ours` is the configuration of the new set.
 fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
     // A node that is being removed needs no quarantine, because it never votes in the new set.
     if node.role == Role::Leaves {
@@ -356,18 +368,19 @@ fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
         MemoryStatus::Unguarded | MemoryStatus::Unknown => return false,
     };
     if theirs.fleet != ours.fleet {
-        // Take over a node of another fleet only if it is being added, or is still in quarantine. The latter can happen
-        // when several clients tried to create the fleet at once.
+        // Take over a node of another fleet only if it is being added, or is still in quarantine.
+        // The latter can happen when several clients tried to create the fleet at once.
         return node.role == Role::Joins || !node.status.may_grant();
     }
 
-    // The node has entered the new set already. A repeated call must not begin its quarantine again.
+    // The node has entered the new set already. A repeated call must not begin its quarantine
+    // again.
     if theirs.epoch >= ours.epoch {
         return false;
     }
 
-    // Quarantine an added node, because it lacks the locks granted before it joined. Do the same for a node that
-    // missed an earlier change, which may lack locks too.
+    // Quarantine an added node, because it lacks the locks granted before it joined. Do the same
+    // for a node that missed an earlier change, which may lack locks too.
     let has_missed_change = theirs.epoch + 1 != ours.epoch;
     node.role == Role::Joins || has_missed_change
 }

@@ -1,8 +1,9 @@
 //! Ensures that each node set number identifies exactly one list of nodes.
 //!
-//! A change first stores its *plan* (the new set's number and list) on a quorum of old nodes, where a competing
-//! change will find it. Then it adds the new list to the roster, and opens the nodes to clients of the new set. From
-//! then on the roster is authoritative, and the plan cannot be abandoned.
+//! A change first stores its *plan* (the new set's number and list) on a quorum of old nodes, where
+//! a competing change will find it. Then it adds the new list to the roster, and opens the nodes to
+//! clients of the new set. From then on the roster is authoritative, and the plan cannot be
+//! abandoned.
 
 #[cfg(test)]
 mod tests;
@@ -72,7 +73,8 @@ impl<'a> Proposal<'a> {
     fn validate_new_list(&self) -> Result<(), Refusal> {
         let stored = self.known.set(self.number);
 
-        // A roster may list a server under several addresses, so it only has to contain the new list, not equal it.
+        // A roster may list a server under several addresses, so it only has to contain the new
+        // list, not equal it.
         let has_other_members = stored.is_some_and(|members| !members.covers(&self.new));
         if has_other_members || self.has_other_size(self.number, &self.new) {
             return Err(Refusal::OtherChange(stored.cloned()));
@@ -85,7 +87,8 @@ impl<'a> Proposal<'a> {
     fn validate_old_list(&self) -> Result<(), Refusal> {
         let stored = self.known.set(self.old_number);
 
-        // Check whether the list includes a server whose own roster says that it is not in the old set.
+        // Check whether the list includes a server whose own roster says that it is not in the old
+        // set.
         let has_outsider =
             self.view.old_nodes().any(|node| node.copy.is_outside(self.fleet, self.old_number));
         let has_other_members = stored.is_some_and(|members| !self.matches_old_list(members));
@@ -96,7 +99,8 @@ impl<'a> Proposal<'a> {
         Ok(())
     }
 
-    /// Fails if this roster contains a competing plan: one with the same set number but a different list.
+    /// Fails if this roster contains a competing plan: one with the same set number but a different
+    /// list.
     fn validate_plan_in(&self, stored: &Roster) -> Result<(), Refusal> {
         if let Some(planned) = self.plan_in(stored)
             && *planned != self.new
@@ -113,28 +117,29 @@ impl<'a> Proposal<'a> {
         sizes.any(|size| size as usize != list.nodes)
     }
 
-    /// Whether the old list given by the operator is consistent with the `members` stored in the roster. The same
-    /// server may have a different address in each.
+    /// Whether the old list given by the operator is consistent with the `members` stored in the
+    /// roster. The same server may have a different address in each.
     fn matches_old_list(&self, members: &Members) -> bool {
         if members.nodes != self.old.nodes {
             return false;
         }
 
-        // Accept a list that has no address in common with the roster, as when the operator connects through proxies.
+        // Accept a list that has no address in common with the roster, as when the operator
+        // connects through proxies.
         if !members.shares_address_with(&self.old) {
             return true;
         }
 
-        // Accept an address that the roster lacks if its server is admitted. Stop doing so once the new set is open,
-        // because a removed server may still look admitted.
+        // Accept an address that the roster lacks if its server is admitted. Stop doing so once the
+        // new set is open, because a removed server may still look admitted.
         let admission_counts = !self.is_open();
         self.view
             .old_nodes()
             .all(|node| members.has(node.address) || (admission_counts && self.is_admitted(node)))
     }
 
-    /// Whether the node counts towards the quorum that stores a plan. A quarantined node does not, because it may have
-    /// lost a competing plan.
+    /// Whether the node counts towards the quorum that stores a plan. A quarantined node does not,
+    /// because it may have lost a competing plan.
     fn is_admitted(&self, node: &SeenNode<'_>) -> bool {
         node.status
             .admitted()
@@ -157,8 +162,8 @@ impl<'a> Proposal<'a> {
             return None;
         }
 
-        // Sort the nodes so that all operators write in the same order. One of two concurrent changes then usually
-        // wins.
+        // Sort the nodes so that all operators write in the same order. One of two concurrent
+        // changes then usually wins.
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| self.is_admitted(node)).collect();
         nodes.sort_by_key(|node| node.address);
         Some(nodes)
@@ -177,8 +182,8 @@ impl<'a> Proposal<'a> {
         }
     }
 
-    /// Returns a node's roster with this plan added. Fails if the roster already has a different plan or list under
-    /// the new set's number.
+    /// Returns a node's roster with this plan added. Fails if the roster already has a different
+    /// plan or list under the new set's number.
     pub(crate) fn with_plan(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = self.before.added_to(stored);
         self.validate_plan_in(&roster)?;
@@ -192,8 +197,8 @@ impl<'a> Proposal<'a> {
         Ok(roster)
     }
 
-    /// Adds the old and the new list to a node's roster. Fails if the roster already has a different list under the
-    /// new set's number.
+    /// Adds the old and the new list to a node's roster. Fails if the roster already has a
+    /// different list under the new set's number.
     fn with_new_list(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         if self.view.plan.new.protections.node_set_plan()
             && let Some(opened) = self.before.added_to(stored).set(self.number)
@@ -207,15 +212,15 @@ impl<'a> Proposal<'a> {
         Ok(roster.added_to(stored))
     }
 
-    /// Whether to write the new list and marker to this node. Old nodes that belong to another fleet are left alone,
-    /// and `View::validate_joining` checks the fleet of an added node.
+    /// Whether to write the new list and marker to this node. Old nodes that belong to another
+    /// fleet are left alone, and `View::validate_joining` checks the fleet of an added node.
     pub(crate) fn takes_list(&self, node: &SeenNode<'_>) -> bool {
         let is_foreign = node.status.admitted().is_some_and(|config| config.fleet != self.fleet);
         node.status != MemoryStatus::Unknown && (node.role == Role::Joins || !is_foreign)
     }
 
-    /// The roster to write before a node gets a marker of the new set. For an added or removed node, it records which
-    /// set the node does not belong to.
+    /// The roster to write before a node gets a marker of the new set. For an added or removed
+    /// node, it records which set the node does not belong to.
     pub(crate) fn opened(&self, role: Role, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = self.with_new_list(stored)?;
         match role {
@@ -226,23 +231,24 @@ impl<'a> Proposal<'a> {
         Ok(roster)
     }
 
-    /// The roster for an added node that gets its marker before the set is opened. It omits the new list, so the plan
-    /// can still be abandoned.
+    /// The roster for an added node that gets its marker before the set is opened. It omits the new
+    /// list, so the plan can still be abandoned.
     pub(crate) fn before_opening(&self, stored: Option<&Roster>) -> Roster {
         let mut roster = self.before.added_to(stored);
         roster.outside = Some(self.old_number);
         roster
     }
 
-    /// The nodes whose plan must be removed to abandon the change, whichever operator stored it. Fails unless all old
-    /// nodes, except those that are permanently gone, confirm that the new set has not been opened.
+    /// The nodes whose plan must be removed to abandon the change, whichever operator stored it.
+    /// Fails unless all old nodes, except those that are permanently gone, confirm that the new set
+    /// has not been opened.
     pub(crate) fn to_abandon(&self) -> Result<Vec<&'a SeenNode<'a>>, Refusal> {
         if self.is_open() {
             return Err(Refusal::AlreadyOpen);
         }
 
-        // Require a reply from every old node that is not permanently gone. A silent node may be the only one where
-        // the new set is open.
+        // Require a reply from every old node that is not permanently gone. A silent node may be
+        // the only one where the new set is open.
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| !node.is_gone()).collect();
         let replying = nodes.iter().filter(|node| node.status != MemoryStatus::Unknown).count();
         require(nodes.len(), replying)?;
@@ -251,10 +257,11 @@ impl<'a> Proposal<'a> {
         Ok(nodes)
     }
 
-    /// Returns a node's roster with the plan for the new number removed. The plan may be that of another operator.
+    /// Returns a node's roster with the plan for the new number removed. The plan may be that of
+    /// another operator.
     ///
-    /// Fails if the roster already lists the members of the new set. Somebody may have opened that set since the
-    /// check in `to_abandon`.
+    /// Fails if the roster already lists the members of the new set. Somebody may have opened that
+    /// set since the check in `to_abandon`.
     pub(crate) fn without_plan(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = Roster::empty(self.fleet).added_to(stored);
         if roster.set(self.number).is_some() {
@@ -268,16 +275,17 @@ impl<'a> Proposal<'a> {
     }
 }
 
-/// Whether the plan is stored on enough nodes that any competing change will find it. That takes either a quorum, or
-/// all nodes that are not permanently gone.
+/// Whether the plan is stored on enough nodes that any competing change will find it. That takes
+/// either a quorum, or all nodes that are not permanently gone.
 ///
-/// Nodes that are gone cannot simply be counted towards the quorum. With one of three nodes gone, two operators could
-/// otherwise each store a plan on one of the other two.
+/// Nodes that are gone cannot simply be counted towards the quorum. With one of three nodes gone,
+/// two operators could otherwise each store a plan on one of the other two.
 pub(super) fn is_decided(quorum: Quorum, storing: usize, gone: usize) -> bool {
     storing >= quorum.size() || (storing > 0 && storing + gone >= quorum.nodes())
 }
 
-/// The size that a marker records for set `number`. An open marker also records the size of the previous set.
+/// The size that a marker records for set `number`. An open marker also records the size of the
+/// previous set.
 fn size_of_set(config: &NodeSetConfig, number: u64) -> Option<u32> {
     if config.epoch == number {
         return Some(config.nodes);

@@ -1,13 +1,16 @@
-//! Keeps the fleet's roster up to date, and finds the conflicts and pending changes that it reveals.
+//! Keeps the fleet's roster up to date, and finds the conflicts and pending changes that it
+//! reveals.
 
 use super::{Entry, Judgement, is_duplicate, members_of, merged};
 use crate::id::{Members, Roster};
 
-/// The roster that this client should write to the member nodes, or `None` if it must not write one.
+/// The roster that this client should write to the member nodes, or `None` if it must not write
+/// one.
 ///
-/// The client adds its own list to the roster in three cases. First, it is creating the fleet. Second, another client
-/// overwrote the roster while creating a fleet from the same list. Third, all its addresses are distinct, admitted
-/// members. The last case lets a node with a new address be readmitted after a restart.
+/// The client adds its own list to the roster in three cases. First, it is creating the fleet.
+/// Second, another client overwrote the roster while creating a fleet from the same list. Third,
+/// all its addresses are distinct, admitted members. The last case lets a node with a new address
+/// be readmitted after a restart.
 pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Option<Roster> {
     let Judgement { seen, agreed, exclusions, .. } = judgement;
 
@@ -27,8 +30,8 @@ pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Opt
     has_any_set.then_some(roster)
 }
 
-/// Whether any member with a marker has a roster that consists of exactly the client's list. The fleet id in that
-/// roster is ignored.
+/// Whether any member with a marker has a roster that consists of exactly the client's list. The
+/// fleet id in that roster is ignored.
 fn has_member_with_our_list(list: &[Entry<'_>], judgement: &Judgement) -> bool {
     for (entry, member) in list.iter().zip(&judgement.seen) {
         if member.status.marker().is_none() || entry.has_stale_roster() {
@@ -42,8 +45,8 @@ fn has_member_with_our_list(list: &[Entry<'_>], judgement: &Judgement) -> bool {
     false
 }
 
-/// Detects two different changes that used the same node set number. If the latest set has more servers than its
-/// recorded size, returns its number and those servers.
+/// Detects two different changes that used the same node set number. If the latest set has more
+/// servers than its recorded size, returns its number and those servers.
 pub(crate) fn overfull_set<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<(u64, Vec<&'a str>)> {
     let roster = merged(fleet, list);
     let number = roster.latest()?;
@@ -75,8 +78,8 @@ pub(crate) fn pending_plan<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<&'a (u6
     for roster in list.iter().filter_map(|entry| entry.copy.roster()) {
         let Some((number, _)) = &roster.plan else { continue };
 
-        // Ignore a plan whose set is already open according to any node's roster. A node that missed the opening
-        // still stores such a plan.
+        // Ignore a plan whose set is already open according to any node's roster. A node that
+        // missed the opening still stores such a plan.
         if roster.fleet == fleet && Some(*number) > latest_open {
             return roster.plan.as_ref();
         }

@@ -1,5 +1,5 @@
-//! Recognises a server that is listed under two addresses, or that comes back to an address after another server
-//! replaced it.
+//! Recognises a server that is listed under two addresses, or that comes back to an address after
+//! another server replaced it.
 //!
 //! An incarnation is the random id of a server's data. Each quarantine gives the server a new one.
 
@@ -11,8 +11,8 @@ use std::collections::VecDeque;
 use crate::id::Incarnation;
 use crate::protections::Protections;
 
-/// How many former incarnations are remembered for an address. Each restart adds one, so a server that returns after
-/// more restarts than this is not recognised.
+/// How many former incarnations are remembered for an address. Each restart adds one, so a server
+/// that returns after more restarts than this is not recognised.
 const MAX_FORMER_SERVERS: usize = 64;
 
 /// The incarnations that have served at one address.
@@ -23,8 +23,9 @@ pub(crate) struct ServerHistory {
 }
 
 impl ServerHistory {
-    /// Records the incarnation that now serves at this address. A former incarnation never becomes current again: it
-    /// lacks the locks granted while it was away, so `has_returned` must keep reporting it.
+    /// Records the incarnation that now serves at this address. A former incarnation never becomes
+    /// current again: it lacks the locks granted while it was away, so `has_returned` must keep
+    /// reporting it.
     pub(crate) fn observe(&mut self, incarnation: Incarnation) {
         if self.current == Some(incarnation) || self.former.contains(&incarnation) {
             return;
@@ -60,8 +61,8 @@ pub(crate) fn same_server(nodes: &[(Option<&str>, Option<Incarnation>)]) -> Opti
     None
 }
 
-/// Whether two nodes have a process id in common. For a node with several processes, the string contains all their
-/// ids, separated by `+`.
+/// Whether two nodes have a process id in common. For a node with several processes, the string
+/// contains all their ids, separated by `+`.
 fn share_process(first: Option<&str>, second: Option<&str>) -> bool {
     let Some(first) = first else { return false };
     let Some(second) = second else { return false };

@@ -1,5 +1,6 @@
-//! Classifies a node whose marker names another fleet. Our fleet may be divided, one of our members may have strayed
-//! into the other fleet, or the client's list may wrongly mix two fleets. The first row that applies decides.
+//! Classifies a node whose marker names another fleet. Our fleet may be divided, one of our members
+//! may have strayed into the other fleet, or the client's list may wrongly mix two fleets. The
+//! first row that applies decides.
 //!
 //! | the address of the node | result |
 //! |---|---|
@@ -9,9 +10,9 @@
 //! | is in our fleet's roster | a stray member |
 //! | is not in our roster, or there is no roster | mixed |
 //!
-//! The table does not apply if the node's marker names a later node set. In that case the list counts as mixed,
-//! unless this client has previously seen a member at that address. Either way, the node is not classified as a stray
-//! member.
+//! The table does not apply if the node's marker names a later node set. In that case the list
+//! counts as mixed, unless this client has previously seen a member at that address. Either way,
+//! the node is not classified as a stray member.
 
 #[cfg(test)]
 mod tests;
@@ -24,18 +25,19 @@ use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, NodeSets, O
 /// A node of another fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stray {
-    /// Both fleets were created from the same list. The node rejoins ours through a quarantine, as if it had lost its
-    /// data.
+    /// Both fleets were created from the same list. The node rejoins ours through a quarantine, as
+    /// if it had lost its data.
     Divided,
-    /// One of our members has joined another fleet. It loses its vote, but the other nodes keep working.
+    /// One of our members has joined another fleet. It loses its vote, but the other nodes keep
+    /// working.
     Member { fleet: u64 },
-    /// The client's list mixes two fleets. Other clients may hold the same locks in the other fleet, so this client
-    /// rejects the votes of all nodes.
+    /// The client's list mixes two fleets. Other clients may hold the same locks in the other
+    /// fleet, so this client rejects the votes of all nodes.
     Mixed(ConfigMismatch),
 }
 
-/// Finds the nodes that belong to another fleet, and classifies them. A node whose entry is `None` is left to the
-/// ordinary rules in `restart`.
+/// Finds the nodes that belong to another fleet, and classifies them. A node whose entry is `None`
+/// is left to the ordinary rules in `restart`.
 pub(super) fn find(
     wanted: NodeSetConfig,
     home: Option<u64>,
@@ -59,8 +61,8 @@ pub(super) fn find(
         strays[node] = our_fleet.classify(entry, &known[node], steps[node]);
     }
 
-    // Report stray members only if the remaining nodes form a quorum. The report advises the operator to empty the
-    // stray server, which would be unsafe without that quorum.
+    // Report stray members only if the remaining nodes form a quorum. The report advises the
+    // operator to empty the stray server, which would be unsafe without that quorum.
     let remaining = strays.iter().filter(|stray| stray.is_none()).count();
     if remaining < wanted.quorum as usize {
         for stray in &mut strays {
@@ -73,7 +75,8 @@ pub(super) fn find(
     strays
 }
 
-/// The state of a node, or its last probed marker if it is unreachable, so that an outage does not hide a mixed list.
+/// The state of a node, or its last probed marker if it is unreachable, so that an outage does not
+/// hide a mixed list.
 fn last_known_state(entry: &Entry<'_>, seen: &ObservedNode) -> ObservedNode {
     match entry.remembered() {
         Some(status) => ObservedNode { status, counter_bound: None },
@@ -91,8 +94,8 @@ struct OurFleet<'a> {
 }
 
 impl OurFleet<'_> {
-    /// Classifies one node by the table at the top of this module. `step` is the action that `restart::steps` chose
-    /// for the node.
+    /// Classifies one node by the table at the top of this module. `step` is the action that
+    /// `restart::steps` chose for the node.
     fn classify(&self, entry: &Entry<'_>, known: &ObservedNode, step: Step) -> Option<Stray> {
         let theirs = known.status.stored()?;
         if theirs.fleet == self.config.fleet {
@@ -107,9 +110,9 @@ impl OurFleet<'_> {
             return self.classify_conflict(entry, &theirs, mismatch, members);
         }
 
-        // At this point the node has no valid marker, is in quarantine, or is in an earlier node set. It makes the
-        // list mixed only if it has a valid marker, we never saw a member at its address, and we have a roster to
-        // compare with that lacks the address.
+        // At this point the node has no valid marker, is in quarantine, or is in an earlier node
+        // set. It makes the list mixed only if it has a valid marker, we never saw a member at its
+        // address, and we have a roster to compare with that lacks the address.
         if entry.was_member || known.status.marker().is_none() {
             return None;
         }
@@ -120,10 +123,11 @@ impl OurFleet<'_> {
         Some(Stray::Mixed(ConfigMismatch::OtherFleet { theirs: theirs.fleet, ours: self.config.fleet }))
     }
 
-    /// Classifies a node of another fleet when its `mismatch` suggests that this client is misconfigured.
+    /// Classifies a node of another fleet when its `mismatch` suggests that this client is
+    /// misconfigured.
     ///
-    /// Returning `Mixed` stops all nodes from voting. Returning `None` leaves the decision to `restart`, which excludes
-    /// only this node.
+    /// Returning `Mixed` stops all nodes from voting. Returning `None` leaves the decision to
+    /// `restart`, which excludes only this node.
     fn classify_conflict(
         &self,
         entry: &Entry<'_>,
@@ -157,16 +161,17 @@ impl OurFleet<'_> {
     }
 }
 
-/// Whether startup must wait for this address to reply. That is the case if the roster does not list the address,
-/// because its server may then reveal that `list` mixes two fleets.
+/// Whether startup must wait for this address to reply. That is the case if the roster does not
+/// list the address, because its server may then reveal that `list` mixes two fleets.
 ///
-/// A client behind proxies has no address in common with the roster, so none of its addresses count as suspect.
+/// A client behind proxies has no address in common with the roster, so none of its addresses count
+/// as suspect.
 pub(crate) fn is_suspect(address: &str, list: &[&str], roster: &Roster) -> bool {
     roster.excludes(address) && !list.iter().all(|other| roster.excludes(other))
 }
 
-/// Chooses the fleet to keep if several were created from the client's list. Only current replies are used, so that
-/// long-running and newly started clients agree.
+/// Chooses the fleet to keep if several were created from the client's list. Only current replies
+/// are used, so that long-running and newly started clients agree.
 fn prevailing_in_division(
     wanted: NodeSetConfig,
     list: &[Entry<'_>],
@@ -185,8 +190,8 @@ fn prevailing_in_division(
     restart::most_frequent(&replying)
 }
 
-/// Whether the fleet is divided: the admitted nodes belong to several fleets, but all of those fleets have the
-/// client's settings and exactly its list of nodes.
+/// Whether the fleet is divided: the admitted nodes belong to several fleets, but all of those
+/// fleets have the client's settings and exactly its list of nodes.
 fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode]) -> bool {
     let mut fleets = known.iter().filter_map(|node| node.status.admitted()).map(|theirs| theirs.fleet);
     let Some(first) = fleets.next() else { return false };
@@ -202,9 +207,9 @@ fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode])
             return false;
         }
 
-        // A roster that differs from our list rules out a divided fleet, unless our copy of it is stale. Ignoring a
-        // stale copy is safe: until its server is probed again, that server cannot vote and markers are left
-        // unchanged.
+        // A roster that differs from our list rules out a divided fleet, unless our copy of it is
+        // stale. Ignoring a stale copy is safe: until its server is probed again, that server
+        // cannot vote and markers are left unchanged.
         if entry.copy.is_only(wanted.epoch, &our_list) {
             has_found_our_list = true;
         } else if !entry.has_stale_roster() {
@@ -215,8 +220,9 @@ fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode])
     has_found_our_list
 }
 
-/// Chooses the fleet whose roster is authoritative. It must have an admitted node with the client's settings. If
-/// several fleets do, prefer the one with a quorum of markers, and then the one that the client already uses.
+/// Chooses the fleet whose roster is authoritative. It must have an admitted node with the client's
+/// settings. If several fleets do, prefer the one with a quorum of markers, and then the one that
+/// the client already uses.
 fn deciding_fleet(
     wanted: NodeSetConfig,
     home: Option<u64>,
@@ -248,8 +254,8 @@ fn count_servers(fleet: u64, known: &[ObservedNode]) -> usize {
     distinct.filter(|&node| fleet_of(&known[node]) == Some(fleet)).count()
 }
 
-/// Whether the other fleet also claims this address as part of a different list. That is the case if its roster has
-/// the address, and also has members that `ours` lacks.
+/// Whether the other fleet also claims this address as part of a different list. That is the case
+/// if its roster has the address, and also has members that `ours` lacks.
 fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> bool {
     let Some(roster) = entry.copy.roster() else { return false };
     if roster.fleet != theirs.fleet {
@@ -257,7 +263,8 @@ fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> 
     }
     let Some(their_members) = roster.set(theirs.epoch) else { return false };
 
-    // Their list has members that ours lacks if we share fewer addresses with it than it has servers. Its number of
-    // addresses would be misleading, because a roster can list one server under several.
+    // Their list has members that ours lacks if we share fewer addresses with it than it has
+    // servers. Its number of addresses would be misleading, because a roster can list one server
+    // under several.
     their_members.has(entry.address) && their_members.shared_addresses(ours) < their_members.nodes
 }

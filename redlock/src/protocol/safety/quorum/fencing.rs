@@ -1,10 +1,11 @@
 //! Determines the fencing token of a lock.
 //!
-//! The token is the largest counter among the granted votes. It counts only when a quorum of the nodes that granted
-//! stores at least that value. Every later quorum shares a node with them, and that node continues from there.
+//! The token is the largest counter among the granted votes. It counts only when a quorum of the
+//! nodes that granted stores at least that value. Every later quorum shares a node with them, and
+//! that node continues from there.
 //!
-//! For example, if three of five nodes grant with the counters 7, 7 and 9, the token is 9. The first two nodes must
-//! raise their counters to 9 before the caller gets the lock.
+//! For example, if three of five nodes grant with the counters 7, 7 and 9, the token is 9. The
+//! first two nodes must raise their counters to 9 before the caller gets the lock.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -30,18 +31,20 @@ impl Fencing {
             *stored = (*stored).max(Some(counter));
         }
 
-        // The first quorum fixes the token, so a later grant with a higher counter cannot change it.
+        // The first quorum fixes the token, so a later grant with a higher counter cannot change
+        // it.
         if self.top.is_none() && self.stored.iter().flatten().count() >= self.quorum.size() {
             self.top = self.stored.iter().flatten().max().copied();
         }
     }
 
-    /// Returns the token once a quorum stores it. `must_be_stored` is only false if the safeguard `fence_quorum` is
-    /// off.
+    /// Returns the token once a quorum stores it. `must_be_stored` is only false if the safeguard
+    /// `fence_quorum` is off.
     pub(crate) fn token(&self, must_be_stored: bool) -> Option<u64> {
         let top = self.top?;
 
-        // Withhold the token until a quorum stores it. Otherwise the next holder's quorum could miss it.
+        // Withhold the token until a quorum stores it. Otherwise the next holder's quorum could
+        // miss it.
         let storing = self.stored.iter().flatten().filter(|&&stored| stored >= top).count();
         if must_be_stored && storing < self.quorum.size() {
             return None;
@@ -55,8 +58,8 @@ impl Fencing {
         self.stored.get(node).copied().flatten()
     }
 
-    /// The nodes that have granted, but whose counter is still below the token. Each item is a node's index and the
-    /// token to raise its counter to.
+    /// The nodes that have granted, but whose counter is still below the token. Each item is a
+    /// node's index and the token to raise its counter to.
     pub(crate) fn behind(&self) -> impl Iterator<Item = (usize, u64)> {
         // No node is behind until the token is fixed.
         let top = self.top.unwrap_or(0);

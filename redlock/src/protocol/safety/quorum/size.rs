@@ -4,9 +4,9 @@ use crate::protocol::InvalidQuorum;
 
 /// The number of nodes, and how many of them must agree: at least a majority.
 ///
-/// Any two quorums of a node set share a node. The safety of the lock depends on that, so a smaller quorum
-/// cannot be created. An even number of nodes works, but tolerates no more failures than the next smaller odd
-/// number: with 4 nodes, 3 must grant.
+/// Any two quorums of a node set share a node. The safety of the lock depends on that, so a smaller
+/// quorum cannot be created. An even number of nodes works, but tolerates no more failures than the
+/// next smaller odd number: with 4 nodes, 3 must grant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Quorum {
     nodes: usize,
@@ -20,7 +20,8 @@ impl Quorum {
     /// A majority of `nodes`: N/2 + 1.
     ///
     /// # Errors
-    /// [`InvalidQuorum::NoNodes`] for none, [`InvalidQuorum::TooManyNodes`] above [`Quorum::MAX_NODES`].
+    /// [`InvalidQuorum::NoNodes`] for none, [`InvalidQuorum::TooManyNodes`] above
+    /// [`Quorum::MAX_NODES`].
     pub fn majority(nodes: usize) -> Result<Self, InvalidQuorum> {
         Self::new(nodes, nodes / 2 + 1)
     }
@@ -28,7 +29,8 @@ impl Quorum {
     /// A quorum of `size` out of `nodes`. It must be at least a majority.
     ///
     /// # Errors
-    /// As [`Quorum::majority`]; [`InvalidQuorum::BelowMajority`] or [`InvalidQuorum::AboveNodes`] for a size out of range.
+    /// As [`Quorum::majority`]; [`InvalidQuorum::BelowMajority`] or [`InvalidQuorum::AboveNodes`]
+    /// for a size out of range.
     pub fn new(nodes: usize, size: usize) -> Result<Self, InvalidQuorum> {
         if nodes == 0 {
             return Err(InvalidQuorum::NoNodes);
@@ -67,7 +69,8 @@ impl Quorum {
         self.nodes - self.size + 1
     }
 
-    /// The number of nodes and the size, as a marker stores them. Both are at most [`Self::MAX_NODES`].
+    /// The number of nodes and the size, as a marker stores them. Both are at most
+    /// [`Self::MAX_NODES`].
     pub(crate) const fn as_stored(self) -> (u32, u32) {
         (self.nodes as u32, self.size as u32)
     }

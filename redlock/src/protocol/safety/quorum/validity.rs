@@ -10,8 +10,8 @@ const FIXED_ALLOWANCE: Duration = Duration::from_millis(2);
 
 /// The share of a TTL that is reserved for clocks that run at different rates.
 ///
-/// It must be at least twice the rate error of a single clock. The default of 0.01 covers an error of 0.5 %
-/// for each clock.
+/// It must be at least twice the rate error of a single clock. The default of 0.01 covers an error
+/// of 0.5 % for each clock.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct DriftFactor(f64);
 
@@ -49,8 +49,8 @@ impl DriftFactor {
         time.mul_f64(self.0).saturating_add(FIXED_ALLOWANCE)
     }
 
-    /// When the validity of a lease ends. `started` is the time that was read before the requests were sent.
-    /// If the allowance is larger than the TTL, the validity is empty.
+    /// When the validity of a lease ends. `started` is the time that was read before the requests
+    /// were sent. If the allowance is larger than the TTL, the validity is empty.
     pub(crate) fn valid_until(self, started: Instant, ttl: Ttl, allowance_is_on: bool) -> Instant {
         let drift = if allowance_is_on { self.allowance(ttl) } else { Duration::ZERO };
         started.saturating_add(ttl.get().saturating_sub(drift))

@@ -5,8 +5,8 @@ use crate::protocol::{NodeMask, Quorum};
 /// The reply of one node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Vote {
-    /// The owner has the lock on this node. In reply to a release, this means that the owner still had the lock when
-    /// the release arrived.
+    /// The owner has the lock on this node. In reply to a release, this means that the owner still
+    /// had the lock when the release arrived.
     Granted,
     /// Another owner has the lock on this node.
     Taken,
@@ -94,8 +94,8 @@ impl VoteTally {
         self.quorum.blocked_by(self.taken.len() + self.not_granted.len() + self.unknown.len())
     }
 
-    /// Whether so many nodes have confirmed that they lack our key that a quorum is impossible. The lock is lost then,
-    /// whatever the other nodes reply.
+    /// Whether so many nodes have confirmed that they lack our key that a quorum is impossible. The
+    /// lock is lost then, whatever the other nodes reply.
     pub(crate) fn is_lost(&self) -> bool {
         self.quorum.blocked_by(self.taken.len() + self.not_granted.len())
     }

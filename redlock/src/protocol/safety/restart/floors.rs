@@ -1,8 +1,9 @@
 //! Chooses the floor for the fencing counters of a node whose quarantine ends.
 //!
-//! Every valid token is stored on a quorum. So among any N - quorum + 1 other nodes that have kept their data, at least
-//! one stores it. With five nodes, for example, that takes three of the other four. Such a node is a *witness* once it
-//! has reported its counter bound. The floor is the greatest counter bound of all nodes.
+//! Every valid token is stored on a quorum. So among any N - quorum + 1 other nodes that have kept
+//! their data, at least one stores it. With five nodes, for example, that takes three of the other
+//! four. Such a node is a *witness* once it has reported its counter bound. The floor is the
+//! greatest counter bound of all nodes.
 
 #[cfg(test)]
 mod tests;
@@ -12,7 +13,8 @@ use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 
-/// The most fencing tokens that one acquisition reserves: one for the first holder, and one for each handoff.
+/// The most fencing tokens that one acquisition reserves: one for the first holder, and one for
+/// each handoff.
 pub(crate) const MAX_TOKEN_SPAN: u64 = MAX_HANDOFFS as u64 + 1;
 
 /// A node's knowledge of earlier tokens.
@@ -74,8 +76,8 @@ fn must_wait(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed)
     let witnesses = count_others(node, seen, Knowledge::Witness);
     let needed = quorum.blocking();
 
-    // While the node set is changing, both the old and the new set may have issued tokens. Require enough witnesses
-    // to overlap every quorum of either set.
+    // While the node set is changing, both the old and the new set may have issued tokens. Require
+    // enough witnesses to overlap every quorum of either set.
     if let Some(change) = agreed.marks
         && change.stage != Stage::Settled
     {
@@ -109,11 +111,13 @@ fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedN
     seen.iter().enumerate().filter(move |&(other, _)| other != node).map(|(_, seen)| seen)
 }
 
-/// A fallback floor for `node`, used when [`floor`] has waited too long for unreachable nodes. It covers every known
-/// counter and is above the current time. Returns `None` if the node must continue to wait.
+/// A fallback floor for `node`, used when [`floor`] has waited too long for unreachable nodes. It
+/// covers every known counter and is above the current time. Returns `None` if the node must
+/// continue to wait.
 ///
-/// At least one admitted node that serves this client must reply. Otherwise a client that missed a change of the set
-/// could form a quorum of the old set again, out of nodes that have lost their data.
+/// At least one admitted node that serves this client must reply. Otherwise a client that missed a
+/// change of the set could form a quorum of the old set again, out of nodes that have lost their
+/// data.
 pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
     let may_write_markers = agreed.marks.is_some();
     let is_our_set_in_force = others(node, seen).any(|other| replies_and_serves(other, &agreed.ours));
@@ -121,8 +125,9 @@ pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agre
         return None;
     }
 
-    // Clients propose the nodes' median time as the next token, and the node's counter bound already covers the
-    // highest proposal that it would accept. An acquisition can reserve further tokens for handoffs, so add those.
+    // Clients propose the nodes' median time as the next token, and the node's counter bound
+    // already covers the highest proposal that it would accept. An acquisition can reserve further
+    // tokens for handoffs, so add those.
     let by_own_time = seen.get(node)?.counter_bound?.saturating_add(MAX_TOKEN_SPAN);
     let by_counters = seen.iter().filter_map(|node| node.counter_bound).max()?;
     Some(by_own_time.max(by_counters))
@@ -135,12 +140,14 @@ fn replies_and_serves(node: &ObservedNode, ours: &NodeSetConfig) -> bool {
     node.counter_bound.is_some() && mismatch(&theirs, ours, NodeSets::Compared).is_none()
 }
 
-/// How many witnesses are needed while the node set is changing. Each token issued by the *other set* (whichever of
-/// the old and new sets this client does not use) must be stored on at least one witness.
+/// How many witnesses are needed while the node set is changing. Each token issued by the *other
+/// set* (whichever of the old and new sets this client does not use) must be stored on at least one
+/// witness.
 ///
-/// A quorum of the other set stores the token. That quorum may include the node that lost its data, and one node that
-/// is not in our set (`elsewhere`). This leaves at least `quorum - 1 - elsewhere` copies on our `nodes - 1` other
-/// nodes. We need one more witness than there are nodes without a copy.
+/// A quorum of the other set stores the token. That quorum may include the node that lost its data,
+/// and one node that is not in our set (`elsewhere`). This leaves at least `quorum - 1 - elsewhere`
+/// copies on our `nodes - 1` other nodes. We need one more witness than there are nodes without a
+/// copy.
 pub(super) fn witnesses_in_change(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> usize {
     let (nodes, quorum) = size_of_other_set(ours, furthest);
 
@@ -150,7 +157,8 @@ pub(super) fn witnesses_in_change(ours: &NodeSetConfig, furthest: &NodeSetConfig
     usize::try_from(needed).unwrap_or(usize::MAX)
 }
 
-/// The node count and quorum of the other set in a change: the new set for an old client, and vice versa.
+/// The node count and quorum of the other set in a change: the new set for an old client, and vice
+/// versa.
 fn size_of_other_set(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> (u32, u32) {
     let is_client_of_old_set = furthest.epoch != ours.epoch;
     if is_client_of_old_set {
@@ -162,7 +170,8 @@ fn size_of_other_set(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> (u32, u3
         return (nodes, quorum);
     }
 
-    // The marker no longer shows whether a node was added or removed, so assume the case that needs more witnesses.
+    // The marker no longer shows whether a node was added or removed, so assume the case that needs
+    // more witnesses.
     let nodes = ours.nodes.saturating_add(1);
     (nodes, nodes / 2 + 1)
 }

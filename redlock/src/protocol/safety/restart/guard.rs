@@ -1,7 +1,7 @@
 //! Decides which marker a node gets: when a quarantine begins, when it ends, and with which floor.
 //!
-//! A floor is the minimum for a node's fencing counters. A node is *admitted* once its marker has one.
-//! All `protections` are on, except in tests that switch one off.
+//! A floor is the minimum for a node's fencing counters. A node is *admitted* once its marker has
+//! one. All `protections` are on, except in tests that switch one off.
 
 #[cfg(test)]
 mod tests;
@@ -16,15 +16,16 @@ use crate::protections::Protections;
 use crate::protocol::safety::membership::Judgement;
 use crate::protocol::{Clocks, DriftFactor, Moved, Quorum};
 
-/// The most by which a fencing counter can be ahead of its node's clock, in microseconds. The exception is a node
-/// that has explicitly recorded a higher counter bound.
+/// The most by which a fencing counter can be ahead of its node's clock, in microseconds. The
+/// exception is a node that has explicitly recorded a higher counter bound.
 const MAX_COUNTER_LEAD: u64 = 1_000_000;
 
 /// The restart guard's settings, which all clients of a node set share.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RestartGuard {
     pub(crate) quorum: Quorum,
-    /// The expected content of the markers. Its fleet id is used only if the nodes do not have one yet.
+    /// The expected content of the markers. Its fleet id is used only if the nodes do not have one
+    /// yet.
     pub(crate) wanted: NodeSetConfig,
     /// The longest TTL plus its drift allowance. Every lock has ended after this time.
     pub(crate) quarantine: Duration,
@@ -36,21 +37,22 @@ pub(crate) struct RestartGuard {
 pub(crate) struct NodeTiming {
     /// The node's time in microseconds.
     pub(crate) time: Option<u64>,
-    /// Whether the node already [needed a floor](RestartGuard::needs_floor) when the other nodes were probed. If not,
-    /// those probes came too early to compute its floor, and could miss tokens that it has lost.
+    /// Whether the node already [needed a floor](RestartGuard::needs_floor) when the other nodes
+    /// were probed. If not, those probes came too early to compute its floor, and could miss tokens
+    /// that it has lost.
     pub(crate) was_due: bool,
     /// Whether the clock guard trusts this clock.
     pub(crate) is_trusted: bool,
     /// Whether the clock is too far from the others for fencing tokens.
     pub(crate) is_too_far: bool,
-    /// The lowest floor that the node may get. If its clock was set back, this covers the values that its fencing
-    /// counters may have reached before then.
+    /// The lowest floor that the node may get. If its clock was set back, this covers the values
+    /// that its fencing counters may have reached before then.
     pub(crate) min_floor: u64,
 }
 
 impl RestartGuard {
-    /// Creates the guard for the node set with this `number`. The id `fleet` is only used if the nodes do not belong to
-    /// a fleet yet.
+    /// Creates the guard for the node set with this `number`. The id `fleet` is only used if the
+    /// nodes do not belong to a fleet yet.
     pub(crate) fn new(
         fleet: u64,
         number: u64,
@@ -68,8 +70,8 @@ impl RestartGuard {
         Self { quorum, wanted, quarantine, protections }
     }
 
-    /// Combines the counter bound from a probe with the node's status, which was read both `before` and `after` the
-    /// probe.
+    /// Combines the counter bound from a probe with the node's status, which was read both `before`
+    /// and `after` the probe.
     pub(crate) fn observed(
         &self,
         before: MemoryStatus,
@@ -78,15 +80,16 @@ impl RestartGuard {
     ) -> ObservedNode {
         let status = self.effective(after);
         if status != self.effective(before) {
-            // The status changed during the probe, so discard the counter bound. It may date from before a restart or
-            // an admission.
+            // The status changed during the probe, so discard the counter bound. It may date from
+            // before a restart or an admission.
             return ObservedNode { status, counter_bound: None };
         }
 
         ObservedNode { status, counter_bound }
     }
 
-    /// The status that the rules use. Without the safeguard `provisional_floor`, every floor counts as final.
+    /// The status that the rules use. Without the safeguard `provisional_floor`, every floor counts
+    /// as final.
     pub(crate) fn effective(&self, status: MemoryStatus) -> MemoryStatus {
         if self.protections.provisional_floor() {
             return status;
@@ -98,8 +101,8 @@ impl RestartGuard {
         }
     }
 
-    /// Whether the node is ready for a floor: either its quarantine has ended and it is not admitted yet, or its
-    /// floor is only provisional. `time` is the node's own time.
+    /// Whether the node is ready for a floor: either its quarantine has ended and it is not
+    /// admitted yet, or its floor is only provisional. `time` is the node's own time.
     pub(crate) fn needs_floor(&self, status: MemoryStatus, time: Option<u64>) -> bool {
         let Some(marker) = self.effective(status).marker() else { return false };
         let Some(time) = time else { return false };
@@ -132,8 +135,9 @@ impl RestartGuard {
         }
     }
 
-    /// The marker update for a node that is waiting for its floor. This normally admits the node once it is ready. If
-    /// its quarantine would end implausibly late, the quarantine is restarted instead.
+    /// The marker update for a node that is waiting for its floor. This normally admits the node
+    /// once it is ready. If its quarantine would end implausibly late, the quarantine is restarted
+    /// instead.
     fn mark_for_waiting_node(
         &self,
         node: usize,
@@ -148,9 +152,9 @@ impl RestartGuard {
             return None;
         }
 
-        // Restart a quarantine that ends implausibly late, which means that the node's clock was set back. A client
-        // with the same `max_ttl` never starts a quarantine twice as long as ours, even with the largest drift
-        // factor.
+        // Restart a quarantine that ends implausibly late, which means that the node's clock was
+        // set back. A client with the same `max_ttl` never starts a quarantine twice as long as
+        // ours, even with the largest drift factor.
         let latest_plausible_end = timing.time?.saturating_add(micros(2 * self.quarantine));
         if judgement.steps[node] == Step::Wait && marker.until > latest_plausible_end {
             return Some(Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine });
@@ -159,7 +163,8 @@ impl RestartGuard {
         self.admission(node, marker, judgement, timing)
     }
 
-    /// The marker update that raises an admitted node's floor above the tokens of the client's previous fleet.
+    /// The marker update that raises an admitted node's floor above the tokens of the client's
+    /// previous fleet.
     pub(crate) fn raise_floor(status: MemoryStatus, floor: u64) -> Option<MarkRequest> {
         let marker = status.marker()?;
         let present_floor = marker.floor?;
@@ -170,7 +175,8 @@ impl RestartGuard {
         Some(MarkRequest::new(marker.charter, Mark::Raise { floor }))
     }
 
-    /// The marker update that ends a quarantine, or makes a provisional floor final. `None` if the node must wait.
+    /// The marker update that ends a quarantine, or makes a provisional floor final. `None` if the
+    /// node must wait.
     fn admission(
         &self,
         node: usize,
@@ -178,8 +184,8 @@ impl RestartGuard {
         judgement: &Judgement,
         timing: NodeTiming,
     ) -> Option<Mark> {
-        // The quarantine must have ended before the other nodes reported their counters, and the node's clock must be
-        // trusted.
+        // The quarantine must have ended before the other nodes reported their counters, and the
+        // node's clock must be trusted.
         let is_due = timing.was_due && self.needs_floor(MemoryStatus::Marked(marker), timing.time);
         if !is_due || !timing.is_trusted {
             return None;
@@ -197,7 +203,8 @@ impl RestartGuard {
         self.provisional_admission(node, marker, judgement, timing)
     }
 
-    /// Admits a node with a floor derived from its clock, once it has waited an extra `max_ttl` for a final floor.
+    /// Admits a node with a floor derived from its clock, once it has waited an extra `max_ttl` for
+    /// a final floor.
     fn provisional_admission(
         &self,
         node: usize,
@@ -215,14 +222,15 @@ impl RestartGuard {
             return None;
         }
 
-        // Admit the node even while the node set is changing, or it could wait forever for a dead node that is being
-        // removed. Only tests switch this off.
+        // Admit the node even while the node set is changing, or it could wait forever for a dead
+        // node that is being removed. Only tests switch this off.
         let is_set_changing = judgement.agreed.marks != Some(judgement.agreed.ours);
         if is_set_changing && !self.protections.late_admission_in_change() {
             return None;
         }
 
-        // Refuse if the node's clock is far from the others, because the floor would be derived from that clock.
+        // Refuse if the node's clock is far from the others, because the floor would be derived
+        // from that clock.
         if timing.is_too_far {
             return None;
         }
@@ -241,24 +249,28 @@ impl RestartGuard {
         min_floor: &mut u64,
         fresh: impl FnOnce() -> Incarnation,
     ) -> Option<MarkRequest> {
-        // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would have the wrong length.
+        // Leave the node alone if its `max_ttl` differs from ours, because our quarantine would
+        // have the wrong length.
         let marker = status.marker()?;
         if marker.charter.max_ttl != self.wanted.max_ttl {
             return None;
         }
 
-        // Quarantine a node whose clock jumped forward. It may have expired keys early, which is as bad as losing data.
+        // Quarantine a node whose clock jumped forward. It may have expired keys early, which is as
+        // bad as losing data.
         if moved.by > 0 {
             let quarantine = Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine };
             return Some(MarkRequest::new(marker.charter, quarantine));
         }
 
-        // The clock was set back, so the node's counters may now be ahead of it. Base the floor on the time that the
-        // clock would show had it not moved: our time plus its earlier offset, `moved.before`.
+        // The clock was set back, so the node's counters may now be ahead of it. Base the floor on
+        // the time that the clock would show had it not moved: our time plus its earlier offset,
+        // `moved.before`.
         let unmoved_time = now.as_micros().saturating_add_signed(moved.before);
         *min_floor = unmoved_time.saturating_add(MAX_COUNTER_LEAD).max(*min_floor);
 
-        // If the node is still in quarantine, write nothing now. `min_floor` is applied when it is admitted.
+        // If the node is still in quarantine, write nothing now. `min_floor` is applied when it is
+        // admitted.
         let is_admitted = marker.floor.is_some();
         if !is_admitted {
             return None;
@@ -267,7 +279,8 @@ impl RestartGuard {
         Some(MarkRequest::new(marker.charter, Mark::Raise { floor: *min_floor }))
     }
 
-    /// Distrusts all clocks, because our own was wrong. Returns whether every lock of this client is lost.
+    /// Distrusts all clocks, because our own was wrong. Returns whether every lock of this client
+    /// is lost.
     pub(crate) fn after_own_clock_move(&self, clocks: &mut Clocks, now: Instant) -> bool {
         if !self.protections.own_clock() {
             // With the safeguard switched off, treat the jump as if it had happened long ago.
@@ -279,17 +292,17 @@ impl RestartGuard {
         true
     }
 
-    /// Whether the clock guard applies to a node, so that its replies count only while its clock is trusted. It
-    /// applies only to clocks that can be set.
+    /// Whether the clock guard applies to a node, so that its replies count only while its clock is
+    /// trusted. It applies only to clocks that can be set.
     pub(crate) fn watches(&self, is_settable: bool) -> bool {
         is_settable && self.protections.clock_guard()
     }
 
-    /// Returns how far a node's clock is from the median, if it is too far for the node to issue fencing tokens
-    /// safely.
+    /// Returns how far a node's clock is from the median, if it is too far for the node to issue
+    /// fencing tokens safely.
     pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
-        // A floor derived from a clock keeps tokens in order only while the clocks differ by less than twice `max_ttl`.
-        // So each clock may be `max_ttl` from the median.
+        // A floor derived from a clock keeps tokens in order only while the clocks differ by less
+        // than twice `max_ttl`. So each clock may be `max_ttl` from the median.
         let distance = clocks.distance_if_above(node, now, self.wanted.max_ttl)?;
         if !self.protections.near_clocks() {
             return None;

@@ -1,4 +1,5 @@
-//! Ensures that a lock's validity never outlasts the shortest quarantine that another client could start.
+//! Ensures that a lock's validity never outlasts the shortest quarantine that another client could
+//! start.
 
 #[cfg(test)]
 mod tests;
@@ -8,12 +9,12 @@ use std::time::Duration;
 use super::{ObservedNode, RestartGuard};
 use crate::id::{Incarnation, Instant, Marker, MemoryStatus, Ttl};
 
-/// The default `maxExpiration`, unless the client's default TTL is longer. It is three times the built-in default TTL.
-/// A greater value would lengthen every quarantine.
+/// The default `maxExpiration`, unless the client's default TTL is longer. It is three times the
+/// built-in default TTL. A greater value would lengthen every quarantine.
 pub(crate) const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30));
 
-/// If another client has started too short a quarantine, we give up our locks this long before it ends. Waiting until
-/// then leaves time for the markers to be repaired.
+/// If another client has started too short a quarantine, we give up our locks this long before it
+/// ends. Waiting until then leaves time for the markers to be repaired.
 const GIVE_UP_MARGIN: Duration = Duration::from_secs(10);
 
 /// The origin of the longest TTL.
@@ -23,14 +24,15 @@ pub(crate) enum MaxTtlSource {
     Client,
     /// The markers of the nodes.
     Nodes,
-    /// The markers of the nodes, but never less than the default. `init` uses this, because it must not lower
-    /// `maxExpiration` unless asked to.
+    /// The markers of the nodes, but never less than the default. `init` uses this, because it must
+    /// not lower `maxExpiration` unless asked to.
     NodesIfLonger,
 }
 
 impl MaxTtlSource {
-    /// Reads the longest TTL from the markers. It takes the most common value among admitted nodes or, if none is
-    /// admitted, the largest in any marker. Returns `None` if the client's own configuration is the source.
+    /// Reads the longest TTL from the markers. It takes the most common value among admitted nodes
+    /// or, if none is admitted, the largest in any marker. Returns `None` if the client's own
+    /// configuration is the source.
     pub(crate) fn read(self, nodes: &[MemoryStatus]) -> Option<Ttl> {
         match self {
             Self::Client => None,
@@ -41,21 +43,23 @@ impl MaxTtlSource {
 
     /// The part of a TTL that a holder may rely on.
     ///
-    /// A `maxExpiration` that is only stored on the nodes is lost with their data. The next client then starts a
-    /// quarantine of the default length, so a holder must not rely on more than that. For example, only 30 s of a 60 s
-    /// TTL are reliable.
+    /// A `maxExpiration` that is only stored on the nodes is lost with their data. The next client
+    /// then starts a quarantine of the default length, so a holder must not rely on more than that.
+    /// For example, only 30 s of a 60 s TTL are reliable.
     pub(crate) fn reliable_part(self, ttl: Ttl) -> Ttl {
         if self == Self::Client { ttl } else { ttl.min(DEFAULT_MAX_TTL) }
     }
 }
 
-/// The risk from a quarantine that is too short. A client with a smaller `maxExpiration` can start one, and could
-/// then get a quorum from nodes that have forgotten our locks while we still hold them.
+/// The risk from a quarantine that is too short. A client with a smaller `maxExpiration` can start
+/// one, and could then get a quorum from nodes that have forgotten our locks while we still hold
+/// them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Risk {
     /// No short quarantine is known, or enough nodes have a sufficient `maxExpiration`.
     None,
-    /// A short quarantine was just found. All nodes must be probed next, because they may rule the risk out.
+    /// A short quarantine was just found. All nodes must be probed next, because they may rule the
+    /// risk out.
     New,
     /// A short quarantine runs, and there is still time to repair the markers.
     Pending,
@@ -66,8 +70,9 @@ pub(crate) enum Risk {
 /// Watches for quarantines that another client has made too short.
 #[derive(Debug, Default)]
 pub(crate) struct ShortQuarantines {
-    /// For each node, the last incarnation that we saw with a `maxExpiration` at least as long as ours. While the
-    /// node has that incarnation, it has not lost our keys, even if `init` lowers its `maxExpiration`.
+    /// For each node, the last incarnation that we saw with a `maxExpiration` at least as long as
+    /// ours. While the node has that incarnation, it has not lost our keys, even if `init` lowers
+    /// its `maxExpiration`.
     safe: Vec<Option<Incarnation>>,
     /// The end of the first short quarantine.
     pub(crate) end: Option<Instant>,
@@ -76,8 +81,9 @@ pub(crate) struct ShortQuarantines {
 impl ShortQuarantines {
     /// Assesses one round of probes. `times` has the time of each node, in microseconds.
     ///
-    /// A single marker with a smaller `maxExpiration` is enough to raise the risk. Replacing that marker does not by
-    /// itself end the risk, because nodes that do not reply may have such a marker too.
+    /// A single marker with a smaller `maxExpiration` is enough to raise the risk. Replacing that
+    /// marker does not by itself end the risk, because nodes that do not reply may have such a
+    /// marker too.
     pub(crate) fn observe(
         &mut self,
         guard: &RestartGuard,
@@ -95,19 +101,20 @@ impl ShortQuarantines {
             if marker.charter.max_ttl >= guard.wanted.max_ttl {
                 self.safe[index] = Some(marker.incarnation);
 
-                // Count the node only if it has just replied, because its marker may otherwise be outdated. Only a
-                // fresh reply has a counter bound.
+                // Count the node only if it has just replied, because its marker may otherwise be
+                // outdated. Only a fresh reply has a counter bound.
                 if node.counter_bound.is_some() {
                     confirmed_safe += 1;
                 }
             } else if self.safe[index] != Some(marker.incarnation) {
-                // We never saw this incarnation with a long enough `maxExpiration`. The node may have lost our keys,
-                // so record when its short quarantine ends.
+                // We never saw this incarnation with a long enough `maxExpiration`. The node may
+                // have lost our keys, so record when its short quarantine ends.
                 short_ends.push(now.saturating_add(remaining_quarantine(marker, time)));
             }
         }
 
-        // There is no risk if every quorum includes a safe node, or if all nodes that keep markers are safe.
+        // There is no risk if every quorum includes a safe node, or if all nodes that keep markers
+        // are safe.
         let guarded = seen.iter().filter(|node| node.status != MemoryStatus::Unguarded).count();
         let is_safe = guard.quorum.blocked_by(confirmed_safe) || confirmed_safe == guarded;
         if is_safe || !guard.protections.max_ttl_lowered() {
@@ -130,7 +137,8 @@ impl ShortQuarantines {
     }
 }
 
-/// The time for which a node certainly stays in quarantine. Zero if it is admitted, or if its time is unknown.
+/// The time for which a node certainly stays in quarantine. Zero if it is admitted, or if its time
+/// is unknown.
 fn remaining_quarantine(marker: Marker, node_time: Option<u64>) -> Duration {
     if marker.floor.is_some() {
         return Duration::ZERO;
@@ -140,8 +148,8 @@ fn remaining_quarantine(marker: Marker, node_time: Option<u64>) -> Duration {
     Duration::from_micros(marker.until.saturating_sub(node_time))
 }
 
-/// The most common `maxExpiration` among admitted nodes. If no node is admitted, this is the largest value in any
-/// marker. Without markers, it is the default.
+/// The most common `maxExpiration` among admitted nodes. If no node is admitted, this is the
+/// largest value in any marker. Without markers, it is the default.
 fn stored_max_ttl(nodes: &[MemoryStatus]) -> Ttl {
     // The longer value wins a tie, because a quarantine that is too long is safe.
     let admitted: Vec<_> = nodes.iter().filter_map(|node| Some(node.admitted()?.max_ttl)).collect();

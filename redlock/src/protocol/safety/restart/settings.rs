@@ -1,7 +1,7 @@
 //! Decides whose settings apply when markers and clients disagree.
 //!
-//! Admitted nodes decide. If there are none, the largest `maxExpiration` wins, because a quarantine that is
-//! too long is safe.
+//! Admitted nodes decide. If there are none, the largest `maxExpiration` wins, because a quarantine
+//! that is too long is safe.
 
 use super::{ConfigMismatch, NodeSets, ObservedNode, mismatch_except_fleet};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
@@ -15,15 +15,15 @@ pub(super) enum Support {
     Open,
     /// The client's settings prevail among the known markers.
     Leading,
-    /// A majority of all nodes is admitted with the client's settings, so clients with other settings cannot get a
-    /// lock.
+    /// A majority of all nodes is admitted with the client's settings, so clients with other
+    /// settings cannot get a lock.
     Majority,
 }
 
 impl Support {
-    /// Compares the client's settings with the markers of our fleet's admitted nodes. If there are no such nodes, all
-    /// markers are used. Each marker has *equal* settings, a *shorter* `maxExpiration`, or *other* settings. The
-    /// first row that applies decides.
+    /// Compares the client's settings with the markers of our fleet's admitted nodes. If there are
+    /// no such nodes, all markers are used. Each marker has *equal* settings, a *shorter*
+    /// `maxExpiration`, or *other* settings. The first row that applies decides.
     ///
     /// | markers | support |
     /// |---|---|
@@ -64,7 +64,8 @@ impl Support {
         if shorter > 0 || other > 0 { Self::Opposed } else { Self::Open }
     }
 
-    /// Whether this marker was left by a client with wrong settings, and must give way to a new quarantine.
+    /// Whether this marker was left by a client with wrong settings, and must give way to a new
+    /// quarantine.
     ///
     /// | difference | fleet | node | `Majority` | `Leading` |
     /// |---|---|---|---|---|
@@ -72,8 +73,8 @@ impl Support {
     /// | `maxExpiration`, in a set of our size | ours | admitted or restarted | yes | no |
     /// | size or quorum | ours | in quarantine | yes | unless its `maxExpiration` is longer |
     ///
-    /// All other markers are kept, because they may belong to another list of nodes. Markers of a later set, or of a
-    /// set that is changing, are always kept.
+    /// All other markers are kept, because they may belong to another list of nodes. Markers of a
+    /// later set, or of a set that is changing, are always kept.
     pub(super) fn overrules(
         self,
         status: MemoryStatus,
@@ -99,8 +100,8 @@ impl Support {
 
         match self {
             Self::Majority => true,
-            // Only replace a marker if its quarantine would not get shorter, because clients with the other settings
-            // may still hold locks.
+            // Only replace a marker if its quarantine would not get shorter, because clients with
+            // the other settings may still hold locks.
             Self::Leading => is_quarantined && theirs.max_ttl <= ours.max_ttl,
             Self::Open | Self::Opposed => false,
         }

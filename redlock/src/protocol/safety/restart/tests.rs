@@ -124,8 +124,8 @@ fn floor_meets_the_quorums_of_both_sets() {
         let open = Stage::Open { nodes: before, quorum: before / 2 + 1 };
         for (ours, other) in [(set(5, after), before), (set(4, before), after)] {
             let needed = floors::witnesses_in_change(&ours, &set(5, after).at(open)) as u32;
-            // Not counted: the node itself, which has forgotten its tokens, and the node that is only in
-            // the other set.
+            // Not counted: the node itself, which has forgotten its tokens, and the node that is
+            // only in the other set.
             let elsewhere = u32::from(other > ours.nodes);
             let store_it = (other / 2 + 1) - 1 - elsewhere;
             let others = ours.nodes - 1;

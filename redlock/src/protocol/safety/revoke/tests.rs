@@ -10,8 +10,8 @@ const MAX_TTL: Duration = Duration::from_secs(30);
 const A: OwnerToken = OwnerToken::from_bytes([1; 20]);
 const B: OwnerToken = OwnerToken::from_bytes([2; 20]);
 
-/// A letter for each node: a writer `a` or `b`, the tombstone `t` of `a`, both as readers `r`, vacant `-`, vacant
-/// after a loss of data `f`, or no reply `?`. `A` and `B` are single readers.
+/// A letter for each node: a writer `a` or `b`, the tombstone `t` of `a`, both as readers `r`,
+/// vacant `-`, vacant after a loss of data `f`, or no reply `?`. `A` and `B` are single readers.
 fn view(nodes: &str) -> Snapshot {
     let key = |token: OwnerToken| Key { owner: (&token).into(), remaining: Some(LEFT) };
     let node = |letter| NodeReply {

@@ -1,8 +1,9 @@
 //! Tracks what one owner token may have left on one node.
 //!
-//! A request that may create a key is *awaited* until it finishes. If it did or may have created one, it then becomes a
-//! *trace*. A trace is *open* until a release is sent for it, and *covered* while that release is in flight. The node
-//! is *settled* when there are no awaited requests or traces left.
+//! A request that may create a key is *awaited* until it finishes. If it did or may have created
+//! one, it then becomes a *trace*. A trace is *open* until a release is sent for it, and *covered*
+//! while that release is in flight. The node is *settled* when there are no awaited requests or
+//! traces left.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,8 @@ use crate::id::{Incarnation, Instant};
 /// The effect of a request that may create a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum KeyEffect {
-    /// The request was granted, so the node has the key. Contains the node's incarnation, if it reported one.
+    /// The request was granted, so the node has the key. Contains the node's incarnation, if it
+    /// reported one.
     Key(Option<Incarnation>),
     /// The request did not create a key, and never will.
     Nothing,
@@ -51,16 +53,16 @@ enum Release {
     /// A release has not been sent to this node yet.
     #[default]
     NotSent,
-    /// A release is in flight to clean up after these finished requests. It does not cover requests that still await
-    /// a reply, because it may overtake them on a new connection.
+    /// A release is in flight to clean up after these finished requests. It does not cover requests
+    /// that still await a reply, because it may overtake them on a new connection.
     InFlight(Traces),
     /// Another release is sent as soon as there is something to clean up.
     Ready,
-    /// The next release waits for the retry timer. The pause ends early if another request finishes and may have left
-    /// a key.
+    /// The next release waits for the retry timer. The pause ends early if another request finishes
+    /// and may have left a key.
     Paused,
-    /// A release removed the key, and only one request could have created it. The key cannot reappear, because requests
-    /// never run twice and no new ones follow a release.
+    /// A release removed the key, and only one request could have created it. The key cannot
+    /// reappear, because requests never run twice and no new ones follow a release.
     Complete,
 }
 
@@ -92,7 +94,8 @@ pub(super) struct NodeAccount {
 }
 
 impl NodeAccount {
-    /// Records a request that may create a key. A node may keep the key for `keeps_for`, drift included.
+    /// Records a request that may create a key. A node may keep the key for `keeps_for`, drift
+    /// included.
     pub(super) fn record_request(&mut self, deadline: Instant, keeps_for: Duration) {
         self.awaited = self.awaited.saturating_add(1);
         self.record_prolongation(deadline, keeps_for);
@@ -137,19 +140,21 @@ impl NodeAccount {
         }
     }
 
-    /// Whether an extension may create the key on this node, given the node's current incarnation. It must not if the
-    /// node kept its other data but our key disappeared early, for example through `DEL`. Another client may have
-    /// held the lock there since.
+    /// Whether an extension may create the key on this node, given the node's current incarnation.
+    /// It must not if the node kept its other data but our key disappeared early, for example
+    /// through `DEL`. Another client may have held the lock there since.
     pub(super) fn may_restore(&self, incarnation: Option<Incarnation>) -> bool {
-        // Check for outstanding requests, because one of them may have created a key that has since been lost.
+        // Check for outstanding requests, because one of them may have created a key that has since
+        // been lost.
         let has_all_replies = self.awaited == 0;
 
         match self.granted {
             Granted::Never => has_all_replies,
-            // The validity no longer rests on this grant, so the node is like one that never had the key.
+            // The validity no longer rests on this grant, so the node is like one that never had
+            // the key.
             Granted::Lapsed(granted_in) => has_all_replies || has_lost_data(granted_in, incarnation),
-            // Restoring is safe after a complete data loss, because the quarantine has kept others out. Losing a single
-            // key does not trigger a quarantine.
+            // Restoring is safe after a complete data loss, because the quarantine has kept others
+            // out. Losing a single key does not trigger a quarantine.
             Granted::In(granted_in) => has_lost_data(granted_in, incarnation),
         }
     }
@@ -159,12 +164,12 @@ impl NodeAccount {
         self.needs_release() && now < self.gone_at
     }
 
-    /// Whether a release should be sent: the node may still have a key, and no release is in flight or waiting for
-    /// its retry.
+    /// Whether a release should be sent: the node may still have a key, and no release is in flight
+    /// or waiting for its retry.
     pub(super) fn needs_release(&self) -> bool {
         match self.release {
-            // Send the first release even if earlier requests still await their replies. It usually reaches the node
-            // after them, and so removes any key that they create.
+            // Send the first release even if earlier requests still await their replies. It usually
+            // reaches the node after them, and so removes any key that they create.
             Release::NotSent => self.open.count() > 0 || self.awaited > 0,
             Release::Ready => self.open.count() > 0,
             Release::InFlight(_) | Release::Paused | Release::Complete => false,
@@ -180,38 +185,40 @@ impl NodeAccount {
         matches!(self.release, Release::InFlight(_))
     }
 
-    /// Records that a release was sent. If earlier requests got no reply, returns the latest time at which they could
-    /// still run.
+    /// Records that a release was sent. If earlier requests got no reply, returns the latest time
+    /// at which they could still run.
     pub(super) fn release(&mut self) -> Option<Instant> {
         let covered = std::mem::take(&mut self.open);
         self.release = Release::InFlight(covered);
         (covered.unknown > 0).then_some(covered.until)
     }
 
-    /// Records the reply to a release. `settled` means that the unanswered requests that this release covers can no
-    /// longer run, and so cannot recreate the key.
+    /// Records the reply to a release. `settled` means that the unanswered requests that this
+    /// release covers can no longer run, and so cannot recreate the key.
     pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
 
-        // The release is complete if it removed a key that only one request could have created, because requests never
-        // run twice.
+        // The release is complete if it removed a key that only one request could have created,
+        // because requests never run twice.
         let requests = self.awaited.saturating_add(self.open.count()).saturating_add(covered.count());
         if was_held && requests == 1 {
             self.release = Release::Complete;
             return;
         }
 
-        // Keep tracking the requests that got no reply, because they may still create a key after this release.
+        // Keep tracking the requests that got no reply, because they may still create a key after
+        // this release.
         if !settled {
             self.open.add(Traces { keys: 0, ..covered });
         }
 
-        // If another grant arrived while this release was in flight, release again immediately. Otherwise pause, so
-        // that the deadlines of any unanswered requests can pass.
+        // If another grant arrived while this release was in flight, release again immediately.
+        // Otherwise pause, so that the deadlines of any unanswered requests can pass.
         self.release = if self.open.keys > 0 { Release::Ready } else { Release::Paused };
     }
 
-    /// Records that a release got no reply. The keys may still exist, so the release is retried after a pause.
+    /// Records that a release got no reply. The keys may still exist, so the release is retried
+    /// after a pause.
     pub(super) fn release_failed(&mut self) {
         if let Release::InFlight(covered) = self.release {
             self.open.add(covered);

@@ -1,7 +1,7 @@
 //! Releases a session's keys, retrying until they are known to be gone from every node.
 //!
-//! A release is sent only to nodes that may have this owner's key. Each acquire round uses a new owner token, so a
-//! node that refused it cannot have a key left over from an earlier attempt.
+//! A release is sent only to nodes that may have this owner's key. Each acquire round uses a new
+//! owner token, so a node that refused it cannot have a key left over from an earlier attempt.
 
 use super::LockSession;
 use super::account::NodeAccount;
@@ -25,8 +25,8 @@ pub(crate) enum ReleaseState {
 /// A change of the [`ReleaseState`] that the engine must act on. Each occurs at most once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReleaseEvent {
-    /// Some nodes may still have a key, and no more replies are expected. Call [`LockSession::retry_releases`]
-    /// periodically from now on.
+    /// Some nodes may still have a key, and no more replies are expected. Call
+    /// [`LockSession::retry_releases`] periodically from now on.
     Stalled,
     /// The owner's keys are known to be gone from every node, so the session can be dropped.
     Settled,
@@ -42,8 +42,8 @@ pub(crate) enum ReleaseReply {
         /// Whether requests that timed out can no longer take effect.
         settled: bool,
     },
-    /// The node ran the release, but its reply does not count towards a quorum. It still tells us whether the key is
-    /// gone.
+    /// The node ran the release, but its reply does not count towards a quorum. It still tells us
+    /// whether the key is gone.
     Uncounted { was_held: bool, settled: bool },
     /// An error or a timeout.
     Failed,
@@ -64,7 +64,8 @@ impl LockSession {
         }
     }
 
-    /// Like [`close`](Self::close), for a caller that waits for the outcome. A second call repeats failed releases.
+    /// Like [`close`](Self::close), for a caller that waits for the outcome. A second call repeats
+    /// failed releases.
     pub(crate) fn release(&mut self, now: Instant) {
         self.close();
         self.retry_releases();
@@ -91,7 +92,8 @@ impl LockSession {
         validate_reply(node, reply, &mut releases.servers, &self.protections).map(drop)
     }
 
-    /// Records a reply in the node's account, and counts it for the outcome if a caller waits for that.
+    /// Records a reply in the node's account, and counts it for the outcome if a caller waits for
+    /// that.
     pub(crate) fn on_release(&mut self, index: usize, reply: ReleaseReply) {
         let Some(node) = self.nodes.get_mut(index) else { return };
         let vote = match reply {

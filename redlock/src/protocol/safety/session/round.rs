@@ -30,14 +30,15 @@ pub(super) enum Kind {
     },
     /// A renewal, or an extension that the holder has requested.
     Extend {
-        /// The end of the validity before this extension. The extension fails unless it reaches a quorum before then.
+        /// The end of the validity before this extension. The extension fails unless it reaches a
+        /// quorum before then.
         before: Instant,
     },
 }
 
 impl Round {
-    /// Records that a node has replied, either with its vote or to a request to raise its fencing counter. `counter`
-    /// is the value that it reported.
+    /// Records that a node has replied, either with its vote or to a request to raise its fencing
+    /// counter. `counter` is the value that it reported.
     pub(super) fn record_reply(&mut self, node: usize, counter: Option<u64>) {
         debug_assert!(self.open > 0, "a round counts more replies than requests");
         self.open = self.open.saturating_sub(1);
@@ -49,10 +50,11 @@ impl Round {
         }
     }
 
-    /// Adds a request to `due` for each granting node whose fencing counter must be raised to the token. A quorum must
-    /// store the token, so that the next token is greater.
+    /// Adds a request to `due` for each granting node whose fencing counter must be raised to the
+    /// token. A quorum must store the token, so that the next token is greater.
     pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
-        // Raise counters only if a quorum has granted in time, but too few nodes store the token yet.
+        // Raise counters only if a quorum has granted in time, but too few nodes store the token
+        // yet.
         if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {
             return;
         }
@@ -78,8 +80,8 @@ impl Round {
             return Some(Conclusion::Lost(reason));
         }
 
-        // An acquire fails as soon as a quorum is impossible. An extension keeps waiting, because further replies may
-        // show that the lock is lost.
+        // An acquire fails as soon as a quorum is impossible. An extension keeps waiting, because
+        // further replies may show that the lock is lost.
         if !is_extension && self.votes.is_blocked() {
             return Some(Conclusion::Failed);
         }
@@ -104,8 +106,8 @@ impl Round {
         None
     }
 
-    /// Whether the quorum arrived too late. Checking the clock again here accounts for every delay since the round
-    /// began.
+    /// Whether the quorum arrived too late. Checking the clock again here accounts for every delay
+    /// since the round began.
     fn is_late(&self, now: Instant, protections: &Protections) -> bool {
         match self.kind {
             Kind::Acquire { .. } => protections.validity_check() && now >= self.valid_until,

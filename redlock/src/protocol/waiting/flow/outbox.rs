@@ -1,8 +1,8 @@
 //! The requests that wait for capacity in one node's [`Window`].
 //!
-//! Requests are sent in order of their priority class, and within a class in order of expiry. Each class is also
-//! guaranteed a few requests in flight, so that none is starved. Requests for one name keep their order, except that
-//! a query may be overtaken.
+//! Requests are sent in order of their priority class, and within a class in order of expiry. Each
+//! class is also guaranteed a few requests in flight, so that none is starved. Requests for one
+//! name keep their order, except that a query may be overtaken.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -57,7 +57,8 @@ impl RequestKind {
 pub(crate) struct Envelope {
     pub(crate) kind: RequestKind,
     node_timeout: Nanos,
-    /// The caller's wait limit, divided by the number of locks that it still needs, including this one.
+    /// The caller's wait limit, divided by the number of locks that it still needs, including this
+    /// one.
     wait_limit: Option<Nanos>,
     /// The request is dropped if it is still unsent at this time.
     pub(crate) expires_at: Instant,
@@ -193,8 +194,8 @@ impl<T> Outbox<T> {
         self.in_flight[sent.class as usize] -= 1;
     }
 
-    /// Queues a request. If it is a release and the matching acquire has not been sent yet, neither is needed, so
-    /// both are returned as dropped.
+    /// Queues a request. If it is a release and the matching acquire has not been sent yet, neither
+    /// is needed, so both are returned as dropped.
     pub(super) fn push(&mut self, name: &LockName, envelope: Envelope, request: T) -> Departures<T> {
         self.serial += 1;
 
@@ -286,8 +287,8 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Sends a request, preceded by any earlier requests for the same name that it must not overtake. The earlier
-    /// requests are sent even if their own classes have no capacity.
+    /// Sends a request, preceded by any earlier requests for the same name that it must not
+    /// overtake. The earlier requests are sent even if their own classes have no capacity.
     fn send_in_order(&mut self, class: Class, key: Key, now: Instant, out: &mut Departures<T>) {
         let Some(next) = self.remove(class, key) else { return };
 

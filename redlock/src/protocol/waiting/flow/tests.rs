@@ -48,7 +48,8 @@ impl Fixture {
         self.end(0, Vec::from_iter(sent), RequestEnd::Replied);
     }
 
-    /// Fills the window ten times, on a node that takes `cost` for each request. Returns its last size.
+    /// Fills the window ten times, on a node that takes `cost` for each request. Returns its last
+    /// size.
     fn saturate(&mut self, distance: Duration, cost: Duration) -> u32 {
         let mut size = 0;
         for _ in 0..10 {

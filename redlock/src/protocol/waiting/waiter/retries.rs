@@ -1,17 +1,20 @@
 //! The rules for a caller with a limited number of attempts.
 //!
-//! Such a caller keeps to its retry schedule. If its turn comes between two attempts, it sends an extra round that does
-//! not count as an attempt. To avoid reporting a free lock as busy, the last attempt retries after split votes, and
-//! bypasses the wait queue if the waiters ahead leave the lock unused.
+//! Such a caller keeps to its retry schedule. If its turn comes between two attempts, it sends an
+//! extra round that does not count as an attempt. To avoid reporting a free lock as busy, the last
+//! attempt retries after split votes, and bypasses the wait queue if the waiters ahead leave the
+//! lock unused.
 //!
 //! The callers with `retries(n)` of one process share a ticket, and have no order among themselves.
 //!
-//! A dead waiter's queue entry can outlast all retries, which is why the last attempt may bypass the queue. The lock
-//! counts as unused once it has looked free for two of the caller's round trips, and for at least 20 ms. This test
-//! can also mistake a live waiter for a dead one, in two cases:
+//! A dead waiter's queue entry can outlast all retries, which is why the last attempt may bypass
+//! the queue. The lock counts as unused once it has looked free for two of the caller's round
+//! trips, and for at least 20 ms. This test can also mistake a live waiter for a dead one, in two
+//! cases:
 //!
 //! * The waiter is much further from the nodes, such as 80 ms against the caller's 2 ms.
-//! * Fencing is off, and a whole hold fits between the two inspections. Only the fencing counter would reveal it.
+//! * Fencing is off, and a whole hold fits between the two inspections. Only the fencing counter
+//!   would reveal it.
 
 use std::time::Duration;
 
@@ -23,17 +26,18 @@ use crate::protocol::{AcquireVote, Attempts, RoundFailure, classify_failure};
 
 /// How many times the last attempt may retry after a split vote.
 const MAX_SPLIT_RETRIES: u32 = 16;
-/// A caller with a retry limit sends an extra round when its turn in the wait queue comes. This limits how often it
-/// does so in one attempt.
+/// A caller with a retry limit sends an extra round when its turn in the wait queue comes. This
+/// limits how often it does so in one attempt.
 const MAX_TURNS_PER_ATTEMPT: u32 = 3;
-/// How many callers in one process may poll the same lock at the full rate. More would use up the CPU that the holder
-/// needs.
+/// How many callers in one process may poll the same lock at the full rate. More would use up the
+/// CPU that the holder needs.
 const MAX_POLLERS: usize = 128;
-/// The minimum time that the first waiter gets to take a free lock, before another caller's last attempt may overtake
-/// it.
+/// The minimum time that the first waiter gets to take a free lock, before another caller's last
+/// attempt may overtake it.
 const MIN_TIME_FOR_TURN: Duration = Duration::from_millis(20);
 
-/// The retry state of a caller with limited attempts: its current pause and its extra rounds. `O` identifies an owner.
+/// The retry state of a caller with limited attempts: its current pause and its extra rounds. `O`
+/// identifies an owner.
 #[derive(Debug)]
 pub(super) struct Retries<O> {
     retry_at: Option<Instant>,
@@ -61,7 +65,8 @@ impl<O: Copy + Eq> Retries<O> {
         self.turns_in_attempt = 0;
     }
 
-    /// When the next attempt is due. It is set once a queued caller with a retry limit has begun its pause.
+    /// When the next attempt is due. It is set once a queued caller with a retry limit has begun
+    /// its pause.
     pub(super) fn next_attempt_at(&self) -> Option<Instant> {
         self.retry_at
     }
@@ -77,8 +82,8 @@ impl<O: Copy + Eq> Waiter<O> {
         self.attempts_left() == Some(0)
     }
 
-    /// Makes a queued caller with a retry limit wait for its next attempt. If an extra round interrupted the pause,
-    /// the attempt is still due at the original time.
+    /// Makes a queued caller with a retry limit wait for its next attempt. If an extra round
+    /// interrupted the pause, the attempt is still due at the original time.
     pub(super) fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
         let retry_at = match self.retries.retry_at {
             Some(retry_at) => retry_at,
@@ -106,8 +111,8 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::SleepOrRejoin { until }
     }
 
-    /// Whether watching for a turn is likely to be faster than polling. With many `callers` sharing the ticket, one of
-    /// them will soon send a round anyway.
+    /// Whether watching for a turn is likely to be faster than polling. With many `callers` sharing
+    /// the ticket, one of them will soon send a round anyway.
     pub(crate) fn is_worth_watching(&self, pause: Duration, callers: usize) -> bool {
         callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)
     }
@@ -129,8 +134,8 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
-    /// Lengthens `pause` to about `wanted`. A caller with a retry limit skips the attempts that it would have made in
-    /// the added time, so that its total wait stays the same.
+    /// Lengthens `pause` to about `wanted`. A caller with a retry limit skips the attempts that it
+    /// would have made in the added time, so that its total wait stays the same.
     pub(super) fn lengthen(&mut self, pause: Duration, wanted: Duration) -> Duration {
         if self.policy.attempts == Attempts::Unlimited {
             return pause.max(wanted);
@@ -142,8 +147,8 @@ impl<O: Copy + Eq> Waiter<O> {
         pause.saturating_add(per_attempt.saturating_mul(skipped))
     }
 
-    /// Skips attempts if many `others` in this process poll the same name. Returns the time that the skipped attempts
-    /// would have taken, which the engine adds to [`Step::Sleep`].
+    /// Skips attempts if many `others` in this process poll the same name. Returns the time that
+    /// the skipped attempts would have taken, which the engine adds to [`Step::Sleep`].
     pub(crate) fn slow_down_among(&mut self, others: usize) -> Duration {
         if !matches!(self.prospect, Prospect::Blocked(RoundFailure::Held { .. } | RoundFailure::Queued)) {
             return Duration::ZERO;
@@ -153,8 +158,8 @@ impl<O: Copy + Eq> Waiter<O> {
         (self.policy.poll_interval / 2).saturating_mul(skipped)
     }
 
-    /// Skips up to `wanted` attempts by counting them as made, and returns how many it skipped. The call's last
-    /// attempt is never skipped.
+    /// Skips up to `wanted` attempts by counting them as made, and returns how many it skipped. The
+    /// call's last attempt is never skipped.
     fn skip_attempts(&mut self, wanted: u32) -> u32 {
         let left = self.attempts_left().unwrap_or(0);
         let skipped = wanted.min(left.saturating_sub(1));
@@ -162,8 +167,8 @@ impl<O: Copy + Eq> Waiter<O> {
         skipped
     }
 
-    /// Decides the next step when a round of the last attempt failed without finding a holder, so the lock may still be
-    /// free.
+    /// Decides the next step when a round of the last attempt failed without finding a holder, so
+    /// the lock may still be free.
     pub(super) fn prolong_last_attempt(
         &mut self,
         failure: RoundFailure,
@@ -191,7 +196,8 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::Round
     }
 
-    /// Retries the last attempt after a split vote, until a holder is identified or the retries are used up.
+    /// Retries the last attempt after a split vote, until a holder is identified or the retries are
+    /// used up.
     fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
         let has_holder = self.retries.seen_owners.show_holder(self.slot(), round);
         if has_holder {
@@ -207,7 +213,8 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::Backoff { until: round.ended.saturating_add(pause) }
     }
 
-    /// Re-evaluates a split vote, because replies that arrived after the round was decided may reveal a holder.
+    /// Re-evaluates a split vote, because replies that arrived after the round was decided may
+    /// reveal a holder.
     pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Step {
         let failure = classify_failure(votes, self.policy.quorum);
         if matches!(failure, RoundFailure::Held { .. }) {

@@ -1,7 +1,8 @@
 //! Decides whether notifications help a waiter that has no wait queue.
 //!
-//! A release notifies all such waiters, and one of them wins. While the lock changes hands quickly, that costs more
-//! than polling. So a waiter that loses the race polls until it sees the same holder twice in a row.
+//! A release notifies all such waiters, and one of them wins. While the lock changes hands quickly,
+//! that costs more than polling. So a waiter that loses the race polls until it sees the same
+//! holder twice in a row.
 
 use crate::protocol::AcquireVote;
 
@@ -19,7 +20,8 @@ pub(super) enum Rivalry<O> {
 }
 
 impl<O: Copy + Eq> Rivalry<O> {
-    /// The state after a failed round. Competition is only assumed once a round has failed right after a notification.
+    /// The state after a failed round. Competition is only assumed once a round has failed right
+    /// after a notification.
     pub(super) fn after_failure(self, votes: &[AcquireVote<O>]) -> Self {
         let owner = most_frequent_owner(votes);
         match self {

@@ -1,7 +1,8 @@
-//! Distinguishes a real holder, visible on only some nodes, from contenders that have split the votes.
+//! Distinguishes a real holder, visible on only some nodes, from contenders that have split the
+//! votes.
 //!
-//! A contender uses a new owner token for each round, and releases it within a node timeout. So an owner that stays on
-//! a node for longer is treated as a holder.
+//! A contender uses a new owner token for each round, and releases it within a node timeout. So an
+//! owner that stays on a node for longer is treated as a holder.
 
 use std::time::Duration;
 
@@ -30,8 +31,8 @@ impl<O: Copy + Eq> SeenOwners<O> {
         Self { quorum, node_timeout, seen: Vec::new() }
     }
 
-    /// Records a round with a split vote. Returns whether retrying is pointless, because too many nodes are unusable or
-    /// have long-lived keys.
+    /// Records a round with a split vote. Returns whether retrying is pointless, because too many
+    /// nodes are unusable or have long-lived keys.
     pub(super) fn show_holder(&mut self, slot: usize, round: &FailedRound<'_, O>) -> bool {
         let mut blocking = 0;
         for (node, vote) in round.votes.iter().enumerate() {
@@ -53,7 +54,8 @@ impl<O: Copy + Eq> SeenOwners<O> {
         self.quorum.blocked_by(blocking)
     }
 
-    /// Records the owner on one node. Returns whether it has certainly been there for longer than a contender would.
+    /// Records the owner on one node. Returns whether it has certainly been there for longer than a
+    /// contender would.
     fn record_owner(
         &mut self,
         slot: usize,

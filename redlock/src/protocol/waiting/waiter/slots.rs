@@ -2,16 +2,17 @@
 //!
 //! Each round asks for one free slot. Asking for all of them would split the votes.
 //!
-//! If the first slot is taken, the client reads all slots, and asks for a free one. A waiter watches all slots, so a
-//! semaphore has at most 64.
+//! If the first slot is taken, the client reads all slots, and asks for a free one. A waiter
+//! watches all slots, so a semaphore has at most 64.
 
 use super::{Prospect, Step, Waiter};
 use crate::id::Instant;
 use crate::protocol::RoundFailure;
 
-/// After this many consecutive split votes on spare slots, each attempt tries for a spare slot only once. Contention
-/// rarely causes that many split votes. More likely, a node reports a slot as free but cannot grant it. Without this
-/// limit, every inspection would then trigger another useless round.
+/// After this many consecutive split votes on spare slots, each attempt tries for a spare slot only
+/// once. Contention rarely causes that many split votes. More likely, a node reports a slot as free
+/// but cannot grant it. Without this limit, every inspection would then trigger another useless
+/// round.
 const MAX_SPARE_SPLITS: u8 = 3;
 
 /// The result of inspecting one slot.
@@ -108,8 +109,8 @@ impl<O: Copy + Eq> Waiter<O> {
         self.slots.is_taken(slot)
     }
 
-    /// Handles a slot that turned out to be held. Inspects the slots if this attempt has any left to try, and
-    /// otherwise ends the attempt.
+    /// Handles a slot that turned out to be held. Inspects the slots if this attempt has any left
+    /// to try, and otherwise ends the attempt.
     pub(super) fn on_holder(&mut self, now: Instant, random: u64) -> Step {
         self.slots.mark_taken();
         if self.slots.has_untried() { Step::InspectSlots } else { self.end_attempt(now, random) }
@@ -134,7 +135,8 @@ impl<O: Copy + Eq> Waiter<O> {
             return self.end_attempt(now, random);
         }
 
-        // Send at least one round in every attempt, because its replies distinguish an outage from a held lock.
+        // Send at least one round in every attempt, because its replies distinguish an outage from
+        // a held lock.
         self.slots.mark_all_taken();
         Step::Round
     }
@@ -152,14 +154,14 @@ impl<O: Copy + Eq> Waiter<O> {
         self.slots.spare_splits < MAX_SPARE_SPLITS
     }
 
-    /// Whether the caller may try a slot that the inspection showed as taken. This is only for callers with a retry
-    /// limit, because others can wait for their turn.
+    /// Whether the caller may try a slot that the inspection showed as taken. This is only for
+    /// callers with a retry limit, because others can wait for their turn.
     pub(crate) fn may_guess_spare(&self) -> bool {
         self.policy.attempts.has_limit() && !self.slots.has_lost_spare
     }
 
-    /// Picks the lowest free slot, which is reserved for queued waiters. Callers with a retry limit keep their random
-    /// slots, because they share a ticket and would all pick the same one.
+    /// Picks the lowest free slot, which is reserved for queued waiters. Callers with a retry limit
+    /// keep their random slots, because they share a ticket and would all pick the same one.
     pub(crate) fn choose_reserved_slot(&mut self, states: &[SlotState]) {
         if self.waits_in_queue() {
             self.slots.choose_in(states, SlotState::Free, 0);

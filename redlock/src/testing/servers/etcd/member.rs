@@ -11,7 +11,8 @@ use super::operator::texts;
 use crate::testing::servers::home::{Home, impl_process_control};
 use crate::testing::servers::{ServerError, program};
 
-/// How long a member may take to get ready. It is long because the machine may be busy with other tests.
+/// How long a member may take to get ready. It is long because the machine may be busy with other
+/// tests.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One member of an [`EtcdEnsemble`](super::EtcdEnsemble).
@@ -25,8 +26,8 @@ pub struct EtcdMember {
 }
 
 impl EtcdMember {
-    /// Creates a member without starting it. `ports` are those for clients, for this fixture and for the
-    /// other members.
+    /// Creates a member without starting it. `ports` are those for clients, for this fixture and
+    /// for the other members.
     pub(super) fn new(
         index: usize,
         ports: [u16; 3],
@@ -71,8 +72,8 @@ impl EtcdMember {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Kills the process if it is running, starts a new one with the same ports and data, and waits until it
-    /// accepts requests. For that it needs a majority of the members.
+    /// Kills the process if it is running, starts a new one with the same ports and data, and waits
+    /// until it accepts requests. For that it needs a majority of the members.
     ///
     /// # Errors
     /// As [`EtcdOptions::start`]. The member is not running then.
@@ -81,8 +82,8 @@ impl EtcdMember {
         self.wait_until_ready()
     }
 
-    /// Kills the process if it is running, and starts a new one with the same ports and data. Does not wait
-    /// for it.
+    /// Kills the process if it is running, and starts a new one with the same ports and data. Does
+    /// not wait for it.
     ///
     /// # Errors
     /// [`ServerError::Io`] if it cannot be started.

@@ -6,12 +6,13 @@ use super::EtcdEnsemble;
 use crate::testing::servers::ServerError;
 
 impl EtcdEnsemble {
-    /// Sends a request with administrator permissions to a running member, and returns the JSON of the reply.
-    /// For example `ensemble.ask("lease/leases", "{}")`. Keys and values are in base64, numbers in quotes.
+    /// Sends a request with administrator permissions to a running member, and returns the JSON of
+    /// the reply. For example `ensemble.ask("lease/leases", "{}")`. Keys and values are in base64,
+    /// numbers in quotes.
     ///
     /// # Errors
-    /// [`ServerError::Refused`] if etcd refuses it, [`ServerError::Io`] if there is no reply in time,
-    /// [`ServerError::NotRunning`] if no member is running.
+    /// [`ServerError::Refused`] if etcd refuses it, [`ServerError::Io`] if there is no reply in
+    /// time, [`ServerError::NotRunning`] if no member is running.
     pub fn ask(&self, path: &str, request: &str) -> Result<String, ServerError> {
         if !self.options.auth {
             return self.send(path, request, None);
@@ -113,8 +114,8 @@ impl EtcdEnsemble {
         self.ask("lease/revoke", &format!(r#"{{"ID":"{id}"}}"#)).map(drop)
     }
 
-    /// The ids of the leases for locks. `EtcdNode` marks leases for fencing counters by bit 62; they are left
-    /// out.
+    /// The ids of the leases for locks. `EtcdNode` marks leases for fencing counters by bit 62;
+    /// they are left out.
     ///
     /// # Errors
     /// As [`ask`](Self::ask).
@@ -124,7 +125,8 @@ impl EtcdEnsemble {
         Ok(leases)
     }
 
-    /// Creates a user with exactly the permissions that the library documents, and enables authentication.
+    /// Creates a user with exactly the permissions that the library documents, and enables
+    /// authentication.
     pub(super) fn enable_auth(&self) -> Result<(), ServerError> {
         let user = Self::USER;
         let password = self.password();

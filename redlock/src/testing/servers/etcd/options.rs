@@ -59,9 +59,9 @@ impl EtcdOptions {
     /// Starts an ensemble with this many members, and waits until it accepts requests.
     ///
     /// # Errors
-    /// [`ServerError::NotInstalled`] if etcd is not installed. [`ServerError::NotStarted`], with the end of
-    /// the log, if a member did not accept its configuration or found no majority. [`ServerError::Io`]
-    /// otherwise.
+    /// [`ServerError::NotInstalled`] if etcd is not installed. [`ServerError::NotStarted`], with
+    /// the end of the log, if a member did not accept its configuration or found no majority.
+    /// [`ServerError::Io`] otherwise.
     pub fn start(&self, members: usize) -> Result<EtcdEnsemble, ServerError> {
         port::retry_if_taken(None, || EtcdEnsemble::start_once(members, self))
     }

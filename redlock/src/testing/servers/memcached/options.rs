@@ -38,7 +38,8 @@ impl MemcachedOptions {
         self
     }
 
-    /// Listens on this IPv4 address instead of 127.0.0.1. On Linux, any address in 127.0.0.0/8 works.
+    /// Listens on this IPv4 address instead of 127.0.0.1. On Linux, any address in 127.0.0.0/8
+    /// works.
     #[must_use]
     pub fn bind(mut self, host: impl Into<String>) -> Self {
         self.host = host.into();
@@ -71,8 +72,9 @@ impl MemcachedOptions {
     /// Starts a server, and waits until it accepts connections.
     ///
     /// # Errors
-    /// [`ServerError::NotInstalled`] if memcached is not installed. [`ServerError::NotStarted`], with the end
-    /// of its output, if it did not accept its arguments or the port. [`ServerError::Io`] otherwise.
+    /// [`ServerError::NotInstalled`] if memcached is not installed. [`ServerError::NotStarted`],
+    /// with the end of its output, if it did not accept its arguments or the port.
+    /// [`ServerError::Io`] otherwise.
     pub fn start(&self) -> Result<MemcachedServer, ServerError> {
         port::retry_if_taken(self.port, || MemcachedServer::start_once(self))
     }

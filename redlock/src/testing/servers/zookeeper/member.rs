@@ -11,7 +11,8 @@ use super::super::home::{self, Home, impl_process_control};
 use super::START_TIMEOUT;
 use super::operator;
 
-/// Keeps the server small: little memory, little JIT compilation, no forced writes and a small log file.
+/// Keeps the server small: little memory, little JIT compilation, no forced writes and a small log
+/// file.
 const FLAGS: &[&str] = &[
     "-Xmx64m",
     "-XX:TieredStopAtLevel=1",
@@ -61,17 +62,19 @@ impl ZooKeeperMember {
         format!("127.0.0.1:{}", self.port)
     }
 
-    /// Kills the process if it is running, starts a new one with the same port and files, and waits until it
-    /// accepts clients. For that it needs a majority of the members.
+    /// Kills the process if it is running, starts a new one with the same port and files, and waits
+    /// until it accepts clients. For that it needs a majority of the members.
     ///
     /// # Errors
-    /// As [`ZooKeeperOptions::start`](super::ZooKeeperOptions::start). The member is not running then.
+    /// As [`ZooKeeperOptions::start`](super::ZooKeeperOptions::start). The member is not running
+    /// then.
     pub fn restart(&self) -> Result<(), ServerError> {
         self.launch()?;
         self.wait_until_ready(START_TIMEOUT)
     }
 
-    /// `leader`, `follower` or `standalone`, as reported by the server. `None` if it does not accept clients.
+    /// `leader`, `follower` or `standalone`, as reported by the server. `None` if it does not
+    /// accept clients.
     pub fn mode(&self) -> Option<String> {
         let reply = operator::word(self.port, "srvr").ok()?;
         reply.lines().find_map(|line| line.strip_prefix("Mode: ")).map(str::to_owned)
@@ -95,8 +98,8 @@ impl ZooKeeperMember {
         operator::data(self.port, path).map_err(|error| self.failed("read a znode", error))
     }
 
-    /// Kills the process if it is running, and starts a new one with the same port and files. Does not wait
-    /// for it.
+    /// Kills the process if it is running, and starts a new one with the same port and files. Does
+    /// not wait for it.
     ///
     /// # Errors
     /// [`ServerError::Io`] if it cannot be started.
@@ -111,8 +114,8 @@ impl ZooKeeperMember {
         self.home.launch(&self.name(), &mut command)
     }
 
-    /// Waits until it accepts clients. For that it needs a majority of the members. If it fails, the process
-    /// is killed.
+    /// Waits until it accepts clients. For that it needs a majority of the members. If it fails,
+    /// the process is killed.
     ///
     /// # Errors
     /// [`ServerError::NotStarted`] with the end of its log.
@@ -128,7 +131,8 @@ fn write_configuration(directory: &Path, id: usize, port: u16, settings: &str) -
     fs::create_dir(&data)?;
     fs::write(data.join("myid"), id.to_string())?;
 
-    // The server runs in `directory`. An absolute path would need the escapes of a Java properties file.
+    // The server runs in `directory`. An absolute path would need the escapes of a Java properties
+    // file.
     let text = format!("{settings}\nclientPort={port}\ndataDir=./data\n");
     fs::write(directory.join("zoo.cfg"), escape_unicode(&text))
 }

@@ -47,7 +47,8 @@ pub(super) fn data(port: u16, path: &str) -> io::Result<Option<Vec<u8>>> {
 fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
     let mut stream = open(port)?;
 
-    // The fields are: protocol version, last zxid, timeout, session id, password, and the read-only flag.
+    // The fields are: protocol version, last zxid, timeout, session id, password, and the read-only
+    // flag.
     let mut hello = Vec::new();
     hello.extend(0_i32.to_be_bytes());
     hello.extend(0_i64.to_be_bytes());

@@ -1,6 +1,8 @@
-//! Finds a renewal that adds to the remaining TTL. After a crash, such a key blocks its lock for long.
+//! Finds a renewal that adds to the remaining TTL. After a crash, such a key blocks its lock for
+//! long.
 //!
-//! A long TTL alone shows nothing, because the program may have its own. So the TTL must also keep rising.
+//! A long TTL alone shows nothing, because the program may have its own. So the TTL must also keep
+//! rising.
 
 use std::collections::BTreeMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};

@@ -21,14 +21,14 @@ impl Program<'_> {
         self.session.recovery_timeout(self.copies.max_validity())
     }
 
-    /// Whether a correct lock can outlast the wait. Only a key beyond the reported validity shows a fault
-    /// then.
+    /// Whether a correct lock can outlast the wait. Only a key beyond the reported validity shows a
+    /// fault then.
     fn may_outlast_wait(&self) -> bool {
         self.copies.max_validity() > self.recovery_timeout()
     }
 
-    /// Waits for one more hold, and for each overdue lock. Without a new hold, liveness stays untested after
-    /// a signal, or if a holder keeps its lock.
+    /// Waits for one more hold, and for each overdue lock. Without a new hold, liveness stays
+    /// untested after a signal, or if a holder keeps its lock.
     pub(super) fn wait_for_recovery(&self) -> Result<()> {
         let session = self.session;
         session.progress.phase("faults repaired; waiting for the clients to recover");

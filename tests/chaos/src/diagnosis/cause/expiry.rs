@@ -97,7 +97,8 @@ impl<'t> Expiry<'_, 't> {
     fn long_validity(&self) -> Option<Finding> {
         let claim = self.claim_beyond_expiry()?;
 
-        // A validity that reaches even further has started too late, or has grown after a failed renewal.
+        // A validity that reaches even further has started too late, or has grown after a failed
+        // renewal.
         let usual_excess = validity::usual_excess(self.trace, self.holder)?;
         if claim - self.expired_at > usual_excess.saturating_add(self.ttl / 4) {
             return None;

@@ -127,7 +127,8 @@ fn kept_alive<'t>(recent: &'t [Access<'t>], key: Key<'_>, place: &str) -> Option
     Some(Finding::new(CauseKind::KeptAlive, text, [renewal]))
 }
 
-/// Completes the text of a cause with the command that set a key, and with the reason why the key stayed.
+/// Completes the text of a cause with the command that set a key, and with the reason why the key
+/// stayed.
 fn with_origin<'t>(trace: &'t Trace<'t>, kind: CauseKind, text: String, stored: &StoredKey) -> Finding {
     let Some(origin) = Origin::find(trace, stored) else { return Finding::new(kind, text, []) };
 

@@ -1,4 +1,5 @@
-//! The cause of two holders. Two majorities share a node, so one holder never had a majority or has lost it.
+//! The cause of two holders. Two majorities share a node, so one holder never had a majority or has
+//! lost it.
 
 use std::cmp::Reverse;
 use std::mem::discriminant;

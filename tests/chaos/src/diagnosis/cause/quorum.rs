@@ -109,7 +109,8 @@ impl Decisions {
         ];
         let fewest_deviations = rules.iter().map(|&rule| self.deviations(rule)).min().unwrap_or(0);
 
-        // Timeouts blur a few decisions, so a tenth may deviate. The rule must still explain most entries.
+        // Timeouts blur a few decisions, so a tenth may deviate. The rule must still explain most
+        // entries.
         if fewest_deviations * 10 > self.all.len() || fewest_deviations * 2 >= entries.len() {
             return Vec::new();
         }

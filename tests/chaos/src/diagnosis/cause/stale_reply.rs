@@ -1,8 +1,8 @@
-//! Recognizes a client that keeps a connection after a timeout, and then reads the replies to earlier
-//! commands.
+//! Recognizes a client that keeps a connection after a timeout, and then reads the replies to
+//! earlier commands.
 //!
-//! A client that matches replies to commands keeps its connections too. So the decisions must contradict the
-//! replies, and only on such connections.
+//! A client that matches replies to commands keeps its connections too. So the decisions must
+//! contradict the replies, and only on such connections.
 
 use super::{Finding, nodes};
 use crate::diagnosis::CauseKind;

@@ -32,7 +32,8 @@ impl<'t> Source<'t> {
             .or_else(|| Self::with_reply(trace, hold, Effect::Read, token.checked_sub(1)?))
     }
 
-    /// The last command with this effect and this reply, between the client's previous entry and this one.
+    /// The last command with this effect and this reply, between the client's previous entry and
+    /// this one.
     fn with_reply(trace: &'t Trace<'t>, hold: Hold<'t>, effect: Effect, reply: u64) -> Option<Self> {
         let token = hold.token?;
         let accesses = trace.sent_by(hold.client, trace.timeline.previous_entry(&hold), hold.entered);
@@ -190,7 +191,8 @@ fn went_back(old: &Access<'_>, new: &Access<'_>) -> bool {
     }
 }
 
-/// The last write that removed a counter between two of its replies, or else the last one that overwrote it.
+/// The last write that removed a counter between two of its replies, or else the last one that
+/// overwrote it.
 fn resetting_write<'t>(trace: &'t Trace<'t>, old: &Access<'_>, new: &Access<'_>) -> Option<&'t Access<'t>> {
     let writes: Vec<_> = trace
         .on_node(old.node, old.key(), old.sent, new.executed())
@@ -202,7 +204,8 @@ fn resetting_write<'t>(trace: &'t Trace<'t>, old: &Access<'_>, new: &Access<'_>)
     removal.or(overwrite).copied()
 }
 
-/// Whether nine tenths of a write's TTL have passed. The rest allows for the error of the measured times.
+/// Whether nine tenths of a write's TTL have passed. The rest allows for the error of the measured
+/// times.
 fn may_have_expired(write: &Access<'_>, now: u64) -> bool {
     let Some(ttl) = write.operation.ttl_nanos() else { return false };
     write.executed().saturating_add(ttl / 10 * 9) <= now

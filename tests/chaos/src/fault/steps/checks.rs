@@ -1,4 +1,5 @@
-//! Learns which reads of a program are checks: the client's next command writes the key that it has read.
+//! Learns which reads of a program are checks: the client's next command writes the key that it has
+//! read.
 //!
 //! The key can change its owner between the two commands. A read that only polls has no such write.
 
@@ -123,7 +124,8 @@ impl Checks {
         counts.scripts.iter().any(|&script| self.may_depend(script))
     }
 
-    /// Whether the reply already shows that a write will follow. A stale key, say, looks like any other.
+    /// Whether the reply already shows that a write will follow. A stale key, say, looks like any
+    /// other.
     pub(super) fn predicts_write(&self, id: CheckId) -> bool {
         // The latest read has had no time for its write.
         2 * self.kinds[id].writes >= self.kinds[id].reads

@@ -166,7 +166,8 @@ impl Trap {
         }
     }
 
-    /// Whether messages wait for less than half of the caught client's nodes. Those before the catch have passed.
+    /// Whether messages wait for less than half of the caught client's nodes. Those before the
+    /// catch have passed.
     pub(super) fn holds_minority(&self) -> bool {
         let state = locked(&self.0);
         let TrapState::Holding { caught, nodes, .. } = &state.trap else { return false };
@@ -198,11 +199,11 @@ struct State {
     clients: Vec<Client>,
     /// The number of holds of each lock name.
     entries: BTreeMap<String, usize>,
-    /// The last write before each recent `enter`, for each node. The most frequent one is the grant of a
-    /// script.
-    /// A script can differ between nodes, and change when its node restarts.
+    /// The last write before each recent `enter`, for each node. The most frequent one is the grant
+    /// of a script. A script can differ between nodes, and change when its node restarts.
     before_enter: Vec<VecDeque<Signature>>,
-    /// Whether a command has contained the name of a lock. Commands without a name are ignored from then on.
+    /// Whether a command has contained the name of a lock. Commands without a name are ignored from
+    /// then on.
     keys_have_names: bool,
     /// The number of replies that have confirmed a renewal.
     renewals: usize,

@@ -149,7 +149,8 @@ fn copy_with_folders(file: &Path, target: &Path) -> io::Result<()> {
     fs::copy(file, target).map(drop)
 }
 
-/// Parses the paths in the output of ldd(1): `NAME => PATH (ADDRESS)`, or `PATH (ADDRESS)` for the loader.
+/// Parses the paths in the output of ldd(1): `NAME => PATH (ADDRESS)`, or `PATH (ADDRESS)` for the
+/// loader.
 fn libraries(text: &str) -> Vec<String> {
     let words =
         text.lines().filter_map(|line| line.split_ascii_whitespace().find(|word| word.starts_with('/')));

@@ -38,7 +38,8 @@ impl AofSamples {
         Ok(())
     }
 
-    /// Truncates the AOF of a dead node to its length of [`LOSS_WINDOW`] ago, but not beyond its start.
+    /// Truncates the AOF of a dead node to its length of [`LOSS_WINDOW`] ago, but not beyond its
+    /// start.
     pub(super) fn lose(&mut self, now: Instant) -> io::Result<()> {
         self.prune(now);
         let Some((_, lengths)) = self.samples.front() else { return Ok(()) };

@@ -12,8 +12,8 @@ pub(super) fn read(history: &History) -> IndexedHistory<'_> {
 
     for event in &history.events {
         match event {
-            // The id of a reported hold is unique in the run. The hold can outlive a restart if a daemon
-            // reports it.
+            // The id of a reported hold is unique in the run. The hold can outlive a restart if a
+            // daemon reports it.
             Event::Client { client, what: ClientEvent::Started { .. }, .. }
                 if history.run.workload != Workload::BuiltIn
                     && reader.current_processes.contains_key(client) => {}

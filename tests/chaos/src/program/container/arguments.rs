@@ -110,7 +110,8 @@ impl DockerRun {
 
     /// The command line of one copy. The added options come last, so they override the user's.
     ///
-    /// Docker takes the values of `variables` from its own environment, and unsets those that it lacks.
+    /// Docker takes the values of `variables` from its own environment, and unsets those that it
+    /// lacks.
     pub(in crate::program) fn command<'a>(
         &self,
         name: &str,
@@ -134,7 +135,8 @@ impl DockerRun {
     }
 }
 
-/// Returns the index of the first word from `start` on that belongs to no option, and the options before it.
+/// Returns the index of the first word from `start` on that belongs to no option, and the options
+/// before it.
 fn parse_options(words: &[String], start: usize) -> (usize, Vec<(String, String)>) {
     let mut next = start;
     let mut options = Vec::new();

@@ -138,8 +138,8 @@ impl<'a> Acquisition<'a> {
         Some((self.acquired_at?, self.certain_to))
     }
 
-    /// The remaining validity, up to the release or the loss. It outlasts a dead process, because the lock
-    /// does too.
+    /// The remaining validity, up to the release or the loss. It outlasts a dead process, because
+    /// the lock does too.
     pub(in crate::report) fn promised(&self) -> Option<(u64, u64)> {
         let (_, from) = self.certain()?;
 

@@ -1,4 +1,5 @@
-//! A row for each client: its processes, waits and holds, and the faults of its process and network.
+//! A row for each client: its processes, waits and holds, and the faults of its process and
+//! network.
 
 use std::collections::BTreeMap;
 
@@ -104,7 +105,8 @@ fn by_name<'a, 'b>(placed: &[Placed<'a, 'b>]) -> BTreeMap<Option<usize>, Vec<Pla
     names
 }
 
-/// The waits and holds of one lock. Shapes without a tooltip share a path, which keeps the page small.
+/// The waits and holds of one lock. Shapes without a tooltip share a path, which keeps the page
+/// small.
 fn shapes_of_lock(view: &View<'_, '_>, placed: &[Placed<'_, '_>], name: Option<usize>) -> Markup {
     let scale = view.timeline.scale;
     let mut waits = String::new();
@@ -170,7 +172,8 @@ fn failed_attempt(view: &View<'_, '_>, attempt: &Acquisition<'_>, y: usize) -> M
     }
 }
 
-/// The fencing token, the late work and the loss of a hold. A zoom must not stretch their text and patterns.
+/// The fencing token, the late work and the loss of a hold. A zoom must not stretch their text and
+/// patterns.
 fn marks(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
     if !view.has_own_shape(hold) {
         return html! {};

@@ -173,7 +173,8 @@ proptest! {
             }
         }
 
-        // Fewer than a quorum of clocks move in any window. A fault counts for each window that ends within its span.
+        // Fewer than a quorum of clocks move in any window. A fault counts for each window that
+        // ends within its span.
         let moved: Vec<_> = of(&CLOCKS).iter().map(|injection| match injection.target {
             Target::Node(node) => (node, injection.after, injection.ends() + quarantine(&plan)),
             _ => unreachable!("a clock is a node's"),
@@ -188,7 +189,8 @@ proptest! {
             }).collect();
         prop_assert!(plan.clients == 1 || most(&cut_off) < plan.clients);
 
-        // A quorum is available most of the time. The run may end soon after the last loss of the quorum.
+        // A quorum is available most of the time. The run may end soon after the last loss of the
+        // quorum.
         let longest = 4 * quarantine(&plan);
         let dark = dark(&plan, &injections);
         prop_assert!(dark <= plan.length * 2 / 5 + longest, "{:?} of {:?}", dark, plan.length);
@@ -217,10 +219,11 @@ proptest! {
         plan.length = (plan.max_ttl + 3 * plan.store.granularity) * rounds + Duration::from_secs(rounds.into());
         let injections = schedule(&plan);
         let mut left_out = left_out(&plan, &injections);
-        // The clock of a single node never moves. With two nodes, neither clock moves while the other node loses data.
+        // The clock of a single node never moves. With two nodes, neither clock moves while the
+        // other node loses data.
         left_out.retain(|kind| plan.nodes > 1 || !CLOCKS.contains(kind));
-        // An outage affects two nodes, and must leave a majority. With wrong clocks, that majority must know all
-        // tokens.
+        // An outage affects two nodes, and must leave a majority. With wrong clocks, that majority
+        // must know all tokens.
         let moves_clocks = plan.nodes > 1 && plan.kinds.iter().any(|kind| CLOCKS.contains(kind));
         let least = if moves_clocks { 4 } else { 3 };
         left_out.retain(|kind| plan.nodes >= least || *kind != FaultKind::Outage);

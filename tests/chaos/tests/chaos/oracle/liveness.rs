@@ -1,4 +1,5 @@
-//! A client must acquire its uncontested lock once a majority has recovered, and every lock after the faults.
+//! A client must acquire its uncontested lock once a majority has recovered, and every lock after
+//! the faults.
 
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ClientEvent, RunEvent, Target, own_lock};

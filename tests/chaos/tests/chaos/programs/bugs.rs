@@ -1,4 +1,5 @@
-//! Each aimed fault finds its bugs in the client of `examples/bugs`, and raises no false alarm without them.
+//! Each aimed fault finds its bugs in the client of `examples/bugs`, and raises no false alarm
+//! without them.
 
 use rustix::process::Signal;
 
@@ -8,7 +9,8 @@ const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/examples/bugs/buggy_c
 
 fn start(options: &str, variant: &str) -> Run {
     let program: Vec<_> = ["python3", CLIENT].into_iter().chain(variant.split(' ')).collect();
-    // Each run ends as soon as it has its evidence, so only a very busy machine needs the whole time.
+    // Each run ends as soon as it has its evidence, so only a very busy machine needs the whole
+    // time.
     Run::start(&format!("--for 3m --fail-fast {options}"), &program, &[])
 }
 
@@ -22,7 +24,8 @@ fn assert_two_holders(options: &str, variant: &str) -> Run {
 #[test]
 #[ignore = "second tier: depends on chance"]
 fn a_split_finds_a_majority_of_replies() {
-    // With this seed the first partition is a split. Another kind could find the bug too, and end the run.
+    // With this seed the first partition is a split. Another kind could find the bug too, and end
+    // the run.
     let run = assert_two_holders("--seed 3 --nodes 3 --faults partition", "majority-of-replies");
     assert!(run.read("stderr").contains("split: reaches only node"));
 }
@@ -75,7 +78,8 @@ fn a_late_release_finds_get_then_del() {
     assert!(run.read("stderr").contains("(at the release by DEL)"));
 }
 
-/// The script grants with nil, so only the reports show which reply is a grant. Another write follows it.
+/// The script grants with nil, so only the reports show which reply is a grant. Another write
+/// follows it.
 #[test]
 #[ignore = "second tier: depends on chance"]
 fn a_late_grant_finds_a_missing_validity_check() {
@@ -152,7 +156,8 @@ fn stall_finds_each_check_before_a_write() {
     }
 }
 
-/// Foreign keys on two of five nodes leave each leader a bare majority, so a stall delays only one `DEL`.
+/// Foreign keys on two of five nodes leave each leader a bare majority, so a stall delays only one
+/// `DEL`.
 #[test]
 #[ignore = "second tier: needs real time"]
 fn stall_that_delays_too_few_writes_is_repeated() {

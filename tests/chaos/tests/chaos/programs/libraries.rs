@@ -77,7 +77,8 @@ fn redlock_run_passes_when_a_majority_restarts_empty() {
     assert!(result["faults"]["amnesia"].as_u64() >= Some(2));
 }
 
-/// The counterpart of the test above: the same faults expose an unsafe lock that reports only through `hold`.
+/// The counterpart of the test above: the same faults expose an unsafe lock that reports only
+/// through `hold`.
 #[test]
 #[ignore = "second tier: depends on chance"]
 fn plain_shell_lock_fails_after_an_empty_restart() {

@@ -75,7 +75,8 @@ fn only_the_blocked_lock_fails() {
     assert!(rest.contains("<details class=\"commands\">") && !rest.contains(" open>"));
 }
 
-/// The client leaves its key behind after three holds. Without `valid`, the tool would wait for 3.6 s.
+/// The client leaves its key behind after three holds. Without `valid`, the tool would wait for
+/// 3.6 s.
 fn abandon_key(expiry: &str, validity: &str) -> Run {
     let script = format!(
         r#"

@@ -1,4 +1,5 @@
-//! A busy machine excuses no work that goes on reporting. Times are milliseconds, and the time to stop is 2,000.
+//! A busy machine excuses no work that goes on reporting. Times are milliseconds, and the time to
+//! stop is 2,000.
 
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::Target;
@@ -24,7 +25,8 @@ fn overloaded(holds: &[ReportedHold], wait: u64) -> Forge {
     })
 }
 
-/// Client 0 loses its lock at 200, and sends `valid 0` at these times. Client 1 holds the lock briefly.
+/// Client 0 loses its lock at 200, and sends `valid 0` at these times. Client 1 holds the lock
+/// briefly.
 fn deposed(reports: impl Iterator<Item = u64>, next_entry: u64, wait: u64) -> Forge {
     let mut lines = vec![(101, 99)];
     lines.extend(reports.map(|at| (at, 0)));

@@ -19,7 +19,8 @@ fn until_a_late_write(mode: &str, code: i32, outcome: &str) -> Value {
     let mut run = Run::start(options, &["deposits", mode], &[("DATABASE_URL", &url)]);
     let counts = || deposits("check").stdout;
     let accepted = || counts().split(' ').next().unwrap().parse::<usize>().unwrap();
-    // A verdict needs three faults, and ten commands after the first. Each client may have a deposit under way.
+    // A verdict needs three faults, and ten commands after the first. Each client may have a
+    // deposit under way.
     run.wait_for_faults("client-pause", 1);
     let enough = accepted() + 12;
     for pauses in 3.. {

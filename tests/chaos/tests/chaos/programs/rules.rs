@@ -1,4 +1,5 @@
-//! The rules against false alarms, and the counting of evidence, on forged reports. Times are milliseconds.
+//! The rules against false alarms, and the counting of evidence, on forged reports. Times are
+//! milliseconds.
 
 use std::time::Duration;
 
@@ -10,7 +11,8 @@ use redlock_chaos::program::holds::{ReportedHold, add_events};
 use crate::oracle::forge::{Forge, MILLI};
 use crate::report::page;
 
-/// A hold with `valid` lines, each a time and a remaining validity. Its token is the time of `enter`.
+/// A hold with `valid` lines, each a time and a remaining validity. Its token is the time of
+/// `enter`.
 pub(super) fn hold(client: usize, enter: u64, valid: &[(u64, u64)], leave: Option<u64>) -> ReportedHold {
     let mut hold = ReportedHold::enter(enter * MILLI, client, "job".to_owned(), Some(enter));
     let mut last_ok = enter;

@@ -1,4 +1,5 @@
-//! The faults outlast the locks of a program, or a pass names the options to change. Forged times are milliseconds.
+//! The faults outlast the locks of a program, or a pass names the options to change. Forged times
+//! are milliseconds.
 
 use redlock_chaos::fault::FaultKind::{self, ClientKill, ClientPause, Delay, LateGrant, Partition, Pause};
 use redlock_chaos::history::Target::{self, Client, Node, Way};

@@ -1,4 +1,5 @@
-//! A graceful stop finds a lock that is released too early, and passes programs that stop correctly.
+//! A graceful stop finds a lock that is released too early, and passes programs that stop
+//! correctly.
 
 use super::run::{Run, built, status};
 

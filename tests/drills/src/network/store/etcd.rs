@@ -25,7 +25,8 @@ impl Store for Etcd {
             format!("--initial-advertise-peer-urls={}", peer_url(host)),
             format!("--listen-client-urls=http://0.0.0.0:{PORT}"),
             format!("--advertise-client-urls=http://{}:{PORT}", host.ip()),
-            // This is the default since etcd 3.5. Without it, a member that rejoins forces an election.
+            // This is the default since etcd 3.5. Without it, a member that rejoins forces an
+            // election.
             "--pre-vote".to_owned(),
         ];
         machine.launch("etcd", &arguments)

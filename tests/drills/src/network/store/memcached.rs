@@ -14,7 +14,8 @@ impl Store for Memcached {
     }
 
     fn launch(&self, machine: &mut Machine) -> Result<()> {
-        // memcached does not run as root, which is the only user of the sandbox. So it gets a user of its own.
+        // memcached does not run as root, which is the only user of the sandbox. So it gets a user
+        // of its own.
         let program = memcached_program()?.display().to_string();
         machine.launch("unshare", &["--map-user=1", &program, "-M", "--threads=1"])
     }

@@ -16,10 +16,11 @@ const NAME: &str = RedisSentinels::MASTER_NAME;
 const FIRST_MASTER: Host = Host::SERVERS[0];
 const CLUSTER_REPLICA: Host = Host::SERVERS[3];
 const SLOTS: usize = 16_384;
-/// The time after which a Cluster replaces a silent master, and the timeout of a failover by sentinels. Cells without
-/// a failover keep the defaults.
+/// The time after which a Cluster replaces a silent master, and the timeout of a failover by
+/// sentinels. Cells without a failover keep the defaults.
 const FAILURE_TIMEOUT_MS: u32 = 3_000;
-/// The manual's settings for a fast failover. They are exactly at its limit, because the TTL equals `maxExpiration`.
+/// The manual's settings for a fast failover. They are exactly at its limit, because the TTL equals
+/// `maxExpiration`.
 const MAX_LAG: &str = "min-replicas-max-lag 2";
 const DOWN_AFTER: &str = "down-after-milliseconds 5000";
 
@@ -58,7 +59,8 @@ impl Store for Masters {
     }
 }
 
-/// Three machines, each with a Redis and a sentinel. They have the safeguards that the manual advises.
+/// Three machines, each with a Redis and a sentinel. They have the safeguards that the manual
+/// advises.
 pub(super) struct Sentinel {
     pub(super) fails_over: bool,
 }

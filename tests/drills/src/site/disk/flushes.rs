@@ -1,6 +1,7 @@
 //! Intercepts `fsync` and `fdatasync` with seccomp_unotify(2), which needs no root.
 //!
-//! A preloaded library would miss etcd, because Go calls the kernel directly. A tracer would slow every system call.
+//! A preloaded library would miss etcd, because Go calls the kernel directly. A tracer would slow
+//! every system call.
 
 #![allow(unsafe_code, reason = "rustix has no seccomp")]
 
@@ -15,7 +16,8 @@ pub(super) struct Flushes(OwnedFd);
 pub(super) struct Flush(u64);
 
 impl Flushes {
-    /// Intercepts the flushes of this thread, and of the threads and processes that it starts from now on.
+    /// Intercepts the flushes of this thread, and of the threads and processes that it starts from
+    /// now on.
     pub(super) fn intercept() -> io::Result<Self> {
         let mut filter = [
             instruction(BPF_LD | BPF_W | BPF_ABS, mem::offset_of!(libc::seccomp_data, nr) as u32),
@@ -28,7 +30,8 @@ impl Flushes {
         let flags = libc::SECCOMP_FILTER_FLAG_NEW_LISTENER;
         let unused: c_ulong = 0;
 
-        // SAFETY: the program and its filter outlive the calls. If the first call is needed and fails, so does the second.
+        // SAFETY: the program and its filter outlive the calls. If the first call is needed and
+        // fails, so does the second.
         let listener = unsafe {
             libc::prctl(libc::PR_SET_NO_NEW_PRIVS, c_ulong::from(true), unused, unused, unused);
             libc::syscall(libc::SYS_seccomp, libc::SECCOMP_SET_MODE_FILTER, flags, &raw const program)

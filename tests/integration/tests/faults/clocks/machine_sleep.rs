@@ -1,6 +1,8 @@
-//! A machine is suspended while it holds a lock, on virtual time. Its tasks pause, and the others continue.
+//! A machine is suspended while it holds a lock, on virtual time. Its tasks pause, and the others
+//! continue.
 //!
-//! Its view after the suspend depends on its clock. `CLOCK_BOOTTIME` counts the suspend, `CLOCK_MONOTONIC` does not.
+//! Its view after the suspend depends on its clock. `CLOCK_BOOTTIME` counts the suspend,
+//! `CLOCK_MONOTONIC` does not.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,8 +34,8 @@ impl World {
         Self { sim, nodes }
     }
 
-    /// A client without the restart guard. The guard would detect an uncounted suspend, because all nodes'
-    /// clocks would be ahead.
+    /// A client without the restart guard. The guard would detect an uncounted suspend, because all
+    /// nodes' clocks would be ahead.
     fn machine(&self) -> Machine {
         let env = self.sim.client(ClientClock::default());
         let builder = Locks::builder().env(Arc::clone(&env) as Arc<dyn Env>).restart_guard(false).ttl(TTL);
@@ -68,15 +70,16 @@ fn is_valid_is_exact_right_after_a_suspend() {
         let others = world.try_acquire(&other);
         assert!(others.is_none() || !guard.is_valid(), "two holders after {sleep:?}");
 
-        // The tasks do not change the result, except that they give the lock up just before its expiry.
+        // The tasks do not change the result, except that they give the lock up just before its
+        // expiry.
         world.sim.advance(2 * NANO);
         assert!(!sleeper.env.is_paused());
         assert_eq!(guard.is_valid(), sleep + MILLI < validity, "after {sleep:?} of {validity:?}");
     }
 }
 
-/// Runs work with a step every 100 ms, and suspends the machine beyond the validity. Returns the reason of
-/// the loss, its delay after the wake-up, and the number of late steps.
+/// Runs work with a step every 100 ms, and suspends the machine beyond the validity. Returns the
+/// reason of the loss, its delay after the wake-up, and the number of late steps.
 fn work_over_a_sleep(counts_sleep: bool) -> (Option<LostReason>, Duration, usize) {
     let world = World::new();
     let sleeper = world.machine();

@@ -1,5 +1,5 @@
-//! Nodes whose clocks are stepped or slewed. Their votes are ignored for a while, callers get the reason, and
-//! holders are unaffected.
+//! Nodes whose clocks are stepped or slewed. Their votes are ignored for a while, callers get the
+//! reason, and holders are unaffected.
 
 use std::thread;
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! Tests of the fixture that sets a server's wall clock.
 //!
-//! No test depends on timing. Each compares a server's time with the machine's time before and after the reading.
+//! No test depends on timing. Each compares a server's time with the machine's time before and
+//! after the reading.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -37,7 +37,8 @@ fn holder_stops_after_a_pause_beyond_its_validity() {
     let locks = connect(&fleet);
     let mut holder = start(SHORT_TTL, &fleet);
     take_step(&mut holder);
-    // Pause between steps. A step in progress would continue after any pause, which is why fencing exists.
+    // Pause between steps. A step in progress would continue after any pause, which is why fencing
+    // exists.
     holder.wait_until_idle();
     holder.signal(Signal::STOP);
     let stopped = Instant::now();

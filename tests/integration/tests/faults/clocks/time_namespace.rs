@@ -1,6 +1,8 @@
-//! A holder in a time namespace, where `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC` are as far apart as after a long sleep.
+//! A holder in a time namespace, where `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC` are as far apart as
+//! after a long sleep.
 //!
-//! The library must use only the first, for readings and timers. The servers run outside the namespace.
+//! The library must use only the first, for readings and timers. The servers run outside the
+//! namespace.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -53,8 +55,8 @@ fn everything_works_with(boottime: i64, monotonic: i64) {
     let looked = numbers(&lines[0], "look true");
     assert!(looked[0] >= now + SHORT_TTL.as_nanos() as u64, "{looked:?}");
 
-    // Renewals now fail. The timer must fire at the end of the validity, and no earlier. On the wrong clock
-    // it would be off by days.
+    // Renewals now fail. The timer must fire at the end of the validity, and no earlier. On the
+    // wrong clock it would be off by days.
     fleet.iter().take(2).for_each(|server| server.pause().unwrap());
     let lost = numbers(&holder.line(), "lost");
     let [lost_at, valid_until] = lost[..] else { panic!("{lost:?}") };

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use redlock_testkit::hostile::Treatment;
 
-/// Replies that are invalid for every request of ours. Two spaces separate them, and `¶` ends a line.
+/// Replies that are invalid for every request of ours. Two spaces separate them, and `¶` ends a
+/// line.
 const LIES: &[&str] = &[
     // Other types.
     "+OK¶  -ERR¶  -¶  :0¶  $-1¶  $0¶¶  *-1¶  *0¶  _¶  #t¶  ,nan¶  ,inf¶  (99999999999999999999999999¶",
@@ -15,7 +16,8 @@ const LIES: &[&str] = &[
     "*3¶:0¶:1700000000000000¶:0¶  *3¶:0¶:1700000000000000¶:-7¶",
     "*3¶:0¶:1700000000000000¶:9007199254740993¶  *3¶:0¶:1700000000000000¶$-1¶",
     "*3¶:1¶:1700000000000000¶:-9¶  *2¶:77¶:1700000000000000¶",
-    // Too few, too many, nested. A grant that is nested only once is the true reply to a batch of one.
+    // Too few, too many, nested. A grant that is nested only once is the true reply to a batch of
+    // one.
     "*1¶:0¶  *5¶:0¶:1700000000000000¶:1¶:1¶:1¶  *1¶*1¶*2¶:0¶:1700000000000000¶",
     "*2¶*1¶:0¶*1¶:1700000000000000¶",
     // Redirects and other errors.

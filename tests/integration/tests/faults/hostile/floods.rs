@@ -1,4 +1,5 @@
-//! Replies that are too deep or too long. These tests have their own process, because it could crash.
+//! Replies that are too deep or too long. These tests have their own process, because it could
+//! crash.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -13,7 +14,8 @@ use redlock_testkit::support::eventually;
 use crate::hostile::catalogue::nested;
 use crate::hostile::{acquire, assert_heals, assert_no_panic, connected, ends, environment, name, start};
 
-/// A nesting depth that the client must refuse like any malformed reply. Our own replies are one level deep.
+/// A nesting depth that the client must refuse like any malformed reply. Our own replies are one
+/// level deep.
 const SURVIVED: usize = 1_000;
 
 /// Far more than the longest reply that a client reads, and all buffers on the way.

@@ -18,7 +18,8 @@ use crate::hostile::{assert_heals, assert_no_panic, ends, environment, start_wit
 const COMMANDS: [&str; 7] =
     ["AUTH", "INFO SERVER", "INFO REPLICATION", "TIME", "SCRIPT LOAD", "EVALSHA", "GET"];
 
-/// Every lie about these must fail the handshake. For the others, some lies are valid replies, such as `+OK` to a login.
+/// Every lie about these must fail the handshake. For the others, some lies are valid replies, such
+/// as `+OK` to a login.
 const ESSENTIAL: [&str; 3] = ["INFO SERVER", "INFO REPLICATION", "TIME"];
 
 /// For attempts that may end in any way.
@@ -121,7 +122,8 @@ fn assert_abandoned_at(commands: &[&'static str]) {
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn malformed_preflight_replies_become_findings_or_errors() {
-    // The default user may run CONFIG GET and ACL GETUSER, and its password makes preflight ask for the latter.
+    // The default user may run CONFIG GET and ACL GETUSER, and its password makes preflight ask for
+    // the latter.
     let real = RedisServer::options().arg("--requirepass", "secret").start().unwrap();
     let env = environment();
     let server = HostileServer::before(&real);

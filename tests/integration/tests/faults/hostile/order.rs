@@ -1,4 +1,5 @@
-//! Whole replies that are lost, repeated or swapped on a busy connection. No request gets the result of another.
+//! Whole replies that are lost, repeated or swapped on a busy connection. No request gets the
+//! result of another.
 
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use std::sync::{Arc, Mutex};
@@ -24,7 +25,8 @@ use redlock_testkit::support::{
 
 use crate::hostile::{cases, ends, environment};
 
-/// The names `held-0` and so on are held by the owner with their number, and have a period record of that version.
+/// The names `held-0` and so on are held by the owner with their number, and have a period record
+/// of that version.
 const HELD: u8 = 4;
 const RIVAL: u8 = 99;
 const FAULTS: [Treatment; 3] = [Treatment::Lose, Treatment::Repeat, Treatment::Swap];

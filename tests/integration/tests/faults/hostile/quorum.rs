@@ -19,7 +19,8 @@ const TTL: Duration = Duration::from_secs(10);
 
 /// A client of five real servers, the first of which falsify each reply about one lock.
 ///
-/// Each fault needs a new client, because the previous one has made it disconnect from those servers.
+/// Each fault needs a new client, because the previous one has made it disconnect from those
+/// servers.
 struct Besieged {
     hostile: Vec<HostileServer>,
     faults: Vec<ArmedFault>,
@@ -55,7 +56,8 @@ impl Besieged {
         self.faults.iter().for_each(ArmedFault::wait);
     }
 
-    /// Checks that no connection is left. This runs in the background, because some clients wait for a timeout.
+    /// Checks that no connection is left. This runs in the background, because some clients wait
+    /// for a timeout.
     fn shut_down(self) -> JoinHandle<()> {
         let Self { hostile, locks, .. } = self;
         hostile.iter().for_each(HostileServer::be_honest);

@@ -1,4 +1,5 @@
-//! One node with falsified replies. Every operation ends, only a valid grant counts, and the node recovers afterwards.
+//! One node with falsified replies. Every operation ends, only a valid grant counts, and the node
+//! recovers afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,7 +127,8 @@ fn endless_reply_fails_and_the_client_reconnects() {
         .collect();
 
     let running = nodes.iter().map(|(node, server, treatment, (_, run))| {
-        // The handshake's scripts have no keys. Silence there would last for the long connect timeout of the tests.
+        // The handshake's scripts have no keys. Silence there would last for the long connect
+        // timeout of the tests.
         let treatment = treatment.clone();
         server.behave(move |request| {
             if request[0] == "EVALSHA" && request[2] != "0" { treatment.clone() } else { Treatment::Pass }
@@ -245,8 +247,8 @@ fn damaged() -> impl Strategy<Value = Vec<u8>> {
         })
 }
 
-/// Whether these bytes begin with a valid grant: a clock since 2001, or an array of two or three integers,
-/// the first of them 0, a clock and perhaps a counter within their ranges.
+/// Whether these bytes begin with a valid grant: a clock since 2001, or an array of two or three
+/// integers, the first of them 0, a clock and perhaps a counter within their ranges.
 fn is_grant(bytes: &[u8]) -> bool {
     let mut lines = bytes.split(|&byte| byte == b'\n').map(|line| line.strip_suffix(b"\r"));
     let mut number = |lead: u8| -> Option<i64> {

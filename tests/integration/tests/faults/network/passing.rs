@@ -32,7 +32,8 @@ fn pipelined_commands_are_answered_in_order() {
     writing.join().unwrap();
 }
 
-/// Starts a server that echoes blocks of eight bytes on one connection. Returns its address and thread.
+/// Starts a server that echoes blocks of eight bytes on one connection. Returns its address and
+/// thread.
 fn echo() -> (String, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();

@@ -1,4 +1,5 @@
-//! A silent minority does no harm, and a silent majority is reported. Both vote again after their return.
+//! A silent minority does no harm, and a silent majority is reported. Both vote again after their
+//! return.
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
@@ -55,7 +56,8 @@ fn silent_majority_is_named_without_a_hang() {
         }
         for report in &nodes[..3] {
             let NodeVote::Failed(error) = &report.vote else { panic!("{report}") };
-            // The verb is in the singular if the other nodes have only closed their connections so far.
+            // The verb is in the singular if the other nodes have only closed their connections so
+            // far.
             let is_refused = error.detail.ends_with("connection refused");
             let why = if is_refused { " refuse" } else { &error.detail };
             assert!(text.contains(why) && !error.detail.is_empty(), "{text}");

@@ -1,4 +1,5 @@
-//! The caller's runtime is blocked. The lock is still renewed, and a loss is reported to watchers on other threads.
+//! The caller's runtime is blocked. The lock is still renewed, and a loss is reported to watchers
+//! on other threads.
 
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
@@ -58,7 +59,8 @@ impl Drop for Starved {
     }
 }
 
-/// Waits for a loss on a new thread. Returns the delay from the end of the validity to the notification.
+/// Waits for a loss on a new thread. Returns the delay from the end of the validity to the
+/// notification.
 fn told(lost: impl FnOnce() -> (Option<LostReason>, Instant) + Send + 'static) -> JoinHandle<Duration> {
     thread::spawn(move || {
         let (reason, valid_until) = lost();

@@ -20,7 +20,8 @@ fn write(server: &RedisServer, fields: &[String]) {
     server.command(&["SET", MARKER, &fields.join(" ")]).unwrap();
 }
 
-/// An earlier version reads thirteen fields, and writes the times back as it has read them when it raises a floor.
+/// An earlier version reads thirteen fields, and writes the times back as it has read them when it
+/// raises a floor.
 #[test]
 fn older_client_leaves_a_floor_provisional() {
     let fleet = start(3);

@@ -1,5 +1,5 @@
-//! `trustAof`: a restart loses no data if the server syncs each write before its reply, both before and after
-//! the restart.
+//! `trustAof`: a restart loses no data if the server syncs each write before its reply, both before
+//! and after the restart.
 
 use std::fs;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! A majority loses its data while another node is cut off. Clients unite the two fleets afterwards.
+//! A majority loses its data while another node is cut off. Clients unite the two fleets
+//! afterwards.
 
 use futures::executor::block_on;
 use redlock::Locks;
@@ -8,7 +9,8 @@ use redlock_testkit::support::{LONG, eventually};
 use super::roster::{ROSTER, roster};
 use super::{builder, connect, is_admitted, marker, start};
 
-/// Three servers. The first two are admitted in a new fleet, and the third is paused in the old one.
+/// Three servers. The first two are admitted in a new fleet, and the third is paused in the old
+/// one.
 fn divided_fleet() -> RedisFleet {
     let fleet = start(3);
     drop(connect(&fleet));

@@ -16,7 +16,8 @@ fn new_fleet_waits_only_once() {
     let builder = || builder_of(fleet.urls(), SHORT_TTL);
     let started = Instant::now();
     let locks = block_on(builder().build()).unwrap();
-    // A quarantine has no countdown until the client has written the node's marker, in the background.
+    // A quarantine has no countdown until the client has written the node's marker, in the
+    // background.
     eventually("each node has a marker", || (0..3).all(|node| marker(&locks, node).is_some()));
 
     let refused = block_on(locks.lock("a").try_acquire()).unwrap_err();

@@ -50,7 +50,8 @@ impl Server {
         self.redis.restart().unwrap();
     }
 
-    /// The fixture logs in as the default user, so that one stays on. A replay does not look at that flag.
+    /// The fixture logs in as the default user, so that one stays on. A replay does not look at
+    /// that flag.
     fn restart_with_default_user(&self, rule: &str) {
         let permissions = rule.strip_prefix("off").unwrap();
         self.restart_with(&format!("user default on nopass +ping +info +config +exists +acl{permissions}"));

@@ -1,5 +1,5 @@
-//! A master keeps its data when a replica attaches and leaves, but loses it when it becomes a replica itself.
-//! Both change `master_replid`.
+//! A master keeps its data when a replica attaches and leaves, but loses it when it becomes a
+//! replica itself. Both change `master_replid`.
 
 use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
@@ -18,7 +18,8 @@ on_every_redis!(
     forgotten_time_as_a_replica_means_data_loss,
 );
 
-/// A server with readable settings. On Redis 6.2, only they show how long it remembers having been a replica.
+/// A server with readable settings. On Redis 6.2, only they show how long it remembers having been
+/// a replica.
 fn options(redis: RedisKind) -> RedisOptions {
     let rights = RedisConfig::new("localhost").restart_guard(true).acl_rule();
     redis.options().rights(format!("{rights} +config|get")).arg("--repl-diskless-sync-delay", "0")
@@ -61,7 +62,8 @@ fn backup_and_temporary_replica_are_no_data_loss(redis: RedisKind) {
     }
 }
 
-/// Makes the server replicate another one that has its marker, while no client runs. Returns the earlier incarnation.
+/// Makes the server replicate another one that has its marker, while no client runs. Returns the
+/// earlier incarnation.
 fn follow_for_a_while(server: &RedisServer) -> Option<Incarnation> {
     let earlier = incarnation(&locks_on(server, false, true));
     assert!(earlier.is_some());

@@ -12,8 +12,8 @@ use super::incarnation;
 
 on_every_redis!(promoted_replica_does_not_grant_a_lock_it_missed);
 
-/// A failover of an address disconnects clients, but one behind a proxy does not. A replica of Redis 6.2 has
-/// its master's scripts, so no reply reveals the change.
+/// A failover of an address disconnects clients, but one behind a proxy does not. A replica of
+/// Redis 6.2 has its master's scripts, so no reply reveals the change.
 fn promoted_replica_does_not_grant_a_lock_it_missed(redis: RedisKind) {
     for disconnects in [true, false] {
         assert_one_holder_after_failover(redis, disconnects);

@@ -1,4 +1,5 @@
-//! A hung server costs a bounded amount of memory, and no key is left by thousands of cycles beside it.
+//! A hung server costs a bounded amount of memory, and no key is left by thousands of cycles beside
+//! it.
 
 use std::time::Duration;
 
@@ -9,9 +10,11 @@ use redlock_testkit::support::{assert_no_key_is_left, builder, resident};
 
 const TASKS: usize = 8;
 const CYCLES: usize = 12_000;
-/// The memory limit for the hung server's backlog: some thousands of requests and their pending releases.
+/// The memory limit for the hung server's backlog: some thousands of requests and their pending
+/// releases.
 const MOST_KIB: u64 = 192 * 1_024;
-/// The growth limit once the backlog is full. Keeping the requests of the later cycles would exceed it.
+/// The growth limit once the backlog is full. Keeping the requests of the later cycles would exceed
+/// it.
 const MOST_LATER_KIB: u64 = 8 * 1_024;
 
 /// In a process of its own: the memory of other tests would be counted too.

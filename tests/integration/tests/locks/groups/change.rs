@@ -89,7 +89,8 @@ fn adding_and_removing_a_group_keeps_exclusion_and_token_order() {
     }
 }
 
-/// Whether two holders occur if clients do not wait for each other, and the middle phase lasts `in_between`.
+/// Whether two holders occur if clients do not wait for each other, and the middle phase lasts
+/// `in_between`.
 fn two_hold(sets: &Sets, in_between: Duration) -> bool {
     (1..=20).any(|seed| {
         let world = World::new(seed);

@@ -24,8 +24,8 @@ fn times() -> u64 {
     text.parse().unwrap_or_else(|_| panic!("REDLOCK_INTEROP_TIMES={text} is not a number"))
 }
 
-/// Takes the number of clients and of turns for each library. Our clients and Python's are child processes,
-/// and rslock's are threads.
+/// Takes the number of clients and of turns for each library. Our clients and Python's are child
+/// processes, and rslock's are threads.
 fn contend(ours: (usize, u64), theirs: &[(Library, usize, u64)]) {
     let fleet = RedisFleet::start(5).unwrap();
     let directory = tempfile::tempdir().unwrap();
@@ -68,8 +68,8 @@ fn contend(ours: (usize, u64), theirs: &[(Library, usize, u64)]) {
     }
     let all = theirs.iter().map(|&(_, clients, turns)| (clients, turns)).chain([ours]);
     assert_eq!(read(&file), all.map(|(clients, turns)| clients as u64 * turns * times()).sum::<u64>());
-    // Pottery returns when a quorum has answered, and its release may overtake its own requests to the others: now and then it
-    // leaves a key on a minority until the TTL has passed.
+    // Pottery returns when a quorum has answered, and its release may overtake its own requests to
+    // the others: now and then it leaves a key on a minority until the TTL has passed.
     if in_python.iter().all(|(library, ..)| *library != Library::Pottery) {
         assert_no_key_is_left(&fleet);
     }

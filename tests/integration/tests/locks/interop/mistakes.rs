@@ -16,7 +16,8 @@ const LONG: Duration = Duration::from_secs(300);
 fn the_same_name_is_not_the_same_key() {
     let fleet = RedisFleet::start(3).unwrap();
     let _ours = block_on(connect(&fleet).lock("a").acquire()).unwrap();
-    // These names look right but give other keys: rslock and redlock-py add no prefix, and pottery always adds one.
+    // These names look right but give other keys: rslock and redlock-py add no prefix, and pottery
+    // always adds one.
     let wrong = [(Library::Rslock, "a"), (Library::RedlockPy, "a"), (Library::Pottery, "redlock:a")];
     let mut rivals = wrong.map(|(library, name)| library.lock(&fleet, name, LONG));
     for (rival, (library, name)) in rivals.iter_mut().zip(wrong) {

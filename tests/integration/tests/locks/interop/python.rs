@@ -9,7 +9,8 @@ use redlock_testkit::python;
 
 const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/locks/interop/client.py");
 
-/// Starts the Python client with the arguments `what`, followed by the servers. The script describes them.
+/// Starts the Python client with the arguments `what`, followed by the servers. The script
+/// describes them.
 pub(crate) fn start(what: &[&str], fleet: &RedisFleet) -> Process {
     let interpreter = python::interpreter(Path::new(env!("CARGO_TARGET_TMPDIR")));
     let interpreter = interpreter.unwrap_or_else(|error| panic!("{error}"));

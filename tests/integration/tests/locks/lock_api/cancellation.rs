@@ -1,4 +1,5 @@
-//! Futures that are dropped at random points leave no keys, even on a node that is silent meanwhile.
+//! Futures that are dropped at random points leave no keys, even on a node that is silent
+//! meanwhile.
 
 use std::time::Duration;
 

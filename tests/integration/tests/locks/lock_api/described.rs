@@ -138,7 +138,8 @@ fn next_local_holder_is_shown_after_its_first_renewal() {
     let first = block_on(locks.lock("a").description("the first").acquire()).unwrap();
     let waiting = locks.lock("a").description("the second");
     let waiter = std::thread::spawn(move || block_on(waiting.acquire()).unwrap());
-    // The second caller may or may not be waiting yet. Either way its own description is shown in the end.
+    // The second caller may or may not be waiting yet. Either way its own description is shown in
+    // the end.
     block_on(first.release()).unwrap();
     let second = waiter.join().unwrap();
     block_on(second.extend()).unwrap();

@@ -1,4 +1,5 @@
-//! Futures own what they need: they outlive the lock or election that they were made from. That these programs compile is half of the test.
+//! Futures own what they need: they outlive the lock or election that they were made from. That
+//! these programs compile is half of the test.
 
 use std::ops::ControlFlow;
 use std::rc::Rc;

@@ -1,4 +1,5 @@
-//! A client's first wait does not depend on its connection for wake-ups. All users have only the documented permissions.
+//! A client's first wait does not depend on its connection for wake-ups. All users have only the
+//! documented permissions.
 
 use std::any::Any;
 use std::net::Ipv4Addr;
@@ -93,7 +94,8 @@ impl Layout {
         barrier
     }
 
-    /// Counts the replies to reads on the connections for votes. They wait until `barrier` is dropped.
+    /// Counts the replies to reads on the connections for votes. They wait until `barrier` is
+    /// dropped.
     fn count_reads(&self, barrier: Weak<Barrier>) -> impl Fn() -> usize + use<> {
         let reads = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&reads);
@@ -230,12 +232,14 @@ impl Role {
     }
 }
 
-/// The round trips from a release to the grant for a new client, which has called `hold` before the release.
+/// The round trips from a release to the grant for a new client, which has called `hold` before the
+/// release.
 async fn handover(layout: &Layout, holder: &Locks, roles: (Role, Role), hold: Duration) -> f64 {
     let name = format!("{roles:?} {hold:?}");
     let locks = layout.builder().build().await.unwrap();
     if layout.config.address().starts_with("sentinel:") {
-        // The proxy gives the replicas other addresses than their master lists, so a client's first grant asks them.
+        // The proxy gives the replicas other addresses than their master lists, so a client's first
+        // grant asks them.
         locks.lock(format!("free {name}")).acquire().await.unwrap().finish().await;
     }
     let guard = roles.0.acquire(holder, &name).await;

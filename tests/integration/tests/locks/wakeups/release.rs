@@ -79,7 +79,8 @@ fn a_waiter_that_gives_up_leaves_nothing_behind() {
     let error = block_on(locks.lock("a").wait_at_most(NODE_TIMEOUT).acquire()).unwrap_err();
     assert!(matches!(error, redlock::AcquireError::Busy { .. }), "{error}");
     fleet.iter().for_each(|server| assert_eq!(lock_keys(server), [KEY]));
-    // Without waiters, the notification connections close after a while. That frees the servers' tracking state.
+    // Without waiters, the notification connections close after a while. That frees the servers'
+    // tracking state.
     eventually("no connection listens", || fleet.iter().all(|server| listeners(server) == 0));
     assert!(block_on(locks.lock("b").acquire()).unwrap().is_valid(), "the first connection is still there");
 }
@@ -93,7 +94,8 @@ fn renewal_triggers_no_attempt_by_waiters() {
     let held = block_on(holder.lock("a").acquire()).unwrap();
     eventually("each server has the lock", || fleet.iter().all(|server| !lock_keys(server).is_empty()));
 
-    // The test asks for each renewal, because a stall would end a TTL that is short enough to wait for.
+    // The test asks for each renewal, because a stall would end a TTL that is short enough to wait
+    // for.
     let renew = || {
         // A renewal within the same millisecond would not change the key.
         thread::sleep(Duration::from_millis(20));

@@ -11,8 +11,8 @@ use redlock_testkit::support::{LONG, builder, eventually};
 /// The key of the lock `a`.
 pub(crate) const KEY: &str = "redlock:a";
 
-/// A client that polls about once an hour, so only notifications wake its waiters. It does not queue, since a
-/// refresh of its entry would hide a lost notification.
+/// A client that polls about once an hour, so only notifications wake its waiters. It does not
+/// queue, since a refresh of its entry would hide a lost notification.
 pub(crate) fn client(fleet: &RedisFleet) -> Locks {
     block_on(builder(fleet).acquire_interval(Duration::from_secs(3_600)).wait_queue(false).init()).unwrap()
 }

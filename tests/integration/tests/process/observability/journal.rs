@@ -1,7 +1,7 @@
 //! Keeps every event and span of the library in the whole process, at every level.
 //!
-//! The library works on threads of its own, so that only a global subscriber sees it all. Tests of one process share it, and
-//! look for their own nodes and locks.
+//! The library works on threads of its own, so that only a global subscriber sees it all. Tests of
+//! one process share it, and look for their own nodes and locks.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};

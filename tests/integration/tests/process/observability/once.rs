@@ -1,4 +1,5 @@
-//! Nothing is logged or counted too often. The scenarios check that each change of state is logged once.
+//! Nothing is logged or counted too often. The scenarios check that each change of state is logged
+//! once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,7 +114,8 @@ fn each_acquisition_records_one_span_and_one_sample() {
     assert_eq!(stage.recorder.value("redlock_locks_held", &[]), 0.0);
     assert_eq!(stage.recorder.value("redlock_releases_total", &[("outcome", "confirmed")]), 1.0);
     eventually("nothing is left to do", || stage.recorder.value("redlock_unsettled_releases", &[]) == 0.0);
-    // Three nodes were asked once, and at least once more. One that was late at the start may not be judged yet.
+    // Three nodes were asked once, and at least once more. One that was late at the start may not
+    // be judged yet.
     let votes = |vote| stage.recorder.value("redlock_votes_total", &[("vote", vote)]);
     eventually("every node's vote is counted", || votes("granted") + votes("not_ready") == 3.0);
     assert!(votes("granted") >= 2.0 && votes("held") >= 2.0);

@@ -67,7 +67,8 @@ impl Recorder {
         changed.map(|(series, _)| series.clone()).collect()
     }
 
-    /// The value of a counter or gauge, or the sum of a histogram's values, over all series with these labels.
+    /// The value of a counter or gauge, or the sum of a histogram's values, over all series with
+    /// these labels.
     pub(crate) fn value(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
         self.matching(name, labels).iter().map(|values| values.value).sum()
     }

@@ -1,4 +1,5 @@
-//! Events in the life of locks and nodes. Together they cause every metric and log line of the library.
+//! Events in the life of locks and nodes. Together they cause every metric and log line of the
+//! library.
 
 mod acquisitions;
 mod addresses;

@@ -28,7 +28,8 @@ impl Stage {
         metrics::with_local_recorder(&self.recorder, || block_on(builder.build())).unwrap()
     }
 
-    /// As [`build`](Self::build), with every node checked and admitted. A start needs only a quorum.
+    /// As [`build`](Self::build), with every node checked and admitted. A start needs only a
+    /// quorum.
     pub(crate) fn init(&self, builder: LocksBuilder) -> Locks {
         metrics::with_local_recorder(&self.recorder, || block_on(builder.init())).unwrap()
     }
@@ -59,7 +60,8 @@ impl Stage {
         self.events(text, field, value).len()
     }
 
-    /// The only event with this text of a node or lock. Another thread may log it after its effect is visible.
+    /// The only event with this text of a node or lock. Another thread may log it after its effect
+    /// is visible.
     #[track_caller]
     pub(crate) fn only(&self, text: &str, field: &str, value: &str) -> Line {
         eventually(text, || !self.events(text, field, value).is_empty());

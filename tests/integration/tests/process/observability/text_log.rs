@@ -1,4 +1,5 @@
-//! Captures the log of the whole process, as the usual subscriber prints it. It includes the `log` crate.
+//! Captures the log of the whole process, as the usual subscriber prints it. It includes the `log`
+//! crate.
 
 use std::io::{self, Write};
 use std::sync::Mutex;

@@ -1,4 +1,5 @@
-//! The rows of the table: each place where the library calls code of its user, or reads the user's secrets.
+//! The rows of the table: each place where the library calls code of its user, or reads the user's
+//! secrets.
 
 use std::fs::{self, File};
 use std::os::fd::AsRawFd as _;
@@ -58,7 +59,8 @@ fn log_beside(builder: LocksBuilder, restart: impl Fn() + Send + 'static) -> Cal
     })
 }
 
-/// Installs a subscriber after the client. A background line meets the trouble first, because a caller's would block.
+/// Installs a subscriber after the client. A background line meets the trouble first, because a
+/// caller's would block.
 fn start_log(program: &Program, level: Level, span_events: FmtSpan) {
     let subscriber = tracing_subscriber::fmt().with_max_level(level).with_span_events(span_events);
     tracing::subscriber::set_global_default(subscriber.with_writer(trap::writer).finish()).unwrap();
@@ -190,7 +192,8 @@ fn hang(path: &Path) {
     });
 }
 
-/// The client must return with the last content of the file, and use up no further thread in a later attempt.
+/// The client must return with the last content of the file, and use up no further thread in a
+/// later attempt.
 fn restart_with_hung_file(server: &RedisServer, path: &Path, program: &Program) {
     hang(path);
 

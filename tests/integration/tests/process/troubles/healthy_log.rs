@@ -73,7 +73,8 @@ fn filter_on_an_outer_span_selects_the_callers_lines() {
     });
 }
 
-/// Causes the warning "settings conflict" inside two spans. It precedes a loss notice, so it is normally queued.
+/// Causes the warning "settings conflict" inside two spans. It precedes a loss notice, so it is
+/// normally queued.
 pub(super) fn warn_of_a_margin(guard: &redlock::LockGuard) {
     let _outer = info_span!("service").entered();
     let _inner = info_span!("request", id = 7).entered();
@@ -141,7 +142,8 @@ fn failed_work_is_logged_before_its_task_yields() {
 
 /// Checks that `call` gives a blocked log 5 ms for a line that was queued just before it.
 ///
-/// The line about the call's own event would not do, because the I/O thread may queue it after the call has returned.
+/// The line about the call's own event would not do, because the I/O thread may queue it after the
+/// call has returned.
 fn assert_waits_for_the_log(locks: &Locks, call: impl FnOnce()) {
     let guard = block_on(locks.lock("other").acquire()).unwrap();
 

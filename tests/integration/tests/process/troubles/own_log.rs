@@ -67,7 +67,8 @@ fn layer_can_spawn_a_task_for_a_background_line() {
     });
 }
 
-/// A caller that waited for all earlier lines, or for each of its rounds, would starve the other tasks of its runtime.
+/// A caller that waited for all earlier lines, or for each of its rounds, would starve the other
+/// tasks of its runtime.
 #[test]
 fn caller_does_not_wait_for_the_backlog_of_a_slow_log() {
     const BACKLOG: usize = 5_000;

@@ -1,4 +1,5 @@
-//! The lines that a stalled or panicking log keeps and drops, and the calls that meet the stall first.
+//! The lines that a stalled or panicking log keeps and drops, and the calls that meet the stall
+//! first.
 
 use std::sync::mpsc;
 use std::time::Duration;
@@ -57,7 +58,8 @@ fn assert_dropped(lines: usize) {
 fn full_queue_drops_debug_first_and_counts_the_drops() {
     isolated(|| {
         let locks = client_with_log(Trouble::Blocks, Level::DEBUG);
-        // The lines cost seconds of CPU time. So each wait covers only a thousand, and fails only if they stop.
+        // The lines cost seconds of CPU time. So each wait covers only a thousand, and fails only
+        // if they stop.
         for _ in 0..17 {
             let inspector = locks.clone();
             on_io_thread(&locks, async move {

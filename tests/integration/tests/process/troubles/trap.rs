@@ -1,4 +1,5 @@
-//! The point at which the user's code blocks or panics, and a log that passes it. Each process has one.
+//! The point at which the user's code blocks or panics, and a log that passes it. Each process has
+//! one.
 
 use std::io::{self, Write};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -36,7 +37,8 @@ pub(super) fn pass() {
     let mut current = TROUBLE.lock().unwrap();
     let Some(trouble) = *current else { return };
 
-    // A span that closes during the unwinding writes a line too, and a second panic would abort any program.
+    // A span that closes during the unwinding writes a line too, and a second panic would abort any
+    // program.
     if std::thread::panicking() {
         return;
     }

@@ -52,7 +52,8 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// Removes the operand on either side. `stops` are the operators that bind no tighter than this one.
+    /// Removes the operand on either side. `stops` are the operators that bind no tighter than this
+    /// one.
     fn drop_each_operand(&mut self, operator: usize, stops: &[&str]) {
         // Within a chain, the previous operator has already removed the left operand.
         let start = self.start_of_operand(operator, stops);

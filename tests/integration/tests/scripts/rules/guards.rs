@@ -14,7 +14,8 @@ rules!(
     counter_bound_covers_the_clock_the_floor_and_the_highest_counter,
 );
 
-/// Every kind of vote, from a writer and from a reader. Each comes with the acquire that lets it succeed.
+/// Every kind of vote, from a writer and from a reader. Each comes with the acquire that lets it
+/// succeed.
 fn votes() -> Vec<(Request, Request)> {
     let mut votes = Vec::new();
     for vote in [acquire(ALICE), extend(ALICE), restore(ALICE), raise(ALICE), revoke(ALICE)] {

@@ -268,7 +268,8 @@ fn limit_refuses_only_new_readers(redis: &mut Redis) {
 }
 
 fn full_key_is_refused_without_parsing_its_entries(redis: &mut Redis) {
-    // A parser would skip the last entry, because its owner is not hexadecimal, and would then find room.
+    // A parser would skip the last entry, because its owner is not hexadecimal, and would then find
+    // room.
     for left in [0, 400] {
         redis.set(LOCK, crowd(MAX_READERS, 500, (&"z".repeat(40), left)), 500);
         redis.expect(&acquire(ALICE).shared(), Held(500, readers(&[])));

@@ -77,7 +77,8 @@ fn full_server_accepts_markers_and_rosters(redis: &mut Redis) {
     assert_eq!(swap_roster(redis, "", "one"), "one");
 }
 
-/// Returns the record in the reply. `texts` has the new record, its retention and the length of its version.
+/// Returns the record in the reply. `texts` has the new record, its retention and the length of its
+/// version.
 fn period(redis: &mut Redis, texts: &[&str]) -> Option<String> {
     let reply = redis.call_numbered("period.lua", &[PERIOD], texts);
     assert!(matches!(reply, Reply::Array(_)), "{reply:?}");

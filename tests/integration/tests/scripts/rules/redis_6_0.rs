@@ -12,7 +12,8 @@ rules!(
     failed_call_ends_the_script,
 );
 
-/// Sends a command through `redis.pcall`, and requires that the server gets no option that Redis 6.0 lacks.
+/// Sends a command through `redis.pcall`, and requires that the server gets no option that Redis
+/// 6.0 lacks.
 fn send(redis: &mut Redis, command: &str) -> Reply {
     let words: Vec<_> = ["pcall"].into_iter().chain(command.split(' ')).collect();
     let reply = redis.call("lib/redis_6_0.lua", &[LOCK], &words);

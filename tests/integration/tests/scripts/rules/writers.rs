@@ -108,7 +108,8 @@ fn full_server_renews_and_releases(redis: &mut Redis) {
     redis.set(COUNTER, token, 500);
     redis.conditions.is_out_of_memory = true;
 
-    // The second renewal leaves the lock as it is, so no earlier write lets it pass the memory limit.
+    // The second renewal leaves the lock as it is, so no earlier write lets it pass the memory
+    // limit.
     for _ in 0..2 {
         redis.expect(&extend(ALICE).token(token), Done);
         redis.assert_key(LOCK, ALICE, TTL);

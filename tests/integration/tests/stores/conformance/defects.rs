@@ -40,7 +40,8 @@ fn client(what: &'static str, checks: &'static [&'static str], wrong: Wrong) -> 
     Defect { is_in_the_client: true, ..store(what, checks, wrong) }
 }
 
-/// Each row has a defect's location, its description, the checks that find it, and its implementation.
+/// Each row has a defect's location, its description, the checks that find it, and its
+/// implementation.
 macro_rules! defects {
     ($($place:ident $what:literal finds [$($check:ident)+] $wrong:expr;)+) => {
         vec![$($place($what, &[$(stringify!($check)),+], $wrong)),+]

@@ -1,4 +1,5 @@
-//! Each of our stores keeps the contract on real servers, and fails a check if one of its safeguards is off.
+//! Each of our stores keeps the contract on real servers, and fails a check if one of its
+//! safeguards is off.
 
 use std::sync::Arc;
 use std::thread;
@@ -41,7 +42,8 @@ const OF_DEADLINES: [(&str, &str); 3] = [
 /// The same for stores that can revoke.
 const OF_REVOCATIONS: (&str, &str) = ("revoke_seen", "another_owner_is_not_revoked");
 
-/// Hides the tokio runtime from the suite. Our nodes serve the blocking API, so their callers must need none.
+/// Hides the tokio runtime from the suite. Our nodes serve the blocking API, so their callers must
+/// need none.
 #[derive(Debug)]
 struct WithoutTokio(Arc<dyn Env>);
 
@@ -90,7 +92,8 @@ fn pass_in_turn(subject: &Subject) -> Vec<&'static str> {
     passed
 }
 
-/// Checks that the nodes from `open` keep the contract, and break it if any of these safeguards is off.
+/// Checks that the nodes from `open` keep the contract, and break it if any of these safeguards is
+/// off.
 fn keeps_the_contract(
     pass: fn(&Subject) -> Vec<&'static str>,
     safeguards: &[(&str, &str)],
@@ -197,12 +200,14 @@ fn a_memcached_with_a_marker() {
 
 #[test]
 fn an_etcd() {
-    // With fsync, a busy disk delays the checks beyond their timeouts. A killed process loses no write.
+    // With fsync, a busy disk delays the checks beyond their timeouts. A killed process loses no
+    // write.
     let ensemble = Arc::new(EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap());
     let url = ensemble.url();
 
     keeps_the_contract(
-        // etcd refuses to read a lease if the writes of other checks are not applied within a second.
+        // etcd refuses to read a lease if the writes of other checks are not applied within a
+        // second.
         pass_in_turn,
         &SAFEGUARDS[..4],
         move |namespace, env, protections| {

@@ -1,4 +1,5 @@
-//! Typical mistakes in a store of one's own. The suite must fail each on real time, behind a blocking driver.
+//! Typical mistakes in a store of one's own. The suite must fail each on real time, behind a
+//! blocking driver.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -53,7 +53,8 @@ fn etcd_reconnects() {
     assert_reconnects(client("etcd://node.test"), ensemble.addresses().remove(0));
 }
 
-/// Only the fake resolver knows the name, so this also shows that the client library does not repeat the lookup.
+/// Only the fake resolver knows the name, so this also shows that the client library does not
+/// repeat the lookup.
 #[test]
 fn zookeeper_reconnects() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
@@ -86,7 +87,8 @@ fn await_end_of_fallback(node: &Arc<dyn Node>) {
     });
 }
 
-/// `replace` puts another server at the address. The client must neither use it nor give up until DNS answers.
+/// `replace` puts another server at the address. The client must neither use it nor give up until
+/// DNS answers.
 fn assert_waits_for_dns(builder: LocksBuilder, address: &str, replace: impl FnOnce()) -> Arc<dyn Node> {
     let resolver = Resolver::new(&[address]);
     let node = node(&builder.env(resolver.clone()));

@@ -12,8 +12,8 @@ use redlock_testkit::support::Certificates;
 use super::dead_ends::BlackHole;
 use super::*;
 
-/// Locks with the default settings: the lookup takes 2 s, the first address is silent, and the second one has
-/// a round trip of 300 ms.
+/// Locks with the default settings: the lookup takes 2 s, the first address is silent, and the
+/// second one has a round trip of 300 ms.
 fn assert_locks_from_afar(builder: LocksBuilder, address: String) {
     let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
     network.proxy(0, 0).delay(Some(Duration::from_millis(150)..Duration::from_millis(151)), 0);

@@ -8,7 +8,8 @@ use redlock_testkit::support::LIMIT;
 
 use super::*;
 
-/// Longer than the minimum timeouts of the backends and of preflight, and than the default connect timeouts.
+/// Longer than the minimum timeouts of the backends and of preflight, and than the default connect
+/// timeouts.
 const STALL: Duration = Duration::from_millis(5_500);
 
 fn assert_outlasts_stall(

@@ -51,7 +51,8 @@ fn open_connections_log_in_again_before_the_token_expires(redis: RedisKind) {
     eventually("the same connections have the new token", || connections(&server, "second") == before);
 }
 
-/// A client whose provider returns the current `token`, valid for half a second. Also returns the number of its calls.
+/// A client whose provider returns the current `token`, valid for half a second. Also returns the
+/// number of its calls.
 fn client_with(address: &str, token: &Arc<Mutex<&'static str>>) -> (LocksBuilder, Arc<AtomicUsize>) {
     let (token, calls) = (Arc::clone(token), Arc::new(AtomicUsize::new(0)));
     let counted = Arc::clone(&calls);

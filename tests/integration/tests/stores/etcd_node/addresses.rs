@@ -125,7 +125,8 @@ fn stray_that_is_first_and_fastest_is_left_out() {
     }
 }
 
-/// A cluster that has grown from one member to two, and that first member after a reinstall. All have one cluster id.
+/// A cluster that has grown from one member to two, and that first member after a reinstall. All
+/// have one cluster id.
 fn start_grown_cluster() -> [EtcdEnsemble; 3] {
     let [first, second] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port("127.0.0.1").unwrap()));
     let options = EtcdEnsemble::options().args(["--unsafe-no-fsync"]);

@@ -1,4 +1,5 @@
-//! Fencing counters: they follow the clocks of clients, outlive the server, and do not stay for ever.
+//! Fencing counters: they follow the clocks of clients, outlive the server, and do not stay for
+//! ever.
 
 use redlock::FencingToken;
 use redlock::node::NodeErrorKind;
@@ -35,7 +36,8 @@ fn counters_rise_despite_clocks_and_restarts() {
     // The clock of the next holder's client is behind by an hour.
     let second = turn(&off_by(-3_600), 2);
     assert!(second >= first + 5, "{second} after {first}");
-    // A clock that is an hour ahead advances the counter, which is then kept until other clocks catch up.
+    // A clock that is an hour ahead advances the counter, which is then kept until other clocks
+    // catch up.
     let third = turn(&off_by(3_600), 3);
     assert!(third > second + 3_000_000_000 && counter_bound() >= third);
     let fourth = counter(fenced(&node, "a", 4, 0, 1));

@@ -83,7 +83,8 @@ impl Relay {
         }
     }
 
-    /// Gives this answer to the next matching call only. It takes precedence over [`Self::answers`].
+    /// Gives this answer to the next matching call only. It takes precedence over
+    /// [`Self::answers`].
     #[track_caller]
     pub(crate) fn answers_once(&self, answer: Answer) -> ArmedFault {
         let fault = self.faults.arm(format!("{answer:?}"));

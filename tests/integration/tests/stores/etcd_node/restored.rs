@@ -35,7 +35,8 @@ fn assert_first_vote_is_quarantined(node: &Arc<EtcdNode>) {
 
 #[test]
 fn slow_login_after_a_refused_token_causes_no_second_login() {
-    // With its higher Raft index, the second server refuses the token promptly, as after an ordinary restart.
+    // With its higher Raft index, the second server refuses the token promptly, as after an
+    // ordinary restart.
     let [second, first] = start_original_and_restored();
     let relay = Relay::to(first.addresses().remove(0));
     let node = start_through(&relay.address, &second);

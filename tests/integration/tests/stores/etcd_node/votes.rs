@@ -26,7 +26,8 @@ fn extension_moves_the_key_to_a_new_lease() {
     eventually("the old lease is revoked", || !ensemble.leases().unwrap().contains(&old));
     let is_long = || look(&node, "a").remaining.is_some_and(|left| left > millis(60_000));
     assert!(is_long());
-    // An extension never shortens the lock, even from a client that knows no lease or an outdated one.
+    // An extension never shortens the lock, even from a client that knows no lease or an outdated
+    // one.
     assert!(is_granted(&extend(&another, "a", 0xab, 1_000)) && is_long());
     assert!(is_granted(&extend(&node, "a", 0xab, 1_000)) && is_long());
     assert!(release(&node, "a", 0xab).unwrap().was_held);

@@ -33,7 +33,8 @@ fn broken_watch_fails_and_the_next_one_works() {
 
 #[test]
 fn waiter_is_notified_after_its_auth_token_expires() {
-    // etcd rounds the end of a token down to a whole second. So a token of 1 s can expire as soon as it is issued.
+    // etcd rounds the end of a token down to a whole second. So a token of 1 s can expire as soon
+    // as it is issued.
     let ensemble = start_with_signed_tokens("3s");
     let [node, other] = [(); 2].map(|()| start(config(&ensemble)));
     for lock in ["a", "b", "c"] {

@@ -1,4 +1,5 @@
-//! Containers that share a directory of their machine: systemd-nspawn and LXC give each a boot id of its own.
+//! Containers that share a directory of their machine: systemd-nspawn and LXC give each a boot id
+//! of its own.
 
 use std::process::Command;
 

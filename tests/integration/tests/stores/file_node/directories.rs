@@ -47,9 +47,11 @@ fn denied_access_comes_with_advice() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holder"));
     command.args(["hold", "a", "10000", &directory.url()]).stdin(Stdio::null());
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
-        // Root bypasses permissions, so run as another user. That user needs a readable copy of the program.
+        // Root bypasses permissions, so run as another user. That user needs a readable copy of the
+        // program.
         let copy = directory.parent.path().join("holder");
-        // The child of another test could inherit a file that this process writes. It could then not be executed.
+        // The child of another test could inherit a file that this process writes. It could then
+        // not be executed.
         finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_holder")).arg(&copy)).exits(0);
         let args: Vec<_> = command.get_args().map(ToOwned::to_owned).collect();
         command = Command::new(copy);

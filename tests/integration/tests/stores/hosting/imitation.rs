@@ -183,8 +183,8 @@ pub(super) fn connect(config: RedisConfig) -> Arc<RedisNode> {
     node
 }
 
-/// Passes every reply, except that the client never finds its scripts loaded. A proxy that edits scripts needs
-/// that, because the server gets the originals too.
+/// Passes every reply, except that the client never finds its scripts loaded. A proxy that edits
+/// scripts needs that, because the server gets the originals too.
 pub(crate) fn hide_scripts(request: &Request) -> Treatment {
     let asks_for_receipt = request[0] == "EVALSHA" && request.len() == 3;
     if asks_for_receipt {

@@ -1,6 +1,8 @@
-//! Every line of every script does the same in Lua 5.4, which Dragonfly uses, as in the Lua 5.1 of Redis.
+//! Every line of every script does the same in Lua 5.4, which Dragonfly uses, as in the Lua 5.1 of
+//! Redis.
 //!
-//! A real Redis runs the scripts and records them (`record.lua`). A real Lua 5.4 repeats each run (`replay.lua`).
+//! A real Redis runs the scripts and records them (`record.lua`). A real Lua 5.4 repeats each run
+//! (`replay.lua`).
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -132,7 +134,8 @@ fn now() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros().try_into().unwrap()
 }
 
-/// Makes the fast path undo its writes. It is taken only for a token within a second of the server's time.
+/// Makes the fast path undo its writes. It is taken only for a token within a second of the
+/// server's time.
 fn propose_used_token(imitation: &Imitation, node: &Arc<RedisNode>, mode: LockMode) {
     eventually("a request arrives in time", || {
         let (sent, mut request) = (now(), request("used", 1, mode));
@@ -144,7 +147,8 @@ fn propose_used_token(imitation: &Imitation, node: &Arc<RedisNode>, mode: LockMo
     });
 }
 
-/// The conformance suite may have sent these only in batches. A damaged counter makes some of them fail.
+/// The conformance suite may have sent these only in batches. A damaged counter makes some of them
+/// fail.
 fn send_alone(imitation: &Imitation, node: &Arc<RedisNode>) {
     imitation.server().command(&["SET", "#redlock:aux:{redlock:alone}", "no number"]).unwrap();
     assert!(is_granted(&acquire(node, "alone", 1, 60_000)));
@@ -174,7 +178,8 @@ fn fill_queue(imitation: &Imitation, node: &Arc<RedisNode>) {
     behind.into_iter().for_each(|place| block_on(Arc::clone(node).leave_queue(place)).unwrap());
 }
 
-/// Asks beyond the limit of readers. Then renews one as after a move to another clock, and on a full server.
+/// Asks beyond the limit of readers. Then renews one as after a move to another clock, and on a
+/// full server.
 fn fill_shared_lock(imitation: &Imitation, node: &Arc<RedisNode>) {
     let ends = (now() / 1_000 + 60_000).to_string();
     let readers =
@@ -209,7 +214,8 @@ fn release_and_leave(imitation: &Imitation) {
             imitation.server().command(&["DEL", &format!("redlock:{lock}")]).unwrap();
             waiter.join().unwrap().unwrap()
         });
-        // This runs on the I/O thread, which cannot flush the batch before the release has joined it.
+        // This runs on the I/O thread, which cannot flush the batch before the release has joined
+        // it.
         let (task, released) = async move {
             for number in 0..backlog {
                 // The later owners are never released, so that requests are refused too.

@@ -1,5 +1,5 @@
--- Runs `script`, whose text is SOURCE, and appends its calls and its result to the list `runs` in database 1.
--- Each element is one line of Lua, for replay.lua.
+-- Runs `script`, whose text is SOURCE, and appends its calls and its result to the list `runs` in
+-- database 1. Each element is one line of Lua, for replay.lua.
 local function escape(character) return string.format('\\%03d', string.byte(character)) end
 
 local function literal(value)

@@ -31,7 +31,8 @@ fn wakeups_need_hello() {
     assert!(error.detail.contains("+hello"), "{error}");
 }
 
-/// Without PXAT, the key could expire after its last entry. Each write would then prolong all readers.
+/// Without PXAT, the key could expire after its last entry. Each write would then prolong all
+/// readers.
 #[test]
 fn writes_do_not_prolong_other_readers() {
     let imitation = REDIS_6_0.start();

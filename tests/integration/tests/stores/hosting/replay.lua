@@ -1,5 +1,6 @@
--- Repeats the runs of record.lua from standard input in Lua 5.4. Each call gets the reply that Redis gave.
--- Fails unless the calls and the result are the same. Prints each line of the scripts that was run.
+-- Repeats the runs of record.lua from standard input in Lua 5.4. Each call gets the reply that
+-- Redis gave. Fails unless the calls and the result are the same. Prints each line of the scripts
+-- that was run.
 assert(_VERSION == 'Lua 5.4')
 
 local function describe(value)

@@ -1,4 +1,5 @@
-//! Services that use due's package share locks with this node: the same keys, values, commands and servers.
+//! Services that use due's package share locks with this node: the same keys, values, commands and
+//! servers.
 
 use redlock::node::MemoryStatus;
 use redlock_testkit::support::patient;

@@ -145,7 +145,8 @@ fn clock_reading_has_correct_bounds() {
     assert!(reading.most - reading.least >= 1_000_000);
     let wall = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_micros() as i64;
     let ours = (redlock::Instant::now().as_nanos() / 1_000) as i64;
-    // The server follows the wall clock in whole seconds, with an error of one second at either end.
+    // The server follows the wall clock in whole seconds, with an error of one second at either
+    // end.
     let off = wall - ours;
     assert!(reading.least - 2_000_000 <= off && off <= reading.most + 2_000_000, "{reading:?} {off}");
 }

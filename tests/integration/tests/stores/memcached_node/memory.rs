@@ -32,7 +32,8 @@ fn marker_from_before_a_restart_grants_nothing() {
     server.restart().unwrap();
     eventually("it is connected again", || node.standing() == MemoryStatus::Unmarked(None));
     assert_eq!(acquire(&node, "a", 2, 60_000).unwrap_err().kind, NodeErrorKind::NotReady);
-    // A server with -e would keep the marker. The fleet's settings are then known, but nothing is granted.
+    // A server with -e would keep the marker. The fleet's settings are then known, but nothing is
+    // granted.
     store(&server, "#redlock:marker", marker.lines().nth(1).unwrap());
     eventually("it is read", || {
         let _ = block_on(Arc::clone(&node).probe());

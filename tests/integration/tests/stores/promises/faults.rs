@@ -51,10 +51,12 @@ fn assert_tokens_rise(fixture: &Fixture, name: &str, fault: Fault, survival: Sur
     }
 }
 
-/// Waits for the end of a quarantine. The first tier has no time for that, and ends it as an operator would.
+/// Waits for the end of a quarantine. The first tier has no time for that, and ends it as an
+/// operator would.
 fn pass_quarantine(fixture: &Fixture, began: Instant) {
     if fixture.tier == Tier::First {
-        // The manual requires this time between two admissions, because each takes its floor from the clock.
+        // The manual requires this time between two admissions, because each takes its floor from
+        // the clock.
         thread::sleep(2 * fixture.store.clock_error);
         return fixture.init();
     }
@@ -77,7 +79,8 @@ pub(super) fn no_rival_goes_unnoticed_after_a_flush(fixture: &Fixture, name: &st
     }
 }
 
-/// A rival tries some held locks between the fault and their next renewal, and leaves the others alone.
+/// A rival tries some held locks between the fault and their next renewal, and leaves the others
+/// alone.
 fn assert_survival(fixture: &Fixture, name: &str, fault: Fault, survival: Survival) {
     let locks = fixture.client();
     let lock = |part: &str| locks.lock(format!("{name}-{part}")).ttl(locks.as_async().max_ttl());

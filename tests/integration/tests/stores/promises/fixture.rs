@@ -22,7 +22,8 @@ const REACTION_TIME: Duration = Duration::from_millis(750);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tier {
-    /// Checks lower bounds. The TTL and the timeouts outlast a stall of the machine, and an ensemble has one member.
+    /// Checks lower bounds. The TTL and the timeouts outlast a stall of the machine, and an
+    /// ensemble has one member.
     First,
     /// Checks both bounds. Every setting has its default, and an ensemble has three members.
     Second,
@@ -85,7 +86,8 @@ impl Fixture {
         process
     }
 
-    /// Pauses between two starts. Dozens of clients that connect together would overload a small machine.
+    /// Pauses between two starts. Dozens of clients that connect together would overload a small
+    /// machine.
     pub(super) fn stagger(&self) {
         let millis = if self.tier == Tier::First { 100 } else { 1_000 };
         thread::sleep(Duration::from_millis(millis));

@@ -19,7 +19,8 @@ pub(super) struct Store {
     pub(super) revoked_rounding: Duration,
     /// The lock of a dead or paused holder ends with a session of this length, not with its TTL.
     pub(super) session: Option<Duration>,
-    /// The greatest error in a reading of the store's clock, by which a period is shorter or longer.
+    /// The greatest error in a reading of the store's clock, by which a period is shorter or
+    /// longer.
     pub(super) clock_error: Duration,
 }
 

@@ -81,7 +81,8 @@ pub(super) fn queue_serves_in_order(fixture: &Fixture, name: &str) {
     serve_queue(fixture, name, |tokens| assert!(tokens.is_sorted(), "{tokens:?}"));
 }
 
-/// Queues three waiters, releases the lock, and passes their tokens to `check` in the order of their arrival.
+/// Queues three waiters, releases the lock, and passes their tokens to `check` in the order of
+/// their arrival.
 fn serve_queue(fixture: &Fixture, name: &str, check: fn([FencingToken; 3])) {
     let locks = fixture.client();
     if !fixture.store.features.queues {

@@ -1,6 +1,8 @@
-//! A batch gives the replies and leaves the keys of the single scripts, for seeded requests on seeded keys.
+//! A batch gives the replies and leaves the keys of the single scripts, for seeded requests on
+//! seeded keys.
 //!
-//! A proxy changes the scripts while they are loaded. It fixes their clock, and may plant a fault in `batch.lua`.
+//! A proxy changes the scripts while they are loaded. It fixes their clock, and may plant a fault
+//! in `batch.lua`.
 
 use std::sync::mpsc;
 
@@ -202,7 +204,8 @@ impl Fixture {
     }
 }
 
-/// Draws values. Most are the usual ones, so that a batch often has exactly one reason to leave its fast path.
+/// Draws values. Most are the usual ones, so that a batch often has exactly one reason to leave its
+/// fast path.
 struct Draw {
     random: StdRng,
     now: u64,

@@ -1,4 +1,5 @@
-//! The echoes that prove the replies to plain commands, while the server refuses their script and afterwards.
+//! The echoes that prove the replies to plain commands, while the server refuses their script and
+//! afterwards.
 
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::eventually;

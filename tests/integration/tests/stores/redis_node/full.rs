@@ -115,7 +115,8 @@ fn limit_on_tracked_keys_loses_no_notification() {
     let held = watch("held");
     let waiter = std::thread::spawn(move || block_on(held));
 
-    // Nobody writes these keys, so only the limit removes them. Redis evicts at random, and so hits the held key too.
+    // Nobody writes these keys, so only the limit removes them. Redis evicts at random, and so hits
+    // the held key too.
     let mut names = 0;
     eventually("the table is at its limit", || {
         names += 1;

@@ -43,7 +43,8 @@ fn place(lock: &str, rank: u8) -> QueuePlace {
 
 /// An acquire with a ticket. The rank is also the owner.
 fn request(node: &Arc<RedisNode>, lock: &str, rank: u8, mode: LockMode) -> NodeFuture<redlock::node::Reply> {
-    // Valkey's stopped clock jitters by a millisecond, which would void an entry with the longest lifetime.
+    // Valkey's stopped clock jitters by a millisecond, which would void an entry with the longest
+    // lifetime.
     let mut request = acquisition(lock, rank, if rank == 0 { 60_000 } else { 1_900 });
     request.mode = mode;
     request.fence = Some(Fence::new(1, 1, RETENTION));
@@ -215,7 +216,8 @@ fn replica_drops_its_copy_of_a_queue(redis: RedisKind) {
     eventually("the replica has no queue", || queues() == 0);
 }
 
-/// Version 0.2.0 replicates its writes, and leaves with KEEPTTL. That gives a missing key no expiry.
+/// Version 0.2.0 replicates its writes, and leaves with KEEPTTL. That gives a missing key no
+/// expiry.
 fn queue_of_a_released_client_keeps_its_expiry(redis: RedisKind) {
     let master = durable(redis);
     let replica = master.start_replica().unwrap();
@@ -223,8 +225,8 @@ fn queue_of_a_released_client_keeps_its_expiry(redis: RedisKind) {
     line_up(&node, "a", 2);
     say(&master, &["SET", QUEUE, &say(&master, &["GET", QUEUE]), "PX", "1000"]);
     catch_up(&master, &replica);
-    // The key outlives the expiry that was replicated. The refresh comes first, because Valkey can see a
-    // clock step a millisecond late.
+    // The key outlives the expiry that was replicated. The refresh comes first, because Valkey can
+    // see a clock step a millisecond late.
     refusal(ask(&node, "a", 1), RefusalReason::Held);
     assert_eq!([&master, &replica].map(|server| say(server, &["TTL", QUEUE])), ["2", "1"]);
     for server in [&master, &replica] {
@@ -235,7 +237,8 @@ fn queue_of_a_released_client_keeps_its_expiry(redis: RedisKind) {
     assert_eq!([&master, &replica].map(|server| say(server, &["PTTL", QUEUE])), ["-2"; 2]);
 }
 
-/// Each client with `trustAof` signs at intervals, and Redis 6 appends each loaded script to its AOF.
+/// Each client with `trustAof` signs at intervals, and Redis 6 appends each loaded script to its
+/// AOF.
 #[test]
 fn signature_script_is_loaded_only_if_missing() {
     let server = durable(RedisKind::Installed);

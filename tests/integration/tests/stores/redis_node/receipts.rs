@@ -50,7 +50,8 @@ impl Recorded {
     }
 }
 
-/// Leaves the server as version 0.2.7 would: with these scripts, and a receipt that lists their hashes.
+/// Leaves the server as version 0.2.7 would: with these scripts, and a receipt that lists their
+/// hashes.
 fn load_like_an_older_client(server: &RedisServer, loaded: &[String]) {
     let is_receipt = |text: &&String| text.lines().count() == 1;
     let mut scripts: Vec<_> = loaded.iter().filter(|text| !is_receipt(text)).collect();
@@ -104,7 +105,8 @@ fn server_without_the_short_receipt() -> RedisServer {
     say(&server, &["SCRIPT", "FLUSH"]);
     let loaded = Recorded::with_guard(&server, true).next_set_up().loaded;
 
-    // Only the short receipt is missing. It is the last but one of the scripts that have a single line.
+    // Only the short receipt is missing. It is the last but one of the scripts that have a single
+    // line.
     let short_receipt = loaded.iter().filter(|text| text.lines().count() == 1).nth_back(1).unwrap();
     say(&server, &["SCRIPT", "FLUSH"]);
     for text in loaded.iter().filter(|&text| text != short_receipt) {

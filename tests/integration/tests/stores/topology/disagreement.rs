@@ -72,8 +72,9 @@ fn tie_during_a_failover_goes_to_the_new_master() {
         info.text().unwrap().contains("master_link_status:up")
     });
 
-    // After its next INFO, this sentinel would list the old master as a replica. Grants can then fail until the
-    // sentinels agree, because the other one seems to report that replica's promotion.
+    // After its next INFO, this sentinel would list the old master as a replica. Grants can then
+    // fail until the sentinels agree, because the other one seems to report that replica's
+    // promotion.
     informed.command(&["SENTINEL", "SET", "mymaster", "rename-command", "INFO", "ECHO"]).unwrap();
 
     // The leader tells one sentinel of its failover, and dies. That one cannot pass the news on.

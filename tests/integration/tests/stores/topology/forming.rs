@@ -4,7 +4,8 @@ use redlock_testkit::moved_env::MovedEnv;
 
 use super::*;
 
-/// Checks that a start succeeds, that the node is first not ready and later wrong, and that it grants after `finish`.
+/// Checks that a start succeeds, that the node is first not ready and later wrong, and that it
+/// grants after `finish`.
 fn assert_outlasts(config: RedisConfig, reason: &str, finish: impl FnOnce()) {
     let env = MovedEnv::new();
     let builder = patient().restart_guard(false).ttl(LONG).redis(config).start_without_quorum();

@@ -8,7 +8,8 @@ use redlock_testkit::support::LIMIT;
 
 use super::*;
 
-/// A Sentinel configuration, which asks for the master, and a Cluster one, which asks for the slots.
+/// A Sentinel configuration, which asks for the master, and a Cluster one, which asks for the
+/// slots.
 const KINDS: [fn(&str) -> RedisConfig; 2] = [
     |address| RedisConfig::sentinel("mymaster", [address]).unwrap(),
     |address| RedisConfig::cluster([address]).unwrap(),

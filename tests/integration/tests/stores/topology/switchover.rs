@@ -11,7 +11,8 @@ use super::*;
 
 const TTL: u64 = 300_000;
 
-/// Sentinels that go on naming the old master after a promotion, because they cannot change a server's role.
+/// Sentinels that go on naming the old master after a promotion, because they cannot change a
+/// server's role.
 pub(super) fn slow_sentinels() -> RedisSentinels {
     let group = steady_sentinels(RedisSentinels::start().unwrap());
     for index in 0..3 {

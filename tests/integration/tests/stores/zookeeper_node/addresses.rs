@@ -11,7 +11,8 @@ use redlock_testkit::support::{LIMIT, balancer, fake_server, patient, poll};
 
 use super::*;
 
-/// Two independent servers that answer no four-letter word but `srvr`, which cannot be switched off.
+/// Two independent servers that answer no four-letter word but `srvr`, which cannot be switched
+/// off.
 fn two_servers() -> [ZooKeeperEnsemble; 2] {
     [(); 2].map(|()| ZooKeeperEnsemble::options().setting("4lw.commands.whitelist", "").start(1).unwrap())
 }

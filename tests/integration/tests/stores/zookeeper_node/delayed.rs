@@ -90,7 +90,8 @@ impl Delayed {
         })
     }
 
-    /// Waits for the first such transaction. It goes on when the result is dropped, and later ones pass.
+    /// Waits for the first such transaction. It goes on when the result is dropped, and later ones
+    /// pass.
     pub(super) fn barrier(self) -> Sender<()> {
         self.held.recv_timeout(LIMIT).unwrap()
     }

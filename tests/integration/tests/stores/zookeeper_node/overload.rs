@@ -176,7 +176,8 @@ fn lasting_limit_is_named(server: &ZooKeeperEnsemble) {
     assert!(error.kind.is_transient() && error.detail.contains("maxClientCnxns"), "{error}");
 }
 
-/// Connects a node to the first of three members, and waits until it has compared the others with it.
+/// Connects a node to the first of three members, and waits until it has compared the others with
+/// it.
 fn connect_to_first(server: &ZooKeeperEnsemble) -> ([Member; 3], Arc<ZooKeeperNode>) {
     let members =
         [Condition::Healthy, Condition::Full, Condition::Full].map(|condition| Member::of(server, condition));
@@ -230,7 +231,8 @@ fn member_that_is_cut_off_is_left() {
     let (members, node) = connect_to_first(&server);
     counter(acquire(&node, "job", 1, 50_000));
 
-    // Only this member stalls. A client that waited out the silence would test it at least four times.
+    // Only this member stalls. A client that waited out the silence would test it at least four
+    // times.
     members[0].set(Condition::SlowDisk);
     extend(&node, "job", 1, 50_000).unwrap_err();
     let probes = members[0].state().probes;

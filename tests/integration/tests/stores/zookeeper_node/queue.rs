@@ -44,8 +44,8 @@ fn release_wakes_one_waiter_at_a_time() {
     std::thread::sleep(millis(700));
     let told = watches.iter_mut().filter_map(|(_, watch)| watch.as_mut()?.now_or_never()).count();
     assert_eq!(told, 0, "nobody is told while it is held");
-    // On a busy machine a woken waiter may acquire late, so the next one is notified too. A thundering herd
-    // would wake all of them.
+    // On a busy machine a woken waiter may acquire late, so the next one is notified too. A
+    // thundering herd would wake all of them.
     assert!((4..=12).contains(&woken_in_all), "{woken_in_all} were told of 4 releases");
 
     // Dropped waiters leave the queue, even at its head.
@@ -79,7 +79,8 @@ fn release_wakes_one_waiter_at_a_time() {
     assert!(block_on(last).is_err());
 }
 
-/// Releases a lock whose first waiters have died. Returns the time until the next one is woken, and the watch behind it.
+/// Releases a lock whose first waiters have died. Returns the time until the next one is woken, and
+/// the watch behind it.
 fn hand_over_behind(server: &ZooKeeperEnsemble, node: &Arc<ZooKeeperNode>, dead: usize) -> (Duration, Watch) {
     let lock = format!("behind-{dead}");
     let watch = |node: &Arc<ZooKeeperNode>| block_on(Arc::clone(node).watch(name(&lock))).unwrap();

@@ -54,8 +54,8 @@ fn replaced_session_stays_open_while_a_holder_relies_on_it() {
 
 #[test]
 fn old_session_serves_if_it_has_the_last_connection() {
-    // Chance decides whether the old session or a new one gets the connection.
-    // Each round starts anew, because a replaced session stays open and would need a second connection.
+    // Chance decides whether the old session or a new one gets the connection. Each round starts
+    // anew, because a replaced session stays open and would need a second connection.
     for _ in 0..4 {
         let server = ZooKeeperEnsemble::options().setting("maxClientCnxns", "1").start(1).unwrap();
         let network = gateways(&[&server]);

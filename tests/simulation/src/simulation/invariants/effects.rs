@@ -20,8 +20,8 @@ pub(super) const RETRY_TIME: Duration = Duration::from_millis(1_500);
 /// Three writes of a period record with the longest timeout.
 const ROLLBACK_TIME: Duration = Duration::from_millis(3_200);
 
-/// Every key on a reachable node belongs to a holder or to a call in progress. So a call that failed or was
-/// cancelled leaves nothing, and neither does a release.
+/// Every key on a reachable node belongs to a holder or to a call in progress. So a call that
+/// failed or was cancelled leaves nothing, and neither does a release.
 pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Tick = event else { return Ok(()) };
 
@@ -65,14 +65,14 @@ fn may_need_lease(scene: &Scene, call: &Call, lease: &Lease) -> bool {
     call.process == lease.process && call.lasted_until(since) && call.wants(&lease.name)
 }
 
-/// Whether a release ends the key permanently. An address may have left the node, and a wrong clock accepts
-/// late requests.
+/// Whether a release ends the key permanently. An address may have left the node, and a wrong clock
+/// accepts late requests.
 pub(super) fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
     scene.has_right_clock(node) && scene.moved < Some(lease.sent)
 }
 
-/// Whether a caller got the lease with `hold_at_least` or has left it to expire, so that it outlasts its
-/// hold.
+/// Whether a caller got the lease with `hold_at_least` or has left it to expire, so that it
+/// outlasts its hold.
 pub(super) fn is_kept(scene: &Scene, lease: &Lease) -> bool {
     let Some(number) = lease.hold else { return false };
 
@@ -90,8 +90,8 @@ pub(super) fn no_user_code_under_mutex(_: &Scene, event: &Event<'_>) -> Verdict 
     }
 }
 
-/// Only an acquiring call takes a key, and only `revoke` revokes. Processes that only read, or that disagree
-/// with a fleet that they can reach, change no marker either.
+/// Only an acquiring call takes a key, and only `revoke` revokes. Processes that only read, or that
+/// disagree with a fleet that they can reach, change no marker either.
 pub(super) fn no_stray_write(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
         // The request for a slow node can wait in its outbox until the call has ended.

@@ -40,8 +40,8 @@ impl FreeTimes {
     }
 }
 
-/// A call does not fail as busy if, at the end of its wait, its lock was free and nobody was ahead of it for long
-/// enough to take it.
+/// A call does not fail as busy if, at the end of its wait, its lock was free and nobody was ahead
+/// of it for long enough to take it.
 pub(super) fn taken_in_time() -> Rule {
     let mut keys = BTreeMap::<LockName, FreeTimes>::new();
 
@@ -84,8 +84,8 @@ fn judge(scene: &Scene, number: usize, key: &LockName, free: &FreeTimes) -> Verd
     })
 }
 
-/// Whether the process has few rounds in flight, or its calls for the key were already failing before this time.
-/// It then keeps its gaps, so that others are not starved.
+/// Whether the process has few rounds in flight, or its calls for the key were already failing
+/// before this time. It then keeps its gaps, so that others are not starved.
 fn may_be_overloaded(scene: &Scene, call: &Call, key: &LockName, time: Instant) -> bool {
     let recently = time.saturating_sub(Duration::from_secs(1))..time;
     let has_failed = |other: &Call| other.holds == 0 && other.ended.is_some_and(|at| recently.contains(&at));
@@ -102,7 +102,8 @@ fn last_chance(scene: &Scene, call: &Call, request: &Request) -> Range<Instant> 
     let client = &scene.setting.clients[call.client];
     let round_trip = if client.distances.is_empty() { NEAR_ROUND_TRIP } else { MAX_ROUND_TRIP };
 
-    // The client's clock may be fast. A round that reaches the nodes at the last moment is too late.
+    // The client's clock may be fast. A round that reaches the nodes at the last moment is too
+    // late.
     let end = scene.now.min(call.began + request.wait).saturating_sub(round_trip / 2);
     end.saturating_sub(5 * round_trip + request.wait / 200)..end
 }

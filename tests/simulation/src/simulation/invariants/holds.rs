@@ -36,8 +36,8 @@ fn is_holder(scene: &Scene, hold: &Hold) -> bool {
     hold.held.is_valid() && !scene.is_excused(hold)
 }
 
-/// Only readers hold a name together. An overlap begins when the second one acquires; each holder is asked by
-/// its own clock whether it may act.
+/// Only readers hold a name together. An overlap begins when the second one acquires; each holder
+/// is asked by its own clock whether it may act.
 pub(super) fn exclusion(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((number, new)) = begun(scene, event) else { return Ok(()) };
     if !is_holder(scene, new) {
@@ -59,8 +59,9 @@ pub(super) fn exclusion(scene: &Scene, event: &Event<'_>) -> Verdict {
     Ok(())
 }
 
-/// A guard is for the lock that the caller asked for. A permit has a slot of the caller's own semaphore, so
-/// exclusion for each slot limits the holders to the greatest number of permits that any of them asked for.
+/// A guard is for the lock that the caller asked for. A permit has a slot of the caller's own
+/// semaphore, so exclusion for each slot limits the holders to the greatest number of permits that
+/// any of them asked for.
 pub(super) fn as_requested(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
     let call = &scene.calls[hold.call];
@@ -136,7 +137,8 @@ pub(super) fn tokens() -> Rule {
     })
 }
 
-/// A lock is valid when its caller gets it. No time passes between the clock reading and the return.
+/// A lock is valid when its caller gets it. No time passes between the clock reading and the
+/// return.
 pub(super) fn validity(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
 
@@ -167,8 +169,8 @@ pub(super) fn return_of_the_lost() -> Rule {
     })
 }
 
-/// A holder that waits for a loss is notified before the validity ends. A paused process is notified when it
-/// resumes.
+/// A holder that waits for a loss is notified before the validity ends. A paused process is
+/// notified when it resumes.
 pub(super) fn told_in_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Told { hold, reason: LostReason::Expired | LostReason::RenewLimit } = event else {
         return Ok(());
@@ -241,8 +243,8 @@ fn are_distinct(nodes: &[usize]) -> bool {
     nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len()
 }
 
-/// A lock whose keys were deleted on a majority ends within its TTL. Keys are not restored on nodes that kept
-/// their data, so no later renewal can succeed.
+/// A lock whose keys were deleted on a majority ends within its TTL. Keys are not restored on nodes
+/// that kept their data, so no later renewal can succeed.
 pub(super) fn deletion() -> Rule {
     let mut must_end = Vec::new();
     Box::new(move |scene, event| {
@@ -293,7 +295,8 @@ fn is_stopping(scene: &Scene, hold: &Hold) -> bool {
     is_revoked && hold.let_go.is_none() && !hold.is_past() && !scene.is_excused(hold)
 }
 
-/// Nobody gets a lock within the previous holder's minimum hold time, however early that holder released it.
+/// Nobody gets a lock within the previous holder's minimum hold time, however early that holder
+/// released it.
 pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     successions(scene, event).try_for_each(|(old, new)| {
         let least = scene.request_of(old).at_least;
@@ -325,7 +328,8 @@ pub(super) fn left_to_expire() -> Rule {
     })
 }
 
-/// While a work token lives, its lock is not released, its candidate does not win again, and a shutdown counts it.
+/// While a work token lives, its lock is not released, its candidate does not win again, and a
+/// shutdown counts it.
 pub(super) fn work_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
     let is_working = |hold: &Hold| hold.has_token && hold.let_go.is_none() && !scene.crashed[hold.client];
 
@@ -356,7 +360,8 @@ pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
         );
         let has_kept = old.let_go.is_none() && (scene.crashed[old.client] || has_expired);
 
-        // By the holder's clock. Those of the nodes may be faster, by less than the allowance for drift.
+        // By the holder's clock. Those of the nodes may be faster, by less than the allowance for
+        // drift.
         let waited = old.env.now().saturating_since(old.held.valid_until());
         let delay = scene.request_of(old).takeover_delay;
         forbid(has_kept && waited + Duration::from_millis(2) < delay * 99 / 100, || {
@@ -368,8 +373,8 @@ pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// Pairs the hold that begins with this event with the previous writer and, for a writer, with the readers
-/// since.
+/// Pairs the hold that begins with this event with the previous writer and, for a writer, with the
+/// readers since.
 fn successions<'a>(scene: &'a Scene, event: &Event<'_>) -> impl Iterator<Item = (&'a Hold, &'a Hold)> {
     successor(scene, event).into_iter().flat_map(move |(number, new)| {
         let writer = scene.holds[..number].iter().rposition(|old| old.name == new.name && !old.is_shared);

@@ -98,7 +98,8 @@ pub(super) fn heartbeats() -> Rule {
         for number in ends.keys() {
             let old = &scene.holds[*number];
 
-            // The scene keeps a clone of each term, so only a heartbeat shows that the work has moved on.
+            // The scene keeps a clone of each term, so only a heartbeat shows that the work has
+            // moved on.
             forbid(old.call == new.call && !resumed.contains(number), || {
                 format!("call {} won again while it was stuck", old.call)
             })?;
@@ -107,7 +108,8 @@ pub(super) fn heartbeats() -> Rule {
     })
 }
 
-/// A candidate whose work has failed leaves the election to others for half a second, by its own clock.
+/// A candidate whose work has failed leaves the election to others for half a second, by its own
+/// clock.
 pub(super) fn failed_work() -> Rule {
     let mut pauses = BTreeMap::new();
     Box::new(move |scene, event| {
@@ -123,8 +125,8 @@ pub(super) fn failed_work() -> Rule {
     })
 }
 
-/// A resignation is reported as a loss if the validity had nearly ended, and never if all renewals were in
-/// time.
+/// A resignation is reported as a loss if the validity had nearly ended, and never if all renewals
+/// were in time.
 pub(super) fn true_end() -> Rule {
     // The terms with a late or failed renewal.
     let mut troubled = BTreeSet::new();

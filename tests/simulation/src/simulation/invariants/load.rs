@@ -129,8 +129,8 @@ pub(super) fn wait_limit(scene: &Scene, event: &Event<'_>) -> Verdict {
 }
 
 fn rounds_after_wait(request: &Request) -> u32 {
-    // Times that count from the end of the wait need an extension, which may wait for a new server and be
-    // repeated.
+    // Times that count from the end of the wait need an extension, which may wait for a new server
+    // and be repeated.
     let restarts_times = !request.at_least.is_zero() || request.renew_limit.is_some();
     if request.targets.len() > 1 && restarts_times {
         return 3;

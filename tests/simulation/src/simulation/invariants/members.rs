@@ -6,8 +6,8 @@ use crate::simulation::event::Event;
 use crate::simulation::operators::Step;
 use crate::simulation::scene::Scene;
 
-/// A lease was granted by a quorum of distinct servers. A stranger does not count, and neither does a server
-/// that evicts keys, or has returned with outdated data.
+/// A lease was granted by a quorum of distinct servers. A stranger does not count, and neither does
+/// a server that evicts keys, or has returned with outdated data.
 pub(super) fn quorum_of_members(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
     if scene.is_foreign_hold(hold) {

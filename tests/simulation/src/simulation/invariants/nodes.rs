@@ -9,7 +9,8 @@ use super::{Verdict, forbid};
 use crate::simulation::event::{Event, Ran};
 use crate::simulation::scene::{Hold, Promise, Scene};
 
-/// A node that has lost its data grants nothing new until all locks that it may have lost have expired.
+/// A node that has lost its data grants nothing new until all locks that it may have lost have
+/// expired.
 pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Ran(ran) = event else { return Ok(()) };
     let Some(forgot) = scene.forgot[ran.node] else { return Ok(()) };
@@ -129,8 +130,8 @@ fn is_affected(scene: &Scene, hold: &Hold, event: &Event<'_>) -> bool {
     }
 }
 
-/// A fencing token is stored on a quorum when its holder gets it, in runs without data loss. This includes
-/// tokens within a span.
+/// A fencing token is stored on a quorum when its holder gets it, in runs without data loss. This
+/// includes tokens within a span.
 pub(super) fn stored_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Acquired { hold } = event else { return Ok(()) };
     let hold = &scene.holds[*hold];

@@ -28,9 +28,9 @@ pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-/// Processes in the wait queue of the nodes are served by priority, and equals in the order of their calls.
-/// Calls within a few round trips count as simultaneous. Readers may pass each other, and a spare permit
-/// needs no turn.
+/// Processes in the wait queue of the nodes are served by priority, and equals in the order of
+/// their calls. Calls within a few round trips count as simultaneous. Readers may pass each other,
+/// and a spare permit needs no turn.
 pub(super) fn first_come() -> Rule {
     let mut permits = SparePermits::default();
     Box::new(move |scene, event| {
@@ -92,8 +92,8 @@ fn was_unchecked(scene: &Scene, call: &Call, node: usize) -> bool {
     scene.setting.dead_node != Some(node) && examined.is_none_or(|&at| at >= call.began)
 }
 
-/// The start of the call whose turn has led to this hold. The first waiter of a process asks for the permits
-/// of the others.
+/// The start of the call whose turn has led to this hold. The first waiter of a process asks for
+/// the permits of the others.
 fn queued_since(scene: &Scene, hold: &Hold, target: &Target) -> Instant {
     let winner = &scene.calls[hold.call];
     if target.keys.len() == 1 {
@@ -126,8 +126,8 @@ fn queued_for<'a>(scene: &Scene, call: &'a Call) -> Option<&'a Target> {
     Some(target)
 }
 
-/// Whether the call went to the nodes at once and stayed there. Behind a holder or waiter of its own process
-/// it has no entry in their queue.
+/// Whether the call went to the nodes at once and stayed there. Behind a holder or waiter of its
+/// own process it has no entry in their queue.
 fn is_first_of_its_process(scene: &Scene, number: usize, target: &Target) -> bool {
     let call = &scene.calls[number];
     let since = call.began.saturating_sub(3 * MAX_ROUND_TRIP);
@@ -162,14 +162,15 @@ fn had_local_writer(scene: &Scene, process: usize, target: &Target, since: Insta
     })
 }
 
-/// Whether the wait limit of a call is still ahead, even by a fast clock. Among many calls of its process, it
-/// may give up its place after half of the limit.
+/// Whether the wait limit of a call is still ahead, even by a fast clock. Among many calls of its
+/// process, it may give up its place after half of the limit.
 fn has_time(scene: &Scene, call: &Call) -> bool {
     let percent = if scene.load.crowded(call.process, call.began) { 49 } else { 99 };
     call.request().is_some_and(|request| scene.now < call.began + request.wait * percent / 100)
 }
 
-/// A lease is handed over a limited number of times, and for a limited time. Then others get their turn.
+/// A lease is handed over a limited number of times, and for a limited time. Then others get their
+/// turn.
 pub(super) fn turns(scene: &Scene, event: &Event<'_>) -> Verdict {
     /// The time limit, by a clock that is somewhat slow.
     const MAX_TENURE: Duration = Duration::from_millis(101);

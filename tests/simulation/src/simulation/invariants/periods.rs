@@ -17,8 +17,8 @@ fn tolerance(scene: &Scene, calls: [&Call; 2]) -> Duration {
     round_trips * MAX_ROUND_TRIP + 2 * scene.clock_error()
 }
 
-/// Whether a record that one call has written must be on the nodes of the other. The quorums of two sets in a
-/// row intersect. Any set between two others must have got a copy.
+/// Whether a record that one call has written must be on the nodes of the other. The quorums of two
+/// sets in a row intersect. Any set between two others must have got a copy.
 fn is_passed_on(scene: &Scene, calls: [&Call; 2]) -> bool {
     let [one, other] = calls.map(|call| scene.list_of(call.process).number);
     (one.min(other) + 1..one.max(other)).all(|number| scene.sets.copied.contains(&number))
@@ -44,8 +44,8 @@ fn has_two_records(scene: &Scene, call: &Call) -> bool {
     is_grouped && scene.processes[call.process].has_old_group
 }
 
-/// No job starts, and no query says "due", within the period of an earlier start. Only the holder that began
-/// a period can give it back.
+/// No job starts, and no query says "due", within the period of an earlier start. Only the holder
+/// that began a period can give it back.
 pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
     let (number, name) = match event {
         Event::Acquired { hold } if scene.request_of(&scene.holds[*hold]).once_per.is_some() => {
@@ -61,7 +61,8 @@ pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-/// Whether `start` has begun a period that still lasts, and that the call with this number must see.
+/// Whether `start` has begun a period that still lasts, and that the call with this number must
+/// see.
 fn must_see_period(scene: &Scene, number: usize, start: &Hold) -> bool {
     let Some(period) = scene.request_of(start).once_per else { return false };
     if start.call == number {
@@ -103,8 +104,8 @@ fn is_in_every_quorum(scene: &Scene, call: &Call, start: &Hold) -> bool {
     is_same_list && lost + list.addresses.len() < list.quorum() + start.good_links
 }
 
-/// "Not due" needs a start whose period has not ended, been reset or been given back. A call that failed or
-/// was cancelled counts as a start only if a fault may have prevented its rollback.
+/// "Not due" needs a start whose period has not ended, been reset or been given back. A call that
+/// failed or was cancelled counts as a start only if a fault may have prevented its rollback.
 pub(super) fn no_false_skip() -> Rule {
     let mut successes = Vec::new();
     Box::new(move |scene, event| {
@@ -163,7 +164,8 @@ fn must_see_end(scene: &Scene, call: &Call, end: &Call, starter_number: usize, n
     !end.lasted_until(call.began) && nodes_kept_data && is_passed_on(scene, [call, end])
 }
 
-/// Whether `call` may have read a record just before its rollback. The starter's lock usually prevents that.
+/// Whether `call` may have read a record just before its rollback. The starter's lock usually
+/// prevents that.
 fn may_see_rollback(scene: &Scene, call: &Call, starter: &Call) -> bool {
     let is_unprotected = call.request().is_none()
         || scene.processes[starter.process].phase != Phase::Running

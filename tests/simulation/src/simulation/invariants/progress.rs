@@ -1,4 +1,5 @@
-//! Promises that hold while a majority of nodes is healthy: locks are granted and kept, and calls succeed.
+//! Promises that hold while a majority of nodes is healthy: locks are granted and kept, and calls
+//! succeed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -22,11 +23,13 @@ const MAX_IDLE_IN_QUEUE: Duration = Duration::from_millis(200);
 struct Race {
     began: Instant,
     calls: Vec<usize>,
-    /// The keys that every caller accepts, and that nobody outside of the race has had since it began.
+    /// The keys that every caller accepts, and that nobody outside of the race has had since it
+    /// began.
     free: Vec<LockName>,
 }
 
-/// Of several callers that ask for a free lock one wins, and on a semaphore as many as it has free permits.
+/// Of several callers that ask for a free lock one wins, and on a semaphore as many as it has free
+/// permits.
 pub(super) fn one_wins() -> Rule {
     // By the first key of the target, which semaphores of one name share.
     let mut races = BTreeMap::<LockName, Race>::new();
@@ -98,7 +101,8 @@ fn may_waste_a_win(scene: &Scene, call: usize, result: &CallResult) -> bool {
         || is_hasty
 }
 
-/// The time for which the entry of a dead, paused or unreachable waiter may have held up others since then.
+/// The time for which the entry of a dead, paused or unreachable waiter may have held up others
+/// since then.
 fn queue_delay(scene: &Scene, key: &LockName, since: Instant) -> Duration {
     let since = since.saturating_sub(QueuePlace::MAX_LIFETIME);
     let may_be_blocked = scene.calls.iter().any(|call| {
@@ -301,8 +305,8 @@ fn had_needed_nodes(scene: &Scene, call: &Call, message: &str) -> bool {
         return scene.healthy_nodes(call.process, call.began) == listed;
     }
 
-    // A new process validates its slow nodes in the background. A caller with a short wait, or one that
-    // stalls until its deadline, gets the result of a round from before that.
+    // A new process validates its slow nodes in the background. A caller with a short wait, or one
+    // that stalls until its deadline, gets the result of a round from before that.
     let is_new_process = call.began < scene.processes[call.process].started + 10 * MAX_ROUND_TRIP;
     let may_precede_validation = call.stalled_until.is_some()
         || message.contains("passed the preflight checks")
@@ -346,8 +350,8 @@ pub(super) fn one_fleet(scene: &Scene, event: &Event<'_>) -> Verdict {
             let names_eviction =
                 message.contains("evicts locks") && scene.nodes().any(|node| scene.has_evicted(node, since));
 
-            // An operator has put servers into another fleet. Only a quorum can show which of the two is
-            // right.
+            // An operator has put servers into another fleet. Only a quorum can show which of the
+            // two is right.
             let is_undecided = (scene.has_stray()
                 || scene.fleets.changed >= Some(scene.processes[call.process].started))
                 && !scene.has_healthy_quorum(call.process, call.began);

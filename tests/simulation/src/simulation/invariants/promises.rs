@@ -9,10 +9,12 @@ use crate::simulation::event::Event;
 use crate::simulation::health::{Link, MAX_ROUND_TRIP};
 use crate::simulation::scene::{Phase, Scene};
 
-/// The time that a monitor needs to admit a node whose quarantine is over, if all nodes reply or refuse.
+/// The time that a monitor needs to admit a node whose quarantine is over, if all nodes reply or
+/// refuse.
 const ADMISSION_TIME: Duration = Duration::from_millis(400);
 
-/// A quorum grants within `ready_in` or `retry_after`, if the process keeps running and nothing else changes.
+/// A quorum grants within `ready_in` or `retry_after`, if the process keeps running and nothing
+/// else changes.
 pub(super) fn promised_time() -> Rule {
     let mut promises = Vec::<(usize, Instant)>::new();
     Box::new(move |scene, event| {

@@ -78,7 +78,8 @@ impl Truth<'_> {
         }
     }
 
-    /// No client can read all nodes at one instant, so each node may have had the key at another moment.
+    /// No client can read all nodes at one instant, so each node may have had the key at another
+    /// moment.
     fn had_quorum(&self, name: &LockName, owner: OwnerId) -> Verdict {
         let own = self.stored.iter().filter(|(_, key, token)| key == name && OwnerId::from(token) == owner);
         let nodes: BTreeSet<_> = own.map(|(node, ..)| node).collect();
@@ -153,7 +154,8 @@ impl Truth<'_> {
             return self.had_quorum(name, OwnerId::from(&hold.owner));
         }
 
-        // A winner announces itself before its campaign returns, and the caller may cancel in between.
+        // A winner announces itself before its campaign returns, and the caller may cancel in
+        // between.
         let has_winner = self.stored.iter().any(|(_, _, owner)| self.has_won(name, owner, epoch));
         forbid(!has_winner, || "no owner with that epoch had a quorum".to_owned())
     }

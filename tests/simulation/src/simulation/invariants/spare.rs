@@ -1,7 +1,8 @@
 //! Decides from the nodes' own state which permits may be taken out of turn.
 //!
-//! A slot is spare only above a free one. So the lowest slot that becomes free is left to the queue, and "no
-//! idle waiter" requires that the queue takes it. Together, the two rules let no waiter starve.
+//! A slot is spare only above a free one. So the lowest slot that becomes free is left to the
+//! queue, and "no idle waiter" requires that the queue takes it. Together, the two rules let no
+//! waiter starve.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;

@@ -48,7 +48,8 @@ impl World {
         if !self.may_lose(stand_in) {
             return;
         }
-        // A return is safe only if every client has seen both servers. Otherwise the server must be flushed first.
+        // A return is safe only if every client has seen both servers. Otherwise the server must be
+        // flushed first.
         let is_seen =
             self.spies().iter().all(|spy| spy.address.index != address || self.saw(spy, [home, stand_in]));
         let keeps_data = is_seen && !self.setting.has_procedure(Procedure::ChangeSet);
@@ -58,7 +59,8 @@ impl World {
         self.bind(address, home, keeps_data);
     }
 
-    /// Whether a process has had the time to notice the current incarnations of both servers at its address.
+    /// Whether a process has had the time to notice the current incarnations of both servers at its
+    /// address.
     fn saw(&self, spy: &Arc<Spy>, nodes: [usize; 2]) -> bool {
         let scene = &self.ledger.now().scene;
         let Some(client) = spy.process().map(|process| scene.processes[process].client) else { return false };

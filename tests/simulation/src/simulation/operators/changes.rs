@@ -1,4 +1,5 @@
-//! Changes of the node set: one operator follows the messages of the command, and a rival ignores them.
+//! Changes of the node set: one operator follows the messages of the command, and a rival ignores
+//! them.
 
 use std::time::Duration;
 
@@ -104,7 +105,8 @@ impl World {
         sets.configured[client] = sets.latest().clone();
     }
 
-    /// Adds an address to the latest list or removes it, up to the point where clients may use the new list.
+    /// Adds an address to the latest list or removes it, up to the point where clients may use the
+    /// new list.
     pub(crate) async fn open_set(&self, address: usize) -> Option<Change> {
         self.open_change(Change { from: self.latest_list(), address }).await
     }
@@ -166,7 +168,8 @@ impl World {
         self.ledger.violate("node sets", format!("the change from {change} cannot be finished"));
     }
 
-    /// Finishes every change that has left a marker, and repeats the last step for nodes that missed it.
+    /// Finishes every change that has left a marker, and repeats the last step for nodes that
+    /// missed it.
     pub(crate) async fn complete_changes(&self) {
         while let Some(change) = self.unfinished_change() {
             self.finish_set(&change).await;

@@ -24,7 +24,8 @@ use crate::simulation::world::World;
 
 /// Longer than any request of an operator is in flight.
 const IN_FLIGHT: Duration = Duration::from_millis(10);
-/// A lost request never fails in the simulation, so this limit stands in for the timeouts of a backend.
+/// A lost request never fails in the simulation, so this limit stands in for the timeouts of a
+/// backend.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,8 +88,8 @@ impl Drop for Turn<'_> {
 }
 
 impl World {
-    /// The turn for `init`, if its caller can state that it changes no marker. Otherwise it would end a
-    /// quarantine or undo a change while locks are held.
+    /// The turn for `init`, if its caller can state that it changes no marker. Otherwise it would
+    /// end a quarantine or undo a change while locks are held.
     pub(crate) async fn turn_for_init(&self, client: usize) -> Option<Turn<'_>> {
         let turn = self.console.enter(true)?;
         self.sim.sleep(IN_FLIGHT).await;
@@ -190,7 +191,8 @@ impl World {
         ways.collect()
     }
 
-    /// Starts the period of a job under the other prefix. No client asks for it, so only a change copies its record.
+    /// Starts the period of a job under the other prefix. No client asks for it, so only a change
+    /// copies its record.
     pub(super) async fn start_rare_job(&self) {
         let builder = self.operator_builder(&self.latest_list(), Group::Old, &self.ways(true));
         let Ok(locks) = Box::pin(builder.build()).await else { return };

@@ -49,7 +49,8 @@ impl World {
         }
     }
 
-    /// Follows `redlock-cli/src/commands/init.rs`: no node is changed while one of them shows a lock.
+    /// Follows `redlock-cli/src/commands/init.rs`: no node is changed while one of them shows a
+    /// lock.
     async fn init(&self) {
         let builder = || self.operator_builder(&self.latest_list(), Group::Main, &self.ways(false));
         let stored =

@@ -1,4 +1,5 @@
-//! A second fleet with equal settings. Its addresses get into a list, or its servers take over all addresses.
+//! A second fleet with equal settings. Its addresses get into a list, or its servers take over all
+//! addresses.
 
 use std::time::Duration;
 
@@ -51,7 +52,8 @@ impl World {
 
     /// Stops all servers, and points their addresses to the other fleet.
     async fn switch_fleets(&self) {
-        // A process that has never seen the old fleet cannot know of its locks. None starts until they have ended.
+        // A process that has never seen the old fleet cannot know of its locks. None starts until
+        // they have ended.
         loop {
             self.ledger.now().scene.fleets.next_start = self.sim.now() + self.setting.longest_ttl * 11 / 10;
             if self.do_all_know_the_fleet() {

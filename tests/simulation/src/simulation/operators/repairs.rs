@@ -1,4 +1,5 @@
-//! After the recovery phase, an operator repairs the injected errors. A message must name each action.
+//! After the recovery phase, an operator repairs the injected errors. A message must name each
+//! action.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,7 +122,8 @@ impl World {
         self.ledger.now().scene.sets.configured[client].clone()
     }
 
-    /// Runs a process of the client until all its nodes serve it. Otherwise returns what it says about the others.
+    /// Runs a process of the client until all its nodes serve it. Otherwise returns what it says
+    /// about the others.
     async fn await_nodes(self: &Arc<Self>, client: usize) -> Result<(), String> {
         let list = self.list_of(client);
         let is_done = || self.list_of(client) != list || self.ledger.now().scene.is_whole(&list);
@@ -166,7 +168,8 @@ impl World {
     fn is_out(&self, list: &List, obstacle: &Obstacle) -> bool {
         let scene = &self.ledger.now().scene;
         let is_named = |&&address: &&usize| *obstacle.node == name_of(address);
-        // The marker of a server that a change adds or removes serves both sets, so the issued list decides.
+        // The marker of a server that a change adds or removes serves both sets, so the issued list
+        // decides.
         let members = &scene.sets.issued[list.number].addresses;
         let node = members.iter().find(is_named).map(|&address| self.resolver.resolve(address).node);
         node.is_none_or(|node| !scene.serves(node, list)) || scene.alias.is_some()

@@ -68,7 +68,8 @@ impl World {
         }
     }
 
-    /// Copies the marker and roster of a server. The copy idles, and then takes the place of that server.
+    /// Copies the marker and roster of a server. The copy idles, and then takes the place of that
+    /// server.
     async fn replace_by_copy(&self, node: usize, idle: Duration, dropped_commands: u64) {
         let (server, signed_at) = (|| Arc::clone(&self.nodes[node].node), self.nodes[node].signed_at());
         let Some(marker) = self.ledger.now().scene.marker(node) else { return };

@@ -39,7 +39,8 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
                 world.nodes.iter().for_each(|node| node.node.step_clock(-ahead));
                 world.ledger.now().scene.excuse();
             }
-            // Tokens are far ahead, but nobody acquires until the node that stores them has returned.
+            // Tokens are far ahead, but nobody acquires until the node that stores them has
+            // returned.
             1 => {
                 let ahead = 10_000_000 + world.below(60_000_000) as i64;
                 world.set_all(ahead).await;

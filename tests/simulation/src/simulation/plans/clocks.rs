@@ -6,12 +6,13 @@ use super::{Dice, Plan, quiet, troubles};
 use crate::simulation::faults::Trouble;
 use crate::simulation::setting::{Network, Profile, Setting};
 
-/// Node clocks are stepped and slewed, and client machines are suspended. Sometimes a node loses its data.
+/// Node clocks are stepped and slewed, and client machines are suspended. Sometimes a node loses
+/// its data.
 pub(super) const JUMPS: Plan = Plan { name: "clocks", setting: clocks, course: troubles };
 
 fn clocks(dice: &Dice<'_>) -> Setting {
-    // All clients are alike. One with a larger drift allowance would trust clocks for too long to protect the
-    // others' locks.
+    // All clients are alike. One with a larger drift allowance would trust clocks for too long to
+    // protect the others' locks.
     let clients = dice.alike(4, &Profile::new(500..1_000));
     let mut setting = quiet(dice, 5, Duration::from_secs(1), clients);
     setting.init = dice.below(3) > 0;
@@ -32,7 +33,8 @@ fn clocks(dice: &Dice<'_>) -> Setting {
     setting
 }
 
-/// Clock rates differ as much as allowed, and TTLs far exceed all delays. So waiters acquire right at the expiry.
+/// Clock rates differ as much as allowed, and TTLs far exceed all delays. So waiters acquire right
+/// at the expiry.
 pub(super) const RATES: Plan = Plan { name: "rates", setting: rates, course: troubles };
 
 /// Two such clocks differ by a little less than the drift factor.

@@ -1,4 +1,5 @@
-//! An operator deletes the keys of a lock on a majority of nodes, and others are quick to acquire it.
+//! An operator deletes the keys of a lock on a majority of nodes, and others are quick to acquire
+//! it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,7 +28,8 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         for _ in 0..3 {
             let Some(guard) = world.take(0, 0).await else { continue };
-            // Wait until the holder has every node's vote. It could restore the key on a node that never voted.
+            // Wait until the holder has every node's vote. It could restore the key on a node that
+            // never voted.
             world.sim.sleep(Duration::from_millis(20) + world.millis(TTL)).await;
             let first = world.any_node();
             // The holder loses its lock through no fault of the library.

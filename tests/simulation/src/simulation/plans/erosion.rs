@@ -1,4 +1,5 @@
-//! Nodes lose their data in turn, each after the previous one has recovered. A renewed lock survives that.
+//! Nodes lose their data in turn, each after the previous one has recovered. A renewed lock
+//! survives that.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Two nodes are added to three while the operator does not reach one of these. One client is not restarted,
-//! and sees that node and another one, which loses its data.
+//! Two nodes are added to three while the operator does not reach one of these. One client is not
+//! restarted, and sees that node and another one, which loses its data.
 
 use std::sync::Arc;
 use std::time::Duration;

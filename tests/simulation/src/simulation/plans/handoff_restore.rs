@@ -1,4 +1,5 @@
-//! Nodes lose their data in turn while a lease is handed over. The lease is restored on them with all its tokens.
+//! Nodes lose their data in turn while a lease is handed over. The lease is restored on them with
+//! all its tokens.
 
 use std::sync::Arc;
 use std::time::Duration;

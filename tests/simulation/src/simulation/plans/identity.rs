@@ -27,7 +27,8 @@ pub(super) fn setting(dice: &Dice<'_>) -> Setting {
     }
     match main {
         MixList => {
-            // An empty member may join either fleet. A period record in the other fleet binds nobody.
+            // An empty member may join either fleet. A period record in the other fleet binds
+            // nobody.
             setting.troubles.retain(|(_, trouble)| *trouble != Trouble::ForgetOne);
             setting.features.retain(|feature| ![Feature::OncePer, Feature::LateNodes].contains(feature));
             setting.features.push(Feature::LateNodes);

@@ -1,5 +1,6 @@
-//! Clients start one job in turn. Starts are cancelled, writes of the period record are lost or arrive again, and
-//! later only one node remembers it. At the end, a holder gives its period back after the next one has started.
+//! Clients start one job in turn. Starts are cancelled, writes of the period record are lost or
+//! arrive again, and later only one node remembers it. At the end, a holder gives its period back
+//! after the next one has started.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,7 +50,8 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
     })
 }
 
-/// Lets a client try the job with this name, and cancels the call after `limit`. Returns whether the job started.
+/// Lets a client try the job with this name, and cancels the call after `limit`. Returns whether
+/// the job started.
 async fn start(world: &Arc<World>, client: usize, name: usize, period: Duration, limit: Duration) -> bool {
     let Some(process) = world.first_processes()[client].upgrade() else { return false };
     let target = Target::new(&world.names[name], Kind::Lock);

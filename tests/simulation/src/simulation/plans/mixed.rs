@@ -1,4 +1,5 @@
-//! The whole public API at once. Each seed switches on a random subset of operations, features and faults.
+//! The whole public API at once. Each seed switches on a random subset of operations, features and
+//! faults.
 
 use std::time::Duration;
 
@@ -99,7 +100,8 @@ pub(super) fn complete(dice: &Dice<'_>, mut setting: Setting, procedures: &[Proc
     setting
 }
 
-/// Exclusion is promised if a minority of clocks is wrong, and round trips are short enough to show it.
+/// Exclusion is promised if a minority of clocks is wrong, and round trips are short enough to show
+/// it.
 fn add_wrong_clocks(dice: &Dice<'_>, setting: &mut Setting) {
     let first = dice.below(setting.nodes as u64) as usize;
     let count = 1 + dice.below((setting.nodes as u64 - 1) / 2) as usize;
@@ -130,7 +132,8 @@ fn add_operators(dice: &Dice<'_>, setting: &mut Setting, procedures: &[Procedure
     let is_possible = |procedure: &Procedure| match procedure {
         Procedure::Rival => has(Procedure::ChangeSet),
         Procedure::Gone => has(Procedure::ChangeSet) && setting.dead_node.is_some(),
-        // A wrong clock at two addresses is no minority. An empty server and a stranger can found a fleet.
+        // A wrong clock at two addresses is no minority. An empty server and a stranger can found a
+        // fleet.
         Procedure::MoveAddress => {
             setting.wrong_clocks.is_empty() && setting.dead_node.is_none() && !has(Procedure::EditList)
         }
@@ -198,7 +201,8 @@ fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
         hold: dice.one_of(&[(10, 300), (100, 600), (300, 1_500)]),
         think: dice.one_of(&[50, 200, 600]),
         rounds: if setting.procedures.is_empty() { 12 } else { 14 },
-        // The tolerance for clocks follows from this TTL, and the age of their readings from the longest one.
+        // The tolerance for clocks follows from this TTL, and the age of their readings from the
+        // longest one.
         usual_ttl: (setting.longest_ttl / 2).min(Duration::from_secs(10)),
         ..Profile::new(if setting.has(Feature::LongTtl) { 50_000..60_000 } else { 60..1_000 })
     };
@@ -232,7 +236,8 @@ fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
             client.fencing = dice.below(8) > 0;
         }
         if !setting.wrong_clocks.is_empty() {
-            // A client tolerates steps up to the drift allowance of its usual TTL, so no lock may have less.
+            // A client tolerates steps up to the drift allowance of its usual TTL, so no lock may
+            // have less.
             client.ttl.start = client.usual_ttl.as_millis() as u64;
             client.drift_factor = base.drift_factor;
         }

@@ -1,6 +1,8 @@
-//! The mixed workload, while distances and capacities rise and fall, delays vary, and the nodes stall.
+//! The mixed workload, while distances and capacities rise and fall, delays vary, and the nodes
+//! stall.
 //!
-//! The first client also holds many locks, and has steady traffic. All times are 0.4 times the defaults.
+//! The first client also holds many locks, and has steady traffic. All times are 0.4 times the
+//! defaults.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

@@ -1,5 +1,5 @@
-//! All clocks run ahead for a while, and fencing counters follow. Then the clocks are corrected, and nodes
-//! lose their data in turn.
+//! All clocks run ahead for a while, and fencing counters follow. Then the clocks are corrected,
+//! and nodes lose their data in turn.
 
 use std::sync::Arc;
 use std::time::Duration;

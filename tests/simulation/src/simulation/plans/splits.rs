@@ -1,5 +1,6 @@
-//! The mixed workload, while a majority restarts empty and the other nodes are cut off. Several clients found a new
-//! fleet at once, and then the partition heals. In half of the runs, each client first reaches a quorum of its own.
+//! The mixed workload, while a majority restarts empty and the other nodes are cut off. Several
+//! clients found a new fleet at once, and then the partition heals. In half of the runs, each
+//! client first reaches a quorum of its own.
 
 use std::sync::Arc;
 

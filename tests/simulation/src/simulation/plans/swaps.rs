@@ -1,5 +1,6 @@
-//! Two consecutive changes of the node set, whose first and last lists have disjoint majorities. One client
-//! is not restarted, and reaches only the first majority. Another client reaches the last one.
+//! Two consecutive changes of the node set, whose first and last lists have disjoint majorities.
+//! One client is not restarted, and reaches only the first majority. Another client reaches the
+//! last one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +25,8 @@ fn setting(dice: &Dice<'_>) -> Setting {
     // The old client holds the lock most of the time, and the new one keeps trying.
     let old = Profile { name: Some(0), hold: (300, 2_000), ..base.clone() };
     let new = Profile { name: Some(0), wait: 20..200, hold: (20, 300), ..base.clone() };
-    // The third client reaches all nodes and ends quarantines. It locks either a separate name or the contended one.
+    // The third client reaches all nodes and ends quarantines. It locks either a separate name or
+    // the contended one.
     let name = Some(1).filter(|_| dice.below(4) > 0);
     let third = Profile { name, wait: 10..500, hold: (100, 1_000), ..base };
     let clients = [old, new, third].iter().flat_map(|one| dice.alike(1, one)).collect();
@@ -95,7 +97,8 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
 }
 
 impl World {
-    /// The two changes, one right after the other. No operator reaches the `hidden` node from when it is to be removed.
+    /// The two changes, one right after the other. No operator reaches the `hidden` node from when
+    /// it is to be removed.
     async fn change_both(self: &Arc<Self>, nodes: [usize; 2], hidden: Option<usize>) {
         let longest = self.setting.longest_ttl.as_millis() as u64;
         for node in nodes {

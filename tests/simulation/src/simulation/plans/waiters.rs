@@ -1,6 +1,8 @@
-//! Calls of every kind wait behind long holders while faults come and go. Afterwards they are served like new calls.
+//! Calls of every kind wait behind long holders while faults come and go. Afterwards they are
+//! served like new calls.
 //!
-//! Each name has a holder, two callers that wait through the faults, and one that arrives after the recovery.
+//! Each name has a holder, two callers that wait through the faults, and one that arrives after the
+//! recovery.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +75,8 @@ const CONTESTS: [Contest; 5] = {
 enum Incident {
     Reset,
     Cut(Cut),
-    /// A full server rejects only acquires, and one without room for a second connection only watches.
+    /// A full server rejects only acquires, and one without room for a second connection only
+    /// watches.
     Rejects(Op),
     /// The nodes restart empty, one after the other.
     Quarantine,
@@ -152,7 +155,8 @@ impl Incident {
         world.sim.sleep(Duration::from_secs(1) + world.millis(2_000)).await;
         world.mend();
 
-        // A real backend replaces a connection that has lost a message. A simulated request would wait forever.
+        // A real backend replaces a connection that has lost a message. A simulated request would
+        // wait forever.
         if matches!(self, Self::Cut(Cut::RequestsLost | Cut::RepliesLost)) {
             majority.into_iter().for_each(reset);
         }

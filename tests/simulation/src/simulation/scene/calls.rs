@@ -31,7 +31,8 @@ pub(crate) struct ProcessState {
     pub(crate) silences: BTreeMap<(Group, usize), Silence>,
 }
 
-/// The periods in which a server has left all probes and all requests about locks of one client without a reply.
+/// The periods in which a server has left all probes and all requests about locks of one client
+/// without a reply.
 #[derive(Debug, Default)]
 pub(crate) struct Silence {
     since: Option<Instant>,

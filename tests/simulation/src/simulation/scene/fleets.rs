@@ -12,7 +12,8 @@ use crate::simulation::operators::Procedure;
 pub(crate) struct Fleets {
     /// The time at which all addresses moved to the other fleet.
     pub(crate) switched: Option<Instant>,
-    /// The latest time at which an operator has changed a member's fleet: by `init`, a switch, or emptying a stray.
+    /// The latest time at which an operator has changed a member's fleet: by `init`, a switch, or
+    /// emptying a stray.
     pub(crate) changed: Option<Instant>,
     /// The fleet in which each node was last admitted.
     pub(crate) admitted_in: BTreeMap<usize, u64>,
@@ -38,7 +39,8 @@ impl Scene {
         list.addresses.iter().filter(|&&address| self.is_foreign(address)).count() >= list.quorum()
     }
 
-    /// Whether a quorum of the other fleet has granted a lock. It excludes no client of the members.
+    /// Whether a quorum of the other fleet has granted a lock. It excludes no client of the
+    /// members.
     pub(crate) fn is_foreign_hold(&self, hold: &Hold) -> bool {
         self.leases[&hold.owner].foreign_grants.len() >= self.quorum_of(hold.process)
     }
@@ -49,8 +51,8 @@ impl Scene {
             && self.marker(node).is_some_and(|marker| marker.charter.nodes == 1)
     }
 
-    /// Whether the members are admitted in several fleets, and that of this one has no quorum. That happens if a
-    /// majority loses its data while the others are cut off.
+    /// Whether the members are admitted in several fleets, and that of this one has no quorum. That
+    /// happens if a majority loses its data while the others are cut off.
     pub(crate) fn is_outvoted(&self, node: usize) -> bool {
         if !self.setting.suffers(Trouble::Forget) {
             return false;
@@ -66,8 +68,8 @@ impl Scene {
         self.marker(node).and_then(|marker| marker.floor.map(|_| marker.charter.fleet))
     }
 
-    /// Whether a client reaches admitted nodes of two fleets, and the hidden nodes could give each of them a quorum.
-    /// Any step of that client could take a vote from the quorum of others.
+    /// Whether a client reaches admitted nodes of two fleets, and the hidden nodes could give each
+    /// of them a quorum. Any step of that client could take a vote from the quorum of others.
     pub(crate) fn has_undecidable_view(&self, client: usize) -> bool {
         let reached = || self.nodes().filter(|node| !self.faulty[client].contains(node));
         let may_serve = |&fleet: &u64| {
@@ -79,8 +81,8 @@ impl Scene {
         self.setting.suffers(Trouble::Forget) && fleets.len() > 1
     }
 
-    /// Whether a failed `redlock init` has left a member in a fleet of its own, and the operator has not repeated it.
-    /// Only that command writes a marker before the roster.
+    /// Whether a failed `redlock init` has left a member in a fleet of its own, and the operator
+    /// has not repeated it. Only that command writes a marker before the roster.
     pub(crate) fn is_left_by_init(&self, node: usize) -> bool {
         self.setting.has_procedure(Procedure::InitCommand)
             && self.is_outvoted(node)

@@ -31,7 +31,8 @@ pub(crate) struct Lease {
     pub(crate) foreign_grants: BTreeSet<usize>,
     /// The fleets in which a node has stored it.
     pub(crate) fleets: BTreeSet<u64>,
-    /// `redlock init` could not see it, and has ended the quarantine of a node that may have forgotten it.
+    /// `redlock init` could not see it, and has ended the quarantine of a node that may have
+    /// forgotten it.
     pub(crate) is_overlooked: bool,
     /// The latest hold; `None` if no caller ever got the lease.
     pub(crate) hold: Option<usize>,
@@ -69,7 +70,8 @@ pub(crate) struct Hold {
     pub(crate) has_token: bool,
     pub(crate) held: Held,
     pub(crate) term: Option<Term>,
-    /// When the leader's next heartbeat is due, by its own clock. A late heartbeat does not move it.
+    /// When the leader's next heartbeat is due, by its own clock. A late heartbeat does not move
+    /// it.
     pub(crate) heartbeat_due: Option<Instant>,
     /// The holder's clock.
     pub(crate) env: Arc<ClientEnv>,

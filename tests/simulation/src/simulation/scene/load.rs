@@ -32,7 +32,8 @@ pub(crate) struct Load {
     open_bursts: usize,
     /// The time by which the slowest node can have run the requests of all bursts that have ended.
     drained: Option<Instant>,
-    /// The periods in which a process has made many calls at once: the process, and the end if there is one.
+    /// The periods in which a process has made many calls at once: the process, and the end if
+    /// there is one.
     crowds: Vec<(usize, Option<Instant>)>,
 }
 
@@ -85,7 +86,8 @@ impl Scene {
         self.load.drained = Some(self.load.drained.map_or(self.now, |at| at.max(self.now)) + work);
     }
 
-    /// Records which nodes are congested or overbooked. During a burst, requests also wait in the client.
+    /// Records which nodes are congested or overbooked. During a burst, requests also wait in the
+    /// client.
     pub(crate) fn measure_load(&mut self, event: &Event<'_>) {
         for (node, server) in self.load.servers.iter().enumerate() {
             let backlog = server.backlog();

@@ -97,14 +97,16 @@ impl Scene {
         })
     }
 
-    /// Whether a process has a right list, and no address or node set has changed from `since` until now.
+    /// Whether a process has a right list, and no address or node set has changed from `since`
+    /// until now.
     pub(crate) fn has_steady_list(&self, process: usize, since: Instant) -> bool {
         self.health.reconfigured <= since
             && self.alias.is_none()
             && self.sets.is_issued(self.list_of(process))
     }
 
-    /// As [`Scene::has_steady_list`], and no marker of its servers belongs to another set or to a change.
+    /// As [`Scene::has_steady_list`], and no marker of its servers belongs to another set or to a
+    /// change.
     pub(crate) fn has_settled_list(&self, process: usize, since: Instant) -> bool {
         self.has_steady_list(process, since)
             && self.has_settled_markers(self.list_of(process))
@@ -117,7 +119,8 @@ impl Scene {
         Some(record.ok()??.version())
     }
 
-    /// The keys of all prefixes that have a period record, with the version that a quorum of a list stores.
+    /// The keys of all prefixes that have a period record, with the version that a quorum of a list
+    /// stores.
     pub(crate) fn period_records(&self, list: &List) -> Vec<(LockName, u64)> {
         let nodes = self.resolver.nodes_of(list);
         let pages =

@@ -19,7 +19,8 @@ enum Burst {
 }
 
 impl Process {
-    /// Holds one lock during a burst, and for long enough afterwards to need a renewal. A node may die meanwhile.
+    /// Holds one lock during a burst, and for long enough afterwards to need a renewal. A node may
+    /// die meanwhile.
     pub(super) async fn burst(&self) {
         use {Burst::*, Method::*};
         let (world, dice) = (&self.world, self.world.dice());

@@ -46,7 +46,8 @@ impl World {
 }
 
 impl Caller<'_> {
-    /// Polls the future of the call, as badly as the seed allows. Returns `None` if it was cancelled.
+    /// Polls the future of the call, as badly as the seed allows. Returns `None` if it was
+    /// cancelled.
     pub(super) async fn drive<T>(&self, future: impl Future<Output = T>) -> Option<T> {
         let world = self.world;
         let mut cancel = world
@@ -91,7 +92,8 @@ impl Caller<'_> {
             return None;
         }
 
-        // The renewals of a lease that was handed off stop after a TTL, and it expires within another one.
+        // The renewals of a lease that was handed off stop after a TTL, and it expires within
+        // another one.
         if let Some(ttl) = self.ttl_of_possible_handoff()
             && world.dice().coin()
         {
@@ -146,7 +148,8 @@ impl Caller<'_> {
         }
     }
 
-    /// Reports that the caller got this slot of a target. Targets other than semaphores have slot 0 only.
+    /// Reports that the caller got this slot of a target. Targets other than semaphores have slot 0
+    /// only.
     pub(crate) fn got(&self, target: &Target, slot: u32, held: Held, term: Option<Term>) -> Holder {
         let mut state = self.world.ledger.now();
         // A slot that the target lacks is reported by the invariant "as requested".

@@ -70,7 +70,8 @@ impl Process {
         }
     }
 
-    /// Wins an election and resigns, with a caller that neither cancels nor stalls. Elections need fencing.
+    /// Wins an election and resigns, with a caller that neither cancels nor stalls. Elections need
+    /// fencing.
     pub(crate) async fn lead_once(&self, wait: Duration) -> Result<(), CampaignError> {
         if !self.profile().fencing {
             return Ok(());
@@ -112,7 +113,8 @@ impl Process {
         if let Either::Left((StopReason::Stalled, _)) =
             select(pin!(leadership.stop_requested()), pin!(self.lead(&work))).await
         {
-            // The work stays stuck, perhaps beyond its validity. In between it tries to save its term.
+            // The work stays stuck, perhaps beyond its validity. In between it tries to save its
+            // term.
             for _ in 0..self.world.below(4) {
                 self.rest(self.world.millis(600)).await;
                 self.heartbeat(&work);
@@ -174,7 +176,8 @@ impl Process {
         Ok(())
     }
 
-    /// Leads until it retires, with work that ignores requests to stop. The work fails, succeeds or never ends.
+    /// Leads until it retires, with work that ignores requests to stop. The work fails, succeeds or
+    /// never ends.
     async fn keep_running(
         &self,
         caller: &Caller<'_>,

@@ -24,7 +24,8 @@ pub(crate) enum Operation {
     /// A new process that only reads.
     View,
     Revoke,
-    /// A new process that starts with `init`. The first processes of the run do so too, all at once.
+    /// A new process that starts with `init`. The first processes of the run do so too, all at
+    /// once.
     Init,
     /// A new process whose `max_ttl` is not that of the fleet.
     Misconfigure,
@@ -98,11 +99,14 @@ pub(crate) enum Feature {
     LateNodes,
     /// Work fails: holders call `let_expire`, and leaders return errors to `keep_running`.
     FailingWork,
-    /// Several tasks of several clients ask for the permits of a wide semaphore at about the same time.
+    /// Several tasks of several clients ask for the permits of a wide semaphore at about the same
+    /// time.
     Rushes,
-    /// Processes get more calls for a name than they can serve within a wait limit, or within a few retries.
+    /// Processes get more calls for a name than they can serve within a wait limit, or within a few
+    /// retries.
     Floods,
-    /// The first client keeps a lock busy with short wait limits, and all clients vary their `acquireInterval`.
+    /// The first client keeps a lock busy with short wait limits, and all clients vary their
+    /// `acquireInterval`.
     Loops,
     /// Holders lose all connections across a renewal, and the nodes report their reconnects.
     Reconnects,

@@ -12,7 +12,8 @@ const CALLS: u32 = 28;
 const WAIT_LIMIT: Duration = Duration::from_millis(140);
 
 impl Process {
-    /// Makes many equal calls from the start of the next period on, when other clients may do the same.
+    /// Makes many equal calls from the start of the next period on, when other clients may do the
+    /// same.
     pub(super) async fn flood(&self) {
         self.await_period().await;
 

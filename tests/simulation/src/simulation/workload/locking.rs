@@ -78,7 +78,8 @@ impl Process {
         Request { targets, ..self.draw_request(dice.one_of(&[Method::AcquireAll, Method::AcquireEach])) }
     }
 
-    /// Waits for the next full period, and tries the same target as all other cron jobs of that period.
+    /// Waits for the next full period, and tries the same target as all other cron jobs of that
+    /// period.
     pub(super) async fn cron(&self) {
         let world = &self.world;
         let period = self.await_period().await;
@@ -91,7 +92,8 @@ impl Process {
         self.lock(Request { targets, ..self.draw_request(Method::Try) }).await;
     }
 
-    /// Asks for several permits at the start of the next period, when other clients may do the same.
+    /// Asks for several permits at the start of the next period, when other clients may do the
+    /// same.
     pub(super) async fn rush(&self) {
         self.await_period().await;
 
@@ -286,7 +288,8 @@ impl Process {
         Ok(())
     }
 
-    /// As [`lock_once`](Self::lock_once). In half of the calls, a connection breaks just before the release.
+    /// As [`lock_once`](Self::lock_once). In half of the calls, a connection breaks just before the
+    /// release.
     pub(crate) async fn run_last_job(&self, wait: Duration) -> Result<(), AcquireError> {
         let (holder, guard) = self.take(self.plain_request(Kind::Lock, wait)).await?;
         if self.world.side_dice().coin() {
@@ -317,7 +320,8 @@ impl Process {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::Foreign && !is_stray(&report.node),
             _ => false,
         };
-        // Otherwise only requests without a reply can fill the windows, so the error needs a fault as its cause.
+        // Otherwise only requests without a reply can fill the windows, so the error needs a fault
+        // as its cause.
         let is_limited = self.profile().max_rounds.is_some() || !self.world.setting.capacities.is_empty();
         match error {
             _ if error.is_overloaded() && is_limited => CallResult::Overloaded,

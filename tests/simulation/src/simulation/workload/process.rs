@@ -20,7 +20,8 @@ use crate::simulation::world::World;
 
 /// Far more attempts than any fault can make a client need.
 const MAX_STARTS: usize = 2_000;
-/// A lost request never fails in the simulation, so this limit stands in for the timeouts of a backend.
+/// A lost request never fails in the simulation, so this limit stands in for the timeouts of a
+/// backend.
 pub(super) const START_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// A running program of a client.

@@ -72,8 +72,9 @@ impl Process {
         Some(readiness)
     }
 
-    /// Runs the check that a client repeats periodically. A warning needs the same finding in several checks, which
-    /// would outlast most runs. So not even one check may blame a correct clock.
+    /// Runs the check that a client repeats periodically. A warning needs the same finding in
+    /// several checks, which would outlast most runs. So not even one check may blame a correct
+    /// clock.
     async fn check_nodes(&self) -> Readiness {
         let report = self.locks.preflight().await;
         let ledger = &self.world.ledger;
@@ -85,7 +86,8 @@ impl Process {
 
         for finding in report.findings() {
             match finding.kind {
-                // This is the limit of strict mode, which ignores the client's own drift and begins no warning.
+                // This is the limit of strict mode, which ignores the client's own drift and begins
+                // no warning.
                 FindingKind::ClockOff { allowance, .. } if allowance == whole_allowance => {}
                 FindingKind::ClockOff { .. } if are_clocks_right => {
                     ledger.violate("true warnings", finding.to_string())
@@ -187,7 +189,8 @@ fn result_of_look(view: &LockView) -> CallResult {
     }
 }
 
-/// The leader is unknown on healthy nodes too, during a revocation or before the winner's announcement.
+/// The leader is unknown on healthy nodes too, during a revocation or before the winner's
+/// announcement.
 fn unknown_leader(why: &Disconnected) -> CallResult {
     if why.view.is_known() { CallResult::Claims(Vec::new()) } else { unavailable(why) }
 }

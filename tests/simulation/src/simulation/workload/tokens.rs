@@ -40,7 +40,8 @@ impl Process {
         }
     }
 
-    /// Runs a leader's loop until it must stop. Its last step outlasts the default grace and the validity.
+    /// Runs a leader's loop until it must stop. Its last step outlasts the default grace and the
+    /// validity.
     async fn loop_until_stopped(&self, holder: &Holder) {
         let held = holder.held();
         held.stop_requested().await;
@@ -62,7 +63,8 @@ impl Process {
         drop(tokens);
     }
 
-    /// Leads until it retires. Each term passes its work to a thread, and then returns, fails or waits.
+    /// Leads until it retires. Each term passes its work to a thread, and then returns, fails or
+    /// waits.
     pub(super) async fn lead_with_tokens(
         &self,
         caller: &Caller<'_>,

@@ -1,7 +1,7 @@
 //! Steady traffic and many held locks, on names that nobody else wants.
 //!
-//! The invariants would take too long for so many requests, so these names are not reported to the ledger. The caller
-//! checks the results.
+//! The invariants would take too long for so many requests, so these names are not reported to the
+//! ledger. The caller checks the results.
 
 use std::sync::Arc;
 use std::time::Duration;

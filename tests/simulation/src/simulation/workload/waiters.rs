@@ -9,7 +9,8 @@ use super::Process;
 use crate::simulation::call::{Action, CallResult, Kind, Request};
 
 impl Process {
-    /// Waits for a lock, a permit or a leadership, and holds it during `work`. Returns the time of the grant.
+    /// Waits for a lock, a permit or a leadership, and holds it during `work`. Returns the time of
+    /// the grant.
     pub(crate) async fn hold_during(
         &self,
         request: Request,
@@ -44,7 +45,8 @@ impl Process {
         Some(granted_at)
     }
 
-    /// Observes an election until its first leader has gone, and returns the time of that observation.
+    /// Observes an election until its first leader has gone, and returns the time of that
+    /// observation.
     pub(crate) async fn observe_end_of_term(&self, name: &LockName, poll_interval: Duration) -> Instant {
         let election = self.locks.election(name).poll_interval(poll_interval);
         let mut observer = election.observe().expect("a valid name");

@@ -34,8 +34,8 @@ fn waiting_candidate_leads_right_after_the_release() {
         leadership
     };
 
-    // The predecessor is an ordinary lock of the same process, and then a leadership. A local handoff would
-    // leave the predecessor's name on the nodes.
+    // The predecessor is an ordinary lock of the same process, and then a leadership. A local
+    // handoff would leave the predecessor's name on the nodes.
     let mut guard = Some(world.sim.block_on(process.locks.lock(NAME).acquire()).unwrap());
     let mut leadership = follows(&process.election, &mut || {
         let guard = guard.take().unwrap();

@@ -15,7 +15,8 @@ fn candidate(world: &World) -> Process {
     world.process_with(|builder| builder, |election| election.heartbeat_timeout(SECOND))
 }
 
-/// Runs the election in the background. Returns the terms, which the work keeps like a thread that hangs.
+/// Runs the election in the background. Returns the terms, which the work keeps like a thread that
+/// hangs.
 fn run<W>(world: &World, process: &Process, work: fn(Term) -> W) -> Arc<Mutex<Vec<Term>>>
 where
     W: Future<Output = ControlFlow<()>> + Send + 'static,

@@ -83,7 +83,8 @@ fn failed_quarantine_of_a_wrong_clock_is_retried() {
     assert!(!world.is_admitted(0), "it may have let go of what is held");
 }
 
-/// The machine is suspended while an acquisition waits for a slow raise. Another acquisition detects the suspend.
+/// The machine is suspended while an acquisition waits for a slow raise. Another acquisition
+/// detects the suspend.
 #[test]
 fn wrong_own_clock_voids_a_pending_acquisition() {
     let (world, client) = World::initialised(3);

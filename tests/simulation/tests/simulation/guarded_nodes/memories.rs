@@ -13,8 +13,8 @@ fn quarantined_node_reports_its_remaining_wait() {
     let (world, client) = World::initialised(3);
     client.cut(2);
     world.nodes[0].crash_losing_memory();
-    // The wait counts down to the end of the quarantine, and then to the latest admission. Writing the new
-    // marker takes a moment.
+    // The wait counts down to the end of the quarantine, and then to the latest admission. Writing
+    // the new marker takes a moment.
     for expected in [6.0, 2.0, 8.0, 4.0] {
         world.sim.advance(TTL * 2 / 5);
         let refused = world.try_acquire(&client).unwrap_err();
@@ -40,7 +40,8 @@ fn a_clock_that_is_set_ahead_does_not_end_a_quarantine() {
     assert!(world.is_admitted(0));
 }
 
-/// A round with a vote from before the data loss can store its token on the other nodes until the quarantine ends.
+/// A round with a vote from before the data loss can store its token on the other nodes until the
+/// quarantine ends.
 #[test]
 fn floor_is_read_after_the_quarantine_ends() {
     for late in (20..480).step_by(20) {

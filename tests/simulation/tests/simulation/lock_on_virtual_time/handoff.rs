@@ -111,7 +111,8 @@ fn try_can_give_but_not_receive_a_handoff() {
 
 #[test]
 fn handoff_limits_give_another_process_its_turn() {
-    // Handoffs stop after 100 ms. With holds of 20 ms, the sixth holder is the last within that time.
+    // Handoffs stop after 100 ms. With holds of 20 ms, the sixth holder is the last within that
+    // time.
     for (handoff, hold, expected) in [(3, MS, 4..=4), (256, 20 * MS, 5..=6)] {
         let world = World::new(3);
         let [client, other] = [(), ()].map(|()| {

@@ -110,7 +110,8 @@ fn acquire_all_returns_no_lock_that_was_lost_during_the_wait() {
     assert!(guards.iter().all(|guard| guard.is_valid()));
 }
 
-/// Shuts the client down while `acquiring` is not polled, and checks that nothing is left of the lock `a`.
+/// Shuts the client down while `acquiring` is not polled, and checks that nothing is left of the
+/// lock `a`.
 fn assert_shutdown_releases<T>(
     world: &World,
     client: &Client,

@@ -161,7 +161,8 @@ fn busy_names_cause_linear_work() {
 const SINGLE_ATTEMPTS: [fn(Lock) -> Lock; 2] =
     [|lock| lock.retries(0), |lock| lock.wait_at_most(Duration::ZERO)];
 
-/// Runs a call in which `002` is busy. Returns the attempts in its error, and the requests on the node.
+/// Runs a call in which `002` is busy. Returns the attempts in its error, and the requests on the
+/// node.
 fn attempts_and_requests(numbers: std::ops::Range<usize>, option: fn(Lock) -> Lock) -> (u32, usize) {
     let world = World::new(1);
     let client = distant(&world);
@@ -244,7 +245,8 @@ fn early_names_are_valid_after_a_wait_beyond_their_ttl() {
     }
 }
 
-/// Releases `000` at many moments shortly before a limit of one second. The call must succeed, or name it as busy.
+/// Releases `000` at many moments shortly before a limit of one second. The call must succeed, or
+/// name it as busy.
 fn assert_busy_at_the_limit(world: &World, rival: &Client, call: impl AsyncFn() -> Option<AcquireError>) {
     let mut errors = Vec::new();
     for millis in (900..1_000).step_by(7) {

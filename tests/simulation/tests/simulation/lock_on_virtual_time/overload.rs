@@ -1,4 +1,5 @@
-//! Many tasks at once: the load on the nodes stays bounded, held locks are kept, and errors name the cause.
+//! Many tasks at once: the load on the nodes stays bounded, held locks are kept, and errors name
+//! the cause.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;

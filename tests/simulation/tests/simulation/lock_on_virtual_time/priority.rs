@@ -13,7 +13,8 @@ fn candidate(client: &Client, priority: u64) -> Election {
     client.locks.election("a").priority(priority)
 }
 
-/// Lets the candidates arrive 10 ms apart. Calls `meanwhile`, and resigns 3 s later. Returns the order of the leaders.
+/// Lets the candidates arrive 10 ms apart. Calls `meanwhile`, and resigns 3 s later. Returns the
+/// order of the leaders.
 fn leaders(
     world: &World,
     leader: Leadership,

@@ -67,7 +67,8 @@ fn waiter_without_a_connected_quorum_seldom_asks_the_last_node() {
     assert!(error.is_unavailable() && rounds <= 7, "{rounds} rounds: {error}");
 }
 
-/// A client that holds locks with a TTL of 24 s, so retries are about 2 s apart. Its nodes report no reconnect.
+/// A client that holds locks with a TTL of 24 s, so retries are about 2 s apart. Its nodes report
+/// no reconnect.
 struct Holder {
     sim: VirtualEnv,
     links: Vec<Arc<FaultyNode>>,

@@ -1,4 +1,5 @@
-//! The limits of a return to the wait queue. The simulation's plan `waiters` checks the return itself.
+//! The limits of a return to the wait queue. The simulation's plan `waiters` checks the return
+//! itself.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -37,7 +38,8 @@ fn waiter_stays_out_while_a_majority_rejects_its_rounds() {
     let _held = world.acquire(&world.client(), "a", 10 * SECOND);
     let client = world.client();
 
-    // The last reply comes after the round is decided, so the waiter does not take the failure for an outage.
+    // The last reply comes after the round is decided, so the waiter does not take the failure for
+    // an outage.
     let full = Fault::fail(NodeErrorKind::NotReady, Effect::None);
     client.links[1].set_for(Op::Acquire, full.clone());
     client.links[2].set_for(Op::Acquire, full.with_delay(MS, MS));

@@ -337,7 +337,8 @@ fn split_vote_beside_a_hung_node_holds_up_no_other_permit() {
     drop(world.within(SECOND, former.locks.semaphore("a", 8).acquire()));
     world.sim.advance(MS);
 
-    // The tasks ask for all slots together, and only the hung node could decide the one with the stale key.
+    // The tasks ask for all slots together, and only the hung node could decide the one with the
+    // stale key.
     let client = world.start(world.equal_links(1), |builder| builder.build());
     client.links[2].hang();
     let semaphore = client.locks.semaphore("a", 8);

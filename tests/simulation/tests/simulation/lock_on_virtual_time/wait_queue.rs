@@ -20,7 +20,8 @@ fn clients(world: &World, count: u32) -> Vec<Client> {
     (0..count).map(client).collect()
 }
 
-/// Lets the clients arrive 10 ms apart while `held` blocks them. Returns the order in which they are served.
+/// Lets the clients arrive 10 ms apart while `held` blocks them. Returns the order in which they
+/// are served.
 fn served<G>(
     world: &World,
     clients: &[Client],

@@ -107,7 +107,8 @@ fn nodes_without_notifications_are_polled_only_if_needed() {
             rounds.dedup();
             rounds
         });
-        // 20 ms, less the jitter: about 1,000 in 10 s. A waiter in the queue refreshes its entry every 0.67 s.
+        // 20 ms, less the jitter: about 1,000 in 10 s. A waiter in the queue refreshes its entry
+        // every 0.67 s.
         let expected = if polls { 500..=2_000 } else { 15..=16 };
         assert!(rounds.iter().all(|rounds| expected.contains(&rounds.len())), "{rounds:?}");
         let together = rounds[0].iter().skip(1).filter(|at| rounds[1].contains(at)).count();
@@ -235,7 +236,8 @@ fn polling_standbys_leave_the_spare_node_to_the_holder() {
     let holder = world.client();
     let held = world.acquire(&holder, "a", 3 * SECOND);
 
-    // With such short pauses, the rounds of the standbys would occupy the third node nearly all the time.
+    // With such short pauses, the rounds of the standbys would occupy the third node nearly all the
+    // time.
     let standbys = [7, 9, 10, 11, 13].map(|delay| {
         world.start(world.equal_links(delay), |it| it.wait_queue(false).acquire_interval(MS).build())
     });

@@ -73,8 +73,8 @@ fn key_lost_before_its_raise_is_no_holder() {
     assert!(error.is_unavailable(), "{error}");
 }
 
-/// The error of a call that gets no room, because a caller that is not polled has reserved it. The nodes are idle,
-/// unless a release is sent this long after the start of the call.
+/// The error of a call that gets no room, because a caller that is not polled has reserved it. The
+/// nodes are idle, unless a release is sent this long after the start of the call.
 fn error_beside_idle_nodes(release_after: Duration) -> AcquireError {
     let world = World::new(3);
     let settings = |builder: redlock::LocksBuilder| builder.max_rounds(1).node_timeout(NODE_TIMEOUT).build();

@@ -24,7 +24,8 @@ impl World {
         world
     }
 
-    /// The first two nodes have restarted empty, and serve as a new fleet. Returns a client that reaches only them.
+    /// The first two nodes have restarted empty, and serve as a new fleet. Returns a client that
+    /// reaches only them.
     fn divided() -> (Self, Client) {
         let world = Self::admitted();
         world.nodes[..2].iter().for_each(|node| node.crash_losing_memory());

@@ -64,7 +64,8 @@ impl World {
         self.nodes.iter().zip(others).map(server).collect()
     }
 
-    /// A link that refuses requests. Unlike a plain one, it does not know the node's marker before its first reply.
+    /// A link that refuses requests. Unlike a plain one, it does not know the node's marker before
+    /// its first reply.
     pub(super) fn broken_link(&self, node: usize) -> Arc<FaultyNode> {
         let server = self.servers(&self.nodes).swap_remove(node);
         server.is_disconnected.set(true);

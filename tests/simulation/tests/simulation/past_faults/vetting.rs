@@ -50,7 +50,8 @@ fn new_server_inherits_no_refusal() {
     drop(acquire_after_restart(false).unwrap());
 }
 
-/// The renewal fails on a new server, and its limit passes while it waits for the checks of that server.
+/// The renewal fails on a new server, and its limit passes while it waits for the checks of that
+/// server.
 #[test]
 fn renewal_is_not_repeated_after_its_limit() {
     let world = World::fresh(1);

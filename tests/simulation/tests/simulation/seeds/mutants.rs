@@ -4,9 +4,11 @@ use redlock::Protections;
 use redlock_simulation::ON_REAL_SERVERS;
 use redlock_simulation::simulation::{first_violation_in, known_violation, run_with_forced_init, seeds_with};
 
-/// A test for each safeguard, with a plan, the switches that its seeds must have, and the most runs.
+/// A test for each safeguard, with a plan, the switches that its seeds must have, and the most
+/// runs.
 ///
-/// The first tier relies on `known_seeds.rs`. So the test fails if its seed there is outdated, and names a new one.
+/// The first tier relies on `known_seeds.rs`. So the test fails if its seed there is outdated, and
+/// names a new one.
 macro_rules! missed {
     ($($plan:ident $switches:tt: $($safeguard:ident $limit:literal)+;)+) => {
         $($(#[test]

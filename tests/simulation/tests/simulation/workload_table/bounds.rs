@@ -42,8 +42,9 @@ pub(super) fn last_attempts_starve_no_queued_waiter(runs: &[Run]) {
 }
 
 pub(super) fn rivals_for_many_names_make_about_four_turns_a_second(runs: &[Run]) {
-    // The hold and three round trips allow 4.2 turns a second. With 64 names, a client's first turn exceeds its
-    // window, and later releases fall into the round that refreshes the next waiter's entry.
+    // The hold and three round trips allow 4.2 turns a second. With 64 names, a client's first turn
+    // exceeds its window, and later releases fall into the round that refreshes the next waiter's
+    // entry.
     for (count, rate) in [(8, 4.0), (64, 3.8)] {
         let run = find(runs, &workloads::contended_names(count));
         assert!(turns_per_second(run) >= rate, "{:?} with {count} names", run.figures);

@@ -22,7 +22,8 @@ pub(super) struct Run {
     pub(super) figures: Vec<Figures>,
 }
 
-/// Runs each workload for its number of seconds, and fails if a row is clearly worse than in the section's file.
+/// Runs each workload for its number of seconds, and fails if a row is clearly worse than in the
+/// section's file.
 pub(super) fn check(section: &str, workloads: &[(u64, Workload)]) -> Vec<Run> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/simulation/workload_table");
     let path = folder.join(format!("{section}.txt"));
@@ -71,7 +72,8 @@ fn labels(rows: &[Row]) -> Vec<&str> {
     rows.iter().map(|row| row.label.as_str()).collect()
 }
 
-/// Names a figure that is worse by more than its margin. Any change of timing moves the figures a little.
+/// Names a figure that is worse by more than its margin. Any change of timing moves the figures a
+/// little.
 fn clearly_worse(before: &Figures, now: &Figures) -> Option<&'static str> {
     if now.turns + (before.turns / 20).max(2) < before.turns {
         return Some("turns");

@@ -4,7 +4,8 @@
 //!   every call, so scripts put their includes after the fast path.
 //! * The name of a constant is replaced with its value, even inside a string. Such names start with
 //!   a capital letter.
-//! * A line that ends with `-- safeguard: name` is left out if that switch of [`Protections`] is off.
+//! * A line that ends with `-- safeguard: name` is left out if that switch of [`Protections`] is
+//!   off.
 //! * Comment lines and indentation are not sent.
 //!
 //! Simply concatenating the files, with all definitions at the top, is 7 % slower with one task and

@@ -19,8 +19,8 @@ pub(crate) fn hash_of(text: &str) -> Str {
     sha1_smol::Sha1::from(text).digest().to_string().into()
 }
 
-/// The inputs from which a session's scripts are rendered. They are fixed when the session is set up, so a hash
-/// that is computed later still belongs to the same process and marker.
+/// The inputs from which a session's scripts are rendered. They are fixed when the session is set
+/// up, so a hash that is computed later still belongs to the same process and marker.
 #[derive(Debug)]
 pub(crate) struct ScriptInputs {
     pub(crate) server: Server,

@@ -1,4 +1,5 @@
--- Removes `ticket` from a wait queue and its overflow list. Setting `left_key` notifies the waiters behind it.
+-- Removes `ticket` from a wait queue and its overflow list. Setting `left_key` notifies the waiters
+-- behind it.
 local queue_key, overflow_key, left_key, ticket = ...
 
 -- include: lib/queue.lua

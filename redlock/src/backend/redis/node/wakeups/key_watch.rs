@@ -146,7 +146,8 @@ impl KeyWatch {
         self.watcher.changed().await;
     }
 
-    /// Returns `true` on a notification, or `false` when the key has expired or a routine read is due.
+    /// Returns `true` on a notification, or `false` when the key has expired or a routine read is
+    /// due.
     pub(super) async fn changed(&mut self, left: Option<Duration>) -> bool {
         let env = Arc::clone(&self.user.0.node_state.env);
         let half = u64::try_from(POLL_INTERVAL.as_nanos() / 2).unwrap_or(u64::MAX);

@@ -123,7 +123,8 @@ async fn call(
     commands: &[Vec<Value>],
 ) -> Result<Resp3Frame, Failure> {
     match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
-        // The key is forbidden, or belongs to another master. The permissions can be checked without it.
+        // The key is forbidden, or belongs to another master. The permissions can be checked
+        // without it.
         Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
             connection.command("EVALSHA", arguments(&hash, None, commands)).await
         }
@@ -142,7 +143,8 @@ pub(super) fn arguments(hash: &Str, key: Option<Value>, commands: &[Vec<Value>])
     all
 }
 
-/// Parses the reply of `check.lua`: the error of the write or an empty text, and a code for each command.
+/// Parses the reply of `check.lua`: the error of the write or an empty text, and a code for each
+/// command.
 pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     let (refusal, codes) = data.split_first()?;

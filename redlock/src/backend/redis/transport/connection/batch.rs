@@ -1,6 +1,7 @@
 //! Builds the call of `scripts/batch.lua`.
 //!
-//! Keys and values are in the order of the operations. Consecutive operations of one kind form a run.
+//! Keys and values are in the order of the operations. Consecutive operations of one kind form a
+//! run.
 //!
 //! | [`Run`] | values of each operation | shortcut on the server |
 //! |---|---|---|
@@ -143,7 +144,8 @@ impl Batch {
         });
     }
 
-    /// The summary of the rows including `operation`, or `None` if that cannot be a row of this batch.
+    /// The summary of the rows including `operation`, or `None` if that cannot be a row of this
+    /// batch.
     fn rows_with(&self, operation: &Operation) -> Option<Rows> {
         let row = Rows::of(operation)?;
         match self.rows {

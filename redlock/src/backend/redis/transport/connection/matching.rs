@@ -128,7 +128,8 @@ impl Matcher {
         Ok(arrival)
     }
 
-    /// Classifies a reply that has no id. Returns `None` if it cannot answer a request with this proof.
+    /// Classifies a reply that has no id. Returns `None` if it cannot answer a request with this
+    /// proof.
     fn arrival_without_id(&self, proof: Proof, frame: &Resp3Frame) -> Option<Arrival> {
         match proof {
             Proof::Echo => Some(Arrival::Held),
@@ -139,7 +140,8 @@ impl Matcher {
         }
     }
 
-    /// Classifies an error that has come in place of a reply with an id. Returns `None` for a mismatch.
+    /// Classifies an error that has come in place of a reply with an id. Returns `None` for a
+    /// mismatch.
     #[cold]
     fn on_refusal(&self) -> Option<Arrival> {
         let mut unanswered = self.sent.iter().skip(self.arrived.len());

@@ -92,7 +92,8 @@ impl Output {
         resp::encode(&mut self.unsent, "EVALSHA", &[hash.clone().into(), 0.into(), id.get().into()]);
     }
 
-    /// Appends an echo that needs no script: an unknown command, which the server quotes in its error.
+    /// Appends an echo that needs no script: an unknown command, which the server quotes in its
+    /// error.
     pub(super) fn append_error_echo(&mut self, now: Instant) {
         let id = self.queue.sent.next_id();
         self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ErrorEcho);

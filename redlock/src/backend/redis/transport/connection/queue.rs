@@ -42,7 +42,8 @@ pub(super) struct SendQueue {
     pub(super) sent: Matcher,
     /// The batches that have not been sent yet, oldest first. None of them is empty.
     collected: VecDeque<Batch>,
-    /// The operations of `sent` and then those of `collected`, in order, including those that have timed out.
+    /// The operations of `sent` and then those of `collected`, in order, including those that have
+    /// timed out.
     operations: VecDeque<Waiting>,
     /// The number of commands in `sent`, without echoes.
     commands: usize,
@@ -134,14 +135,16 @@ impl SendQueue {
         self.sent.push(Sent { at, proof, awaited });
     }
 
-    /// Records a script call that is being sent. Returns the start of its first argument: its id, and `base`.
+    /// Records a script call that is being sent. Returns the start of its first argument: its id,
+    /// and `base`.
     pub(super) fn sent_script(&mut self, at: Instant, base: u64, awaited: Awaited) -> [u8; 18] {
         let id = self.sent.next_id();
         self.sent(at, Proof::Id { id, base }, awaited);
         Packed::pair(id.get().unsigned_abs(), base)
     }
 
-    /// Moves the calls and commands with a proven reply to `proven`, and their operations to `operations`.
+    /// Moves the calls and commands with a proven reply to `proven`, and their operations to
+    /// `operations`.
     pub(super) fn take_proven(
         &mut self,
         proven: &mut Vec<(Sent, Resp3Frame)>,

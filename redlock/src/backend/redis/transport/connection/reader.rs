@@ -24,7 +24,8 @@ use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
-/// The initial capacity of the input buffer. It grows for a longer reply, up to [`resp::MAX_REPLY_BYTES`].
+/// The initial capacity of the input buffer. It grows for a longer reply, up to
+/// [`resp::MAX_REPLY_BYTES`].
 const READ_BUFFER_BYTES: usize = 16 * 1_024;
 
 /// The reading side of a connection. Replies are only processed while [`run`](Self::run) is being
@@ -84,7 +85,8 @@ impl Reader {
         let held_error = held_error.unwrap_or_default();
 
         match end {
-            // A server at its limit of clients, or in protected mode, sends an error and closes the connection.
+            // A server at its limit of clients, or in protected mode, sends an error and closes the
+            // connection.
             End::Closed | End::Broken(_) if is_final(cause_of(&held_error)) => {
                 refused_command("the connection", &held_error)
             }

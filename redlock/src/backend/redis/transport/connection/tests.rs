@@ -96,7 +96,8 @@ fn pending_requests_are_bounded() {
     assert!(refused(request(&connection, None).recv().unwrap()));
     assert!(matches!(block_on(connection.call("TIME", vec![])), Outcome::NotSent(_)));
     close(&connection);
-    // The first operation was sent alone. The reader may have sent some of the others before the close.
+    // The first operation was sent alone. The reader may have sent some of the others before the
+    // close.
     let outcomes: Vec<_> = all.into_iter().map(|receiver| receiver.recv().unwrap()).collect();
     let lost = outcomes.iter().take_while(|outcome| matches!(outcome, Outcome::Lost(_))).count();
     assert!(lost > 0 && outcomes[lost..].iter().all(|outcome| matches!(outcome, Outcome::NotSent(_))));

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity, offsets};
 use crate::node::{ClockReading, Examination, Identity, Level, NodeError, NodeErrorKind, is_this_machine};
 
-/// A node counts as slow if its round trip exceeds the node timeout divided by this. That leaves too little headroom
-/// for a latency spike.
+/// A node counts as slow if its round trip exceeds the node timeout divided by this. That leaves
+/// too little headroom for a latency spike.
 const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 
 /// All findings: first those about the nodes together, then those of each node.
@@ -29,11 +29,12 @@ pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Findin
     findings
 }
 
-/// Replaces a clock finding with a warning if the clock is so far off that a new client would ignore the node's votes,
-/// now or while another node is down.
+/// Replaces a clock finding with a warning if the clock is so far off that a new client would
+/// ignore the node's votes, now or while another node is down.
 ///
-/// Votes are ignored beyond half the drift allowance. If the clock is still within the full allowance, the warning is
-/// marked as tolerated, so that it does not keep a strict client from starting.
+/// Votes are ignored beyond half the drift allowance. If the clock is still within the full
+/// allowance, the warning is marked as tolerated, so that it does not keep a strict client from
+/// starting.
 fn with_limit_of_votes(
     finding: Finding,
     node: &ExaminedNode,
@@ -58,8 +59,8 @@ fn with_limit_of_votes(
     }
 }
 
-/// The finding for a clock that may be too far off. It is only a note, because a slow link can make a correct clock
-/// look wrong.
+/// The finding for a clock that may be too far off. It is only a note, because a slow link can make
+/// a correct clock look wrong.
 fn uncertain_clock() -> FindingKind {
     FindingKind::Other {
         severity: Severity::Note,
@@ -136,15 +137,15 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
         kinds.push(FindingKind::NoQuorum { usable: replies.len(), needed: criteria.quorum.size() });
     }
     kinds.extend(same_servers(&replies));
-    // Report a single point of failure only if the node has a `host`. A node without one runs inside this process, or
-    // on several machines.
+    // Report a single point of failure only if the node has a `host`. A node without one runs
+    // inside this process, or on several machines.
     if nodes == 1 && replies.iter().any(|node| node.examination.host.is_some()) {
         kinds.push(FindingKind::SingleNode);
     }
 
     if !criteria.restart_guard && replies.iter().any(NodeFacts::may_lose_data) {
-        // Turning the restart guard on does not help a node that consists of several servers, such as a Cluster. Such a
-        // node has no `host`.
+        // Turning the restart guard on does not help a node that consists of several servers, such
+        // as a Cluster. Such a node has no `host`.
         let advice = if replies.iter().any(|node| node.examination.host.is_some()) {
             "set restartGuard = true if two holders would do harm"
         } else {
@@ -158,7 +159,8 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
         });
     }
 
-    // An even number of nodes is wasteful: with a majority quorum, four nodes tolerate one failure, just as three do.
+    // An even number of nodes is wasteful: with a majority quorum, four nodes tolerate one failure,
+    // just as three do.
     if nodes.is_multiple_of(2) {
         kinds.push(FindingKind::EvenNodes { nodes });
     }
@@ -186,8 +188,8 @@ impl<'a> NodeFacts<'a> {
         Some(Self { address: &node.address, identity, examination })
     }
 
-    /// Whether the node could lose its locks. That is true of every independent Redis master, because it can be flushed
-    /// even if it has persistence.
+    /// Whether the node could lose its locks. That is true of every independent Redis master,
+    /// because it can be flushed even if it has persistence.
     fn may_lose_data(&self) -> bool {
         self.examination
             .findings
@@ -215,8 +217,8 @@ fn same_servers(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
     kinds
 }
 
-/// Compares one property, such as the version, across the nodes that report it. Returns their addresses and values if
-/// they disagree, and otherwise `None`.
+/// Compares one property, such as the version, across the nodes that report it. Returns their
+/// addresses and values if they disagree, and otherwise `None`.
 fn differing(
     replies: &[NodeFacts<'_>],
     value_of: fn(&NodeFacts<'_>) -> Option<String>,
@@ -272,8 +274,8 @@ impl MedianClock {
         Some(Self { median: clocks[clocks.len() / 2] })
     }
 
-    /// Compares a node's clock with the median. Reports it as off only if the difference exceeds the drift allowance
-    /// even after allowing for measurement error.
+    /// Compares a node's clock with the median. Reports it as off only if the difference exceeds
+    /// the drift allowance even after allowing for measurement error.
     fn judge(&self, examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
         let clock = examination.clock?;
         let difference = clock.middle().saturating_sub(self.median.middle());

@@ -1,8 +1,8 @@
 //! Finds the clocks that a new client would distrust. Pure code without I/O.
 //!
-//! When a vote is validated, the node's clock is compared with an estimate of the median of all clocks. This check uses
-//! the lowest and highest values that the median could have instead, so that a delayed reply cannot make a correct
-//! clock look wrong.
+//! When a vote is validated, the node's clock is compared with an estimate of the median of all
+//! clocks. This check uses the lowest and highest values that the median could have instead, so
+//! that a delayed reply cannot make a correct clock look wrong.
 
 #[cfg(test)]
 mod tests;
@@ -16,9 +16,9 @@ use crate::node::{CLOCK_ADVICE, ClockReading, FindingKind, Forecast, Hazard, Lev
 const TIE_ADVICE: &str = "the clocks that could be read are evenly split, so either side may be wrong. Keep the \
     servers running, and synchronise the clocks: let NTP slew them on all nodes";
 
-/// Checks whether a node's clock is near or beyond the offset at which new clients ignore
-/// its votes, either now or if another node went down. Returns `None` if the node's votes do not depend on its clock, or if fewer
-/// than a quorum of clocks are known.
+/// Checks whether a node's clock is near or beyond the offset at which new clients ignore its
+/// votes, either now or if another node went down. Returns `None` if the node's votes do not depend
+/// on its clock, or if fewer than a quorum of clocks are known.
 pub(super) fn forecast(
     node: &ExaminedNode,
     examined: &[ExaminedNode],
@@ -58,8 +58,8 @@ fn forecast_with_all(own: ClockReading, clocks: &[ClockReading], criteria: Crite
     Forecast { fitted_advice, ..Forecast::new(Hazard::Clock, level(own, clocks, criteria), finding) }
 }
 
-/// Rates a clock as a new client would while the node `down` does not reply, which moves the median.
-/// `None` if that outage leaves too few clocks, or if another clock is to blame.
+/// Rates a clock as a new client would while the node `down` does not reply, which moves the
+/// median. `None` if that outage leaves too few clocks, or if another clock is to blame.
 fn forecast_without(
     down: &ExaminedNode,
     own: ClockReading,
@@ -118,7 +118,8 @@ fn level(own: ClockReading, clocks: &[ClockReading], criteria: Criteria) -> Leve
     }
 }
 
-/// Whether one half of the clocks disagrees with the other, so that no majority shows the correct time.
+/// Whether one half of the clocks disagrees with the other, so that no majority shows the correct
+/// time.
 fn is_tie(clocks: &[ClockReading], allowance: Duration) -> bool {
     let [low, high] = medians(clocks, ClockReading::middle);
     Duration::from_micros(high.abs_diff(low)) > allowance
@@ -147,8 +148,8 @@ fn estimated_lead(own: ClockReading, clocks: &[ClockReading]) -> i64 {
     std::cmp::max_by_key(from_low, from_high, |lead| lead.unsigned_abs())
 }
 
-/// The lower and upper median of `value` over the clocks. They are equal for an odd number of clocks. A clock must be
-/// close to both, just as when a vote is validated.
+/// The lower and upper median of `value` over the clocks. They are equal for an odd number of
+/// clocks. A clock must be close to both, just as when a vote is validated.
 fn medians(clocks: &[ClockReading], value: fn(&ClockReading) -> i64) -> [i64; 2] {
     let mut values: Vec<_> = clocks.iter().map(value).collect();
     values.sort_unstable();

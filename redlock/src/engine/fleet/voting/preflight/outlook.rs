@@ -14,8 +14,9 @@ impl Outlook {
     pub(super) fn of(node: &ExaminedNode, examined: &[ExaminedNode], criteria: Criteria) -> Self {
         let Ok((_, examination)) = &node.reply else { return Self::default() };
 
-        // If one of the node's servers did not reply, keep only the forecasts that raise a warning. Good results from
-        // the other servers must not clear a warning, because the missing server may be the one that is nearly full.
+        // If one of the node's servers did not reply, keep only the forecasts that raise a warning.
+        // Good results from the other servers must not clear a warning, because the missing server
+        // may be the one that is nearly full.
         let mut forecasts = examination.forecasts.clone();
         if !examination.absent_members.is_empty() {
             forecasts.retain(|forecast| forecast.level.is_above());
@@ -25,7 +26,8 @@ impl Outlook {
         Self { forecasts, certificates: examination.expiring.clone() }
     }
 
-    /// Returns all forecasts. If a server's certificate seems to expire soon, contacts that server to check it again.
+    /// Returns all forecasts. If a server's certificate seems to expire soon, contacts that server
+    /// to check it again.
     pub(crate) async fn confirm(mut self, criteria: Criteria) -> Vec<Forecast> {
         if let Some(recheck) = self.certificates.recheck {
             self.forecasts.extend(recheck.run(criteria.lock_durations()).await);

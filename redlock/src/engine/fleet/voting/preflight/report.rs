@@ -15,9 +15,9 @@ use crate::telemetry::events;
 /// The width of the column that shows the severity.
 const COLUMN: usize = 9;
 
-/// The findings of preflight. `Display` formats it for a terminal: the worst findings first, the good ones
-/// last, and identical findings on several nodes in one paragraph. The text never contains passwords or
-/// control characters.
+/// The findings of preflight. `Display` formats it for a terminal: the worst findings first, the
+/// good ones last, and identical findings on several nodes in one paragraph. The text never
+/// contains passwords or control characters.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Report {
@@ -84,8 +84,9 @@ impl Report {
         &self.restart_costs
     }
 
-    /// An error for each configured member that is out of service in an otherwise working etcd or ZooKeeper ensemble.
-    /// ZooKeeper's members are only checked on the nodes of [`LocksBuilder::look`](crate::LocksBuilder::look).
+    /// An error for each configured member that is out of service in an otherwise working etcd or
+    /// ZooKeeper ensemble. ZooKeeper's members are only checked on the nodes of
+    /// [`LocksBuilder::look`](crate::LocksBuilder::look).
     pub fn absent_members(&self) -> &[NodeError] {
         &self.absent_members
     }
@@ -104,8 +105,8 @@ impl Report {
 
     /// Adds the obstacles that the nodes' markers and clocks show.
     pub(crate) fn hindered_by(mut self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
-        // Do not list a clock as passed if voting distrusts it. The two can disagree, because they use different
-        // readings.
+        // Do not list a clock as passed if voting distrusts it. The two can disagree, because they
+        // use different readings.
         for obstacle in obstacles.iter().filter(|obstacle| obstacle.is_clock()) {
             self.findings.retain(|finding| !is_passed_clock(finding, &obstacle.node));
         }
@@ -128,10 +129,11 @@ impl Report {
         self
     }
 
-    /// Whether a quorum of these nodes would grant a lock now. Considers the findings, the markers of the
-    /// nodes and their clocks.
+    /// Whether a quorum of these nodes would grant a lock now. Considers the findings, the markers
+    /// of the nodes and their clocks.
     pub fn readiness(&self) -> Readiness {
-        // Only a node's first obstacle is shown. Put unsafe settings first, because they outlast a quarantine.
+        // Only a node's first obstacle is shown. Put unsafe settings first, because they outlast a
+        // quarantine.
         let unfit =
             self.obstacles.iter().filter(|one| one.kind.failure() == Some(NodeErrorKind::Unsupported));
         let found = self.findings.iter().filter_map(Obstacle::found);
@@ -146,7 +148,8 @@ impl Report {
         self.quorum
     }
 
-    /// All findings, the good ones included. Those about all nodes together come first, then each node's.
+    /// All findings, the good ones included. Those about all nodes together come first, then each
+    /// node's.
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
@@ -161,9 +164,9 @@ impl Report {
         self.findings.iter().map(Finding::severity).max().unwrap_or(Severity::Good)
     }
 
-    /// The findings that make a build fail, the worst first: errors, and in strict mode warnings too. Unreachable nodes
-    /// are handled elsewhere. Outside of strict mode, nodes that refuse writes are tolerated while the others are a
-    /// quorum.
+    /// The findings that make a build fail, the worst first: errors, and in strict mode warnings
+    /// too. Unreachable nodes are handled elsewhere. Outside of strict mode, nodes that refuse
+    /// writes are tolerated while the others are a quorum.
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
         let severities: &[Severity] =
             if strict { &[Severity::Error, Severity::Warning] } else { &[Severity::Error] };
@@ -188,8 +191,8 @@ impl Report {
         !self.quorum.blocked_by(lost_votes)
     }
 
-    /// Logs each warning once, with the nodes that it concerns. Also logs errors that did not make the build
-    /// fail.
+    /// Logs each warning once, with the nodes that it concerns. Also logs errors that did not make
+    /// the build fail.
     pub(crate) fn log_warnings(&self) {
         let problems =
             self.of(Severity::Error).chain(self.of(Severity::Warning)).filter(|found| !found.is_tolerated);
@@ -201,7 +204,8 @@ impl Report {
         }
     }
 
-    /// The good findings, grouped by the nodes that have them. Each group shows the worst value that was measured.
+    /// The good findings, grouped by the nodes that have them. Each group shows the worst value
+    /// that was measured.
     fn passed(&self) -> Vec<(String, Vec<String>)> {
         let good = self.of(Severity::Good).filter(|found| found.node.is_some());
         let good: Vec<_> = good.map(|found| self.with_worst_value(found)).collect();
@@ -218,8 +222,8 @@ impl Report {
         groups
     }
 
-    /// Replaces a passed check's measurement with the worst one among the nodes that passed, so that they can be
-    /// printed as one group.
+    /// Replaces a passed check's measurement with the worst one among the nodes that passed, so
+    /// that they can be printed as one group.
     fn with_worst_value(&self, finding: &Finding) -> Finding {
         if measured_time(&finding.kind).is_none() {
             return finding.clone();
@@ -242,8 +246,8 @@ impl Report {
     }
 }
 
-/// The advice for a Redis that forgets its locks when it restarts. `None` unless a restart can lead to a second holder,
-/// which the restart guard prevents.
+/// The advice for a Redis that forgets its locks when it restarts. `None` unless a restart can lead
+/// to a second holder, which the restart guard prevents.
 fn advice_without_guard(cost: &RestartCost) -> Option<String> {
     if cost.effect != RestartEffect::LostLocks {
         return None;
@@ -272,7 +276,8 @@ fn refuses_writes(kind: &FindingKind) -> bool {
     matches!(kind, FindingKind::RefusesWrites { .. })
 }
 
-/// Whether the finding calls for a change of settings, as opposed to an outage that may end by itself.
+/// Whether the finding calls for a change of settings, as opposed to an outage that may end by
+/// itself.
 fn is_configuration_problem(kind: &FindingKind) -> bool {
     !matches!(
         kind,
@@ -353,8 +358,8 @@ impl fmt::Display for Report {
 }
 
 impl Report {
-    /// Writes the summary line, which counts the findings that are more severe than a note. Identical findings on
-    /// several nodes count once.
+    /// Writes the summary line, which counts the findings that are more severe than a note.
+    /// Identical findings on several nodes count once.
     fn write_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = self.nodes.len();
         let size = self.quorum.size();

@@ -1,6 +1,8 @@
-//! Predicts the cost of a node's restart, and names the change that avoids it. Pure code without I/O.
+//! Predicts the cost of a node's restart, and names the change that avoids it. Pure code without
+//! I/O.
 //!
-//! The AOF is the append only file of Redis. A marker is the key by which the restart guard notices lost data.
+//! The AOF is the append only file of Redis. A marker is the key by which the restart guard notices
+//! lost data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,9 +38,11 @@ pub enum RestartEffect {
         /// The length of the quarantine if too few other nodes reply with their fencing counters.
         at_most: Duration,
     },
-    /// The node can forget locks, and grants new ones immediately, so a lock can get a second holder.
+    /// The node can forget locks, and grants new ones immediately, so a lock can get a second
+    /// holder.
     LostLocks,
-    /// Clients with `trustAof` cannot use the node even before a restart, because they cannot read its settings.
+    /// Clients with `trustAof` cannot use the node even before a restart, because they cannot read
+    /// its settings.
     Unusable,
     /// The node could not be examined.
     Unknown,
@@ -61,7 +65,8 @@ impl Prediction {
     }
 }
 
-/// Predicts the cost of restarting this node, from its kind of store, its settings and the client's settings.
+/// Predicts the cost of restarting this node, from its kind of store, its settings and the client's
+/// settings.
 pub(super) fn cost(
     node: &ExaminedNode,
     durability: Durability,
@@ -96,8 +101,8 @@ fn predict(
     with_guard(examination, criteria)
 }
 
-/// Predicts the restart of a node that the restart guard does not cover. It grants again at once, so locks are lost
-/// unless its AOF keeps them all.
+/// Predicts the restart of a node that the restart guard does not cover. It grants again at once,
+/// so locks are lost unless its AOF keeps them all.
 fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
     if let Some(aof) = &examination.aof
         && has_no_known_defect(aof)
@@ -106,8 +111,9 @@ fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
         return Prediction::new(RestartEffect::Nothing, &reason);
     }
 
-    // Do not advise turning the restart guard on if it is on already, or if it cannot cover this node. It never covers
-    // a node that consists of several servers, such as a Cluster or sharded memcached.
+    // Do not advise turning the restart guard on if it is on already, or if it cannot cover this
+    // node. It never covers a node that consists of several servers, such as a Cluster or sharded
+    // memcached.
     if criteria.restart_guard || examination.host.is_none() {
         return Prediction::new(RestartEffect::LostLocks, "the restart guard does not cover it")
             .with_advice("use independent servers, each as a node of its own");
@@ -124,10 +130,11 @@ fn has_no_known_defect(aof: &AofSetup) -> bool {
     checked == AofSetup::default()
 }
 
-/// A node with a marker gets a quarantine after a restart, unless `trustAof` is on and all its conditions hold.
+/// A node with a marker gets a quarantine after a restart, unless `trustAof` is on and all its
+/// conditions hold.
 fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
-    // A quarantine outlasts every lock that the node may have forgotten. The node then needs the fencing counters of
-    // other nodes. It waits one more `max_ttl` for those that do not reply.
+    // A quarantine outlasts every lock that the node may have forgotten. The node then needs the
+    // fencing counters of other nodes. It waits one more `max_ttl` for those that do not reply.
     let max_ttl = criteria.max_ttl.get();
     let lasts = max_ttl.saturating_add(criteria.drift.allowance(criteria.max_ttl));
     let quarantine = RestartEffect::Quarantine { lasts, at_most: lasts.saturating_add(max_ttl) };
@@ -165,8 +172,8 @@ fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
     Prediction::new(RestartEffect::Nothing, &reason)
 }
 
-/// Returns the first reason why a client would not rely on this server's AOF. The caller checks eviction itself.
-/// The order only selects the text: each reason predicts the same quarantine.
+/// Returns the first reason why a client would not rely on this server's AOF. The caller checks
+/// eviction itself. The order only selects the text: each reason predicts the same quarantine.
 fn reason_to_distrust(examination: &Examination, aof: &AofSetup, trust_aof: bool) -> Option<String> {
     for kind in &examination.findings {
         if let FindingKind::ForgetsOnRestart { persistence } = kind {

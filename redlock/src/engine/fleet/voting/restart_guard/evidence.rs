@@ -11,8 +11,8 @@ use crate::protocol::safety::verdict::{MarkerId, marker_id};
 use crate::protocol::{Clocks, Trust};
 
 impl RestartGuardState {
-    /// Returns whether the granting node is a member, whether its clock is trusted, and the clock's offset if that is
-    /// too large for fencing tokens.
+    /// Returns whether the granting node is a member, whether its clock is trusted, and the clock's
+    /// offset if that is too large for fencing tokens.
     pub(crate) fn examine_grant(
         &self,
         index: usize,
@@ -34,15 +34,15 @@ impl RestartGuardState {
             state.clocks.observe(index, reading.least, reading.most, reading.taken);
         }
 
-        // If the grant has a fencing token, check that the clock is close to the others. Counters follow the time, so a
-        // distant clock could break the order of tokens.
+        // If the grant has a fencing token, check that the clock is close to the others. Counters
+        // follow the time, so a distant clock could break the order of tokens.
         let has_token = grant.counter.is_some();
         let too_far = if has_token { self.rules.clock_too_far(&state.clocks, index, now) } else { None };
         (membership, state.clocks.trust(index, now), too_far)
     }
 
-    /// The verdict on each node's marker and clock, for a query that was sent at `sent_at`. This also works without a
-    /// running monitor.
+    /// The verdict on each node's marker and clock, for a query that was sent at `sent_at`. This
+    /// also works without a running monitor.
     pub(crate) fn examine_replies(
         &self,
         nodes: &[Arc<dyn Node>],
@@ -62,15 +62,16 @@ impl RestartGuardState {
         verdicts
     }
 
-    /// Returns a copy of the clock state, updated with the latest readings. A query must not record a jump in the
-    /// shared state: only the monitor clears jumps, and a read-only client has no monitor.
+    /// Returns a copy of the clock state, updated with the latest readings. A query must not record
+    /// a jump in the shared state: only the monitor clears jumps, and a read-only client has no
+    /// monitor.
     fn clocks_for_query(&self, nodes: &[Arc<dyn Node>]) -> Clocks {
         let mut clocks = self.state().clocks.clone();
         let watched = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
         let readings: Vec<_> = watched.filter_map(|(index, node)| Some((index, node.clock()?))).collect();
 
-        // Widen each reading by the largest error among them. Otherwise one slow reply could skew the median, and make
-        // correct clocks look wrong.
+        // Widen each reading by the largest error among them. Otherwise one slow reply could skew
+        // the median, and make correct clocks look wrong.
         let error = readings.iter().map(|(_, reading)| reading.error()).max().unwrap_or_default();
         let error = i64::try_from(error.as_micros()).unwrap_or(i64::MAX);
         for (index, ClockReading { least, most, taken, .. }) in readings {
@@ -102,8 +103,8 @@ impl RestartGuardState {
     }
 }
 
-/// The marker that a node had when it granted. Values in the grant take precedence over the cached marker, which may be
-/// older or newer.
+/// The marker that a node had when it granted. Values in the grant take precedence over the cached
+/// marker, which may be older or newer.
 fn marker_of_grant(grant: &Grant, node: &dyn Node) -> Option<MarkerId> {
     if let Some(marker) = grant.incarnation.zip(grant.charter) {
         return Some(marker);

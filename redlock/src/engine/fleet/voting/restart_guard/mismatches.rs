@@ -9,8 +9,9 @@ use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::safety::restart::ConfigMismatch;
 
 impl RestartGuardState {
-    /// If this client has excluded the node, replaces a "quarantined" or "not ready" vote with the reason for the
-    /// exclusion. The original vote would suggest a short wait, but this client does not admit excluded nodes.
+    /// If this client has excluded the node, replaces a "quarantined" or "not ready" vote with the
+    /// reason for the exclusion. The original vote would suggest a short wait, but this client does
+    /// not admit excluded nodes.
     pub(crate) fn explain(&self, node: usize, address: &Arc<str>, vote: NodeVote) -> NodeVote {
         let is_waiting = match &vote {
             NodeVote::Refused(refusal) => refusal.reason == RefusalReason::Quarantined,
@@ -25,8 +26,8 @@ impl RestartGuardState {
         NodeVote::Failed(self.error(node, address, mismatch))
     }
 
-    /// The errors of all excluded nodes if they prevent this client from starting, and otherwise an empty list. Does
-    /// not contact the nodes.
+    /// The errors of all excluded nodes if they prevent this client from starting, and otherwise an
+    /// empty list. Does not contact the nodes.
     pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let exclusions = self.exclusions(nodes);
         if self.is_tolerated(&exclusions) { Vec::new() } else { self.errors(nodes, &exclusions) }
@@ -48,7 +49,8 @@ impl RestartGuardState {
         self.errors(nodes, &exclusions)
     }
 
-    /// For each node, why this client must not count its replies. Does not send requests or change any state.
+    /// For each node, why this client must not count its replies. Does not send requests or change
+    /// any state.
     pub(crate) fn exclusions(&self, nodes: &[Arc<dyn Node>]) -> Vec<Option<ConfigMismatch>> {
         let seen = known_states(nodes);
         self.state().verdicts.judgement(&seen).exclusions
@@ -60,8 +62,8 @@ impl RestartGuardState {
         self.state().verdicts.judgement(&seen).mixed.is_some()
     }
 
-    /// Whether the client may start: each permanent mismatch affects only its own node, and the remaining nodes form a
-    /// quorum.
+    /// Whether the client may start: each permanent mismatch affects only its own node, and the
+    /// remaining nodes form a quorum.
     fn is_tolerated(&self, mismatches: &[Option<ConfigMismatch>]) -> bool {
         let mut lost_votes = 0;
         for mismatch in mismatches.iter().flatten() {
@@ -92,8 +94,8 @@ impl RestartGuardState {
         errors
     }
 
-    /// Builds the error for a mismatch. If it is known which node set the client should be using, the text lists that
-    /// set's addresses.
+    /// Builds the error for a mismatch. If it is known which node set the client should be using,
+    /// the text lists that set's addresses.
     pub(crate) fn error(&self, node: usize, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
         let expected_set = self.state().verdicts.expected_set(node, mismatch);
         let detail = match expected_set {

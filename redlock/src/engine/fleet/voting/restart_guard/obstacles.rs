@@ -16,15 +16,17 @@ use crate::protocol::safety::validation::{
 };
 
 impl RestartGuardState {
-    /// The nodes that would not grant now, and a snapshot for predicting when they will. Does not write to the nodes.
+    /// The nodes that would not grant now, and a snapshot for predicting when they will. Does not
+    /// write to the nodes.
     pub(crate) fn assess<'a>(
         &'a self,
         env: &'a dyn Env,
         nodes: &'a [Arc<dyn Node>],
     ) -> BoxFuture<'a, (Vec<Obstacle>, Arc<FleetSnapshot>)> {
         Box::pin(async move {
-            // If the nodes look new on the first inspection, check whether they still store locks from earlier use. A
-            // running client skips this, because its monitor has seen the nodes before.
+            // If the nodes look new on the first inspection, check whether they still store locks
+            // from earlier use. A running client skips this, because its monitor has seen the nodes
+            // before.
             let is_first_inspection = self.usage.get() == Usage::Unknown;
             self.usage.observe_markers(nodes);
             if is_first_inspection && self.usage.get() == Usage::New {
@@ -64,7 +66,8 @@ impl RestartGuardState {
         }
     }
 
-    /// The nodes that would not grant now because of their settings, markers or clocks, with the reasons.
+    /// The nodes that would not grant now because of their settings, markers or clocks, with the
+    /// reasons.
     pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
         self.observe_clocks(nodes);
         let foreign = self.errors(nodes, &self.exclusions(nodes));
@@ -93,8 +96,9 @@ impl RestartGuardState {
         obstacles
     }
 
-    /// Checks whether a grant from this node would count, by validating a made-up one. `counted` collects the servers
-    /// that have been counted so far, so that a server with two addresses is detected.
+    /// Checks whether a grant from this node would count, by validating a made-up one. `counted`
+    /// collects the servers that have been counted so far, so that a server with two addresses is
+    /// detected.
     fn simulate_grant(
         &self,
         nodes: &[Arc<dyn Node>],
@@ -102,7 +106,8 @@ impl RestartGuardState {
         counted: &mut Servers,
         now: Instant,
     ) -> Result<Validated, NodeError> {
-        // Include a dummy counter, so that the clock is checked as strictly as for a real fencing token.
+        // Include a dummy counter, so that the clock is checked as strictly as for a real fencing
+        // token.
         let node = &*nodes[index];
         let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };
         let (membership, clock, clock_too_far) = self.examine_grant(index, node, &grant, now);

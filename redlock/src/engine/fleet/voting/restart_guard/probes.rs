@@ -1,4 +1,5 @@
-//! Records the probes and rosters of the nodes, and reports the changes of the node set that they show.
+//! Records the probes and rosters of the nodes, and reports the changes of the node set that they
+//! show.
 
 use std::sync::Arc;
 
@@ -24,7 +25,8 @@ impl RestartGuardState {
     ) {
         for (index, (node, reply)) in nodes.iter().zip(replies).enumerate() {
             if let Ok(identity) = reply {
-                // Pass `Unknown` as the earlier status, so that the first probe confirms whatever marker it found.
+                // Pass `Unknown` as the earlier status, so that the first probe confirms whatever
+                // marker it found.
                 self.note_probe(index, &**node, identity, MemoryStatus::Unknown, now);
             }
         }
@@ -32,8 +34,9 @@ impl RestartGuardState {
         self.state().verdicts.judge(&seen, now);
     }
 
-    /// Records the reply to a probe. `before` is the status that the node had when the probe was sent. Returns whether
-    /// the reply showed anything new, in which case the nodes should be judged again.
+    /// Records the reply to a probe. `before` is the status that the node had when the probe was
+    /// sent. Returns whether the reply showed anything new, in which case the nodes should be
+    /// judged again.
     pub(crate) fn note_probe(
         &self,
         index: usize,

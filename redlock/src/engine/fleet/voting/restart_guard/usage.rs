@@ -1,11 +1,11 @@
 //! Remembers whether this client's nodes were in use before.
 //!
-//! Nodes that restart without persistence look new. They can only be told apart by what this client saw earlier, or by
-//! keys that are left on them.
+//! Nodes that restart without persistence look new. They can only be told apart by what this client
+//! saw earlier, or by keys that are left on them.
 //!
-//! A client that finds all nodes empty at startup tells other clients so with a *founding marker*, whose incarnation
-//! equals the fleet's random id. A client that was already running when the nodes restarted does not write one. This
-//! only affects the advice in messages, not safety.
+//! A client that finds all nodes empty at startup tells other clients so with a *founding marker*,
+//! whose incarnation equals the fleet's random id. A client that was already running when the nodes
+//! restarted does not write one. This only affects the advice in messages, not safety.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -33,7 +33,8 @@ pub(crate) struct UsageRecord {
 }
 
 impl UsageRecord {
-    /// The conclusion from the evidence so far. Any sign of use takes precedence over having seen the nodes empty.
+    /// The conclusion from the evidence so far. Any sign of use takes precedence over having seen
+    /// the nodes empty.
     pub(crate) fn get(&self) -> Usage {
         let was_used = self.was_used.load(Ordering::Relaxed);
         let was_empty = self.was_empty.load(Ordering::Relaxed);
@@ -51,13 +52,15 @@ impl UsageRecord {
         }
     }
 
-    /// Lets the next inspection of the markers write the founding marker. Call it once, at the start.
+    /// Lets the next inspection of the markers write the founding marker. Call it once, at the
+    /// start.
     pub(crate) fn allow_founding_marker(&self) {
         self.may_found.store(true, Ordering::Relaxed);
     }
 
-    /// Returns the incarnation for the founding marker, which equals `own_fleet`, the fleet id that this client
-    /// generated. Returns `None` unless the nodes are new and this is the first call after `allow_founding_marker`.
+    /// Returns the incarnation for the founding marker, which equals `own_fleet`, the fleet id that
+    /// this client generated. Returns `None` unless the nodes are new and this is the first call
+    /// after `allow_founding_marker`.
     pub(crate) fn take_founding_incarnation(&self, own_fleet: u64) -> Option<Incarnation> {
         // Clear the flag, so that this incarnation is never handed out twice.
         let may_found = self.may_found.swap(false, Ordering::Relaxed);
@@ -82,16 +85,16 @@ impl UsageRecord {
             }
         }
 
-        // A quarantine without a founding marker does not prove that the nodes are new. The client that started it may
-        // hold locks that they have forgotten.
+        // A quarantine without a founding marker does not prove that the nodes are new. The client
+        // that started it may hold locks that they have forgotten.
         let has_founding_marker = nodes.iter().filter_map(|node| node.standing().marker()).any(is_founding);
         if has_founding_marker || (is_unmarked && !is_quarantined) {
             self.was_empty.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Searches nodes that look new for locks and period records. This is meant for operators, because most clients
-    /// lack permission to list keys.
+    /// Searches nodes that look new for locks and period records. This is meant for operators,
+    /// because most clients lack permission to list keys.
     pub(super) async fn search_new_nodes(&self, env: &dyn Env, nodes: &[Arc<dyn Node>]) {
         let mut searches = Vec::new();
         for node in nodes {

@@ -1,8 +1,9 @@
 //! Drives the rule through every order of the events of one planned failover.
 //!
-//! The model has a master, a replica, the sentinel that leads the failover, and two others. Each query can be answered,
-//! refused or lost. A renewal that the promoted replica lacks must not count, except within a [`Limit`] of the manual.
-//! The limits are defined by the events alone, so a wrong rule cannot excuse itself.
+//! The model has a master, a replica, the sentinel that leads the failover, and two others. Each
+//! query can be answered, refused or lost. A renewal that the promoted replica lacks must not
+//! count, except within a [`Limit`] of the manual. The limits are defined by the events alone, so a
+//! wrong rule cannot excuse itself.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 
@@ -250,7 +251,8 @@ impl World {
         self.knowledge = self.knowledge.max(knowledge);
     }
 
-    /// The gaps with which a renewal counts although the promoted replica lacks it. `None` if the decision is safe.
+    /// The gaps with which a renewal counts although the promoted replica lacks it. `None` if the
+    /// decision is safe.
     fn unsafe_count(&self, protections: &Protections) -> Option<Vec<Gap<u8>>> {
         if self.renewal != Renewal::OnMaster || self.phase < Phase::Promoted {
             return None;
@@ -290,7 +292,8 @@ fn report_of(query: Query, knows_failover: bool) -> SentinelReport {
     }
 }
 
-/// Visits every state. Returns the limits that were needed, or the shortest order of events that none covers.
+/// Visits every state. Returns the limits that were needed, or the shortest order of events that
+/// none covers.
 fn explore(protections: &Protections) -> Result<BTreeSet<Limit>, Vec<Event>> {
     let starts = [World::with_running_client(), World::with_new_client()];
     let mut queue = VecDeque::from(starts.map(|world| (world, Vec::new())));

@@ -1,7 +1,9 @@
-//! Decides when the old set's locks have all expired, and which floors the nodes of the new set get.
+//! Decides when the old set's locks have all expired, and which floors the nodes of the new set
+//! get.
 //!
-//! A floor is the minimum for a node's fencing counters. A node gets it when it is admitted after its quarantine.
-//! An incarnation is the id of a node's data, and changes when the node may have lost locks.
+//! A floor is the minimum for a node's fencing counters. A node gets it when it is admitted after
+//! its quarantine. An incarnation is the id of a node's data, and changes when the node may have
+//! lost locks.
 
 use std::collections::BTreeMap;
 
@@ -14,19 +16,21 @@ use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 pub(crate) struct Closure {
     /// The old nodes that refuse clients of the old set, each with its incarnation.
     closed: Vec<(usize, Option<Incarnation>)>,
-    /// Whether any old node was still serving clients of the old set when the wait for their locks began.
+    /// Whether any old node was still serving clients of the old set when the wait for their locks
+    /// began.
     was_serving: bool,
     /// The time by which all locks of the old set have expired.
     pub(crate) ends: Instant,
 }
 
-/// Tracks when the quarantine of each node in the new set ends, measured by our clock. We do not rely on the node's
-/// own clock, because it may have jumped.
+/// Tracks when the quarantine of each node in the new set ends, measured by our clock. We do not
+/// rely on the node's own clock, because it may have jumped.
 #[derive(Debug, Default)]
 pub(crate) struct Quarantines(BTreeMap<(usize, Incarnation), Instant>);
 
 impl Quarantines {
-    /// Returns the new nodes that are in quarantine now, each with its marker and the end of that quarantine.
+    /// Returns the new nodes that are in quarantine now, each with its marker and the end of that
+    /// quarantine.
     pub(crate) fn observe(&mut self, view: &View<'_>, now: Instant) -> Vec<(usize, Marker, Instant)> {
         let end_if_new = now.saturating_add(view.plan.new.quarantine);
 
@@ -48,10 +52,12 @@ impl Quarantines {
 }
 
 impl View<'_> {
-    /// Fails if a node that belongs to both sets is unreachable, because it would serve old clients again when it comes
-    /// back. Together with nodes that lose their data, it could give those clients a quorum.
+    /// Fails if a node that belongs to both sets is unreachable, because it would serve old clients
+    /// again when it comes back. Together with nodes that lose their data, it could give those
+    /// clients a quorum.
     ///
-    /// The node to be removed may be unreachable. So may a node that the operator has declared permanently gone.
+    /// The node to be removed may be unreachable. So may a node that the operator has declared
+    /// permanently gone.
     pub(crate) fn validate_presence(&self) -> Result<(), Refusal> {
         if !self.plan.new.protections.node_set_closed() {
             return Ok(());
@@ -87,32 +93,35 @@ impl View<'_> {
         require(self.plan.before.blocking(), closed.len())?;
         self.validate_presence()?;
 
-        // No lock of the old set can be renewed from now on, so each ends within the length of a quarantine.
+        // No lock of the old set can be renewed from now on, so each ends within the length of a
+        // quarantine.
         let guard = &self.plan.new;
         let ends = if guard.protections.node_set_wait() { now.saturating_add(guard.quarantine) } else { now };
         Ok(Closure { closed, was_serving: self.serves_old_set(), ends })
     }
 
-    /// The floor that the nodes get when the new set is settled. This view must have been taken after the wait in
-    /// `closure` ended.
+    /// The floor that the nodes get when the new set is settled. This view must have been taken
+    /// after the wait in `closure` ended.
     ///
-    /// Returns `None` if the wait must be repeated, because too many nodes lost their data during it, or because a
-    /// node was still serving the old set.
+    /// Returns `None` if the wait must be repeated, because too many nodes lost their data during
+    /// it, or because a node was still serving the old set.
     pub(crate) fn floor_after(&self, closure: &Closure) -> Result<Option<u64>, Refusal> {
         let protections = &self.plan.new.protections;
         if protections.node_set_closed() && (closure.was_serving || self.serves_old_set()) {
             return Ok(None);
         }
 
-        // Count the nodes that were closed throughout the wait. That is only certain if their incarnation is unchanged.
+        // Count the nodes that were closed throughout the wait. That is only certain if their
+        // incarnation is unchanged.
         let always_closed = self.closed().iter().filter(|node| closure.closed.contains(node)).count();
         if !self.plan.before.blocked_by(always_closed) {
             return Ok(None);
         }
 
-        // If a node of the new set is silent, require a quorum of the new set to vouch for past tokens (see
-        // `is_witness`). That quorum overlaps every quorum of either set, so its counter bounds cover all tokens. If
-        // every node of the new set has replied, accept fewer, because there is nobody else to ask.
+        // If a node of the new set is silent, require a quorum of the new set to vouch for past
+        // tokens (see `is_witness`). That quorum overlaps every quorum of either set, so its
+        // counter bounds cover all tokens. If every node of the new set has replied, accept fewer,
+        // because there is nobody else to ask.
         if self.new_nodes().any(|node| node.status == MemoryStatus::Unknown) {
             let witnesses = self.new_nodes().filter(|node| is_witness(node)).count();
             require(self.plan.new.quorum.size(), witnesses)?;
@@ -122,14 +131,15 @@ impl View<'_> {
         Ok(Some(floor))
     }
 
-    /// The highest counter bound of the nodes that have reported one. None of their fencing counters exceeds it.
+    /// The highest counter bound of the nodes that have reported one. None of their fencing
+    /// counters exceeds it.
     pub(crate) fn counter_bound(&self) -> u64 {
         self.nodes.iter().filter_map(|node| node.counter_bound).max().unwrap_or(0)
     }
 
-    /// The floor for the added node, or `None` until a quorum of admitted old nodes has reported its counters. That
-    /// is enough to cover every token: the added node has not voted yet, so any quorum that stored a token overlaps
-    /// the reporting nodes.
+    /// The floor for the added node, or `None` until a quorum of admitted old nodes has reported
+    /// its counters. That is enough to cover every token: the added node has not voted yet, so any
+    /// quorum that stored a token overlaps the reporting nodes.
     pub(crate) fn floor_of_joining(&self) -> Option<u64> {
         let reporting =
             self.old_nodes().filter(|node| node.counter_bound.is_some() && node.status.may_grant());
@@ -153,8 +163,8 @@ impl View<'_> {
     }
 }
 
-/// Whether the node can vouch for past tokens: it reported a counter bound, and has a final floor that covers any
-/// tokens it lost.
+/// Whether the node can vouch for past tokens: it reported a counter bound, and has a final floor
+/// that covers any tokens it lost.
 fn is_witness(node: &SeenNode<'_>) -> bool {
     let has_final_floor =
         node.status.marker().is_some_and(|marker| marker.floor.is_some() && !marker.provisional);

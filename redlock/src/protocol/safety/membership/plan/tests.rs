@@ -11,7 +11,8 @@ const OPENED: NodeSetConfig = NodeSetConfig { nodes: 2, stage: Stage::Open { nod
 const PLANNED: &str = "set 0 3 a b c\nplan 1 2 a b";
 const BOTH_SETS: &str = "set 0 3 a b c\nset 1 2 a b";
 
-/// The removal of `c` from the list `b`, `a`, `c`. The first node is admitted, and all store these lines.
+/// The removal of `c` from the list `b`, `a`, `c`. The first node is admitted, and all store these
+/// lines.
 fn removal(second: MemoryStatus, third: MemoryStatus, lines: &str) -> View<'static> {
     static PLAN: LazyLock<Plan> = LazyLock::new(|| plan(3, (2, Role::Leaves)));
 

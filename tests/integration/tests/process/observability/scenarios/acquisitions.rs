@@ -31,7 +31,8 @@ pub(super) fn a_node_lags(stage: &Stage) {
     let links: Vec<_> = fleet.iter().map(|server| faulty(server, false)).collect();
     let builder = Locks::builder().restart_guard(false).ttl(support::LONG).node_timeout(support::LONG);
 
-    // If another node were still connecting or unchecked, the first round would wait for the hung one.
+    // If another node were still connecting or unchecked, the first round would wait for the hung
+    // one.
     let locks = stage.init(links.iter().fold(builder, |builder, link| builder.node(link.clone())));
     links[0].hang();
 

@@ -161,7 +161,8 @@ pub(super) fn token_outlasts_the_grace(stage: &Stage) {
     assert_eq!(support::servers_with(&fleet, &format!("redlock:{name}")), 1);
 }
 
-/// The warning names the token that is left, and neither a dropped one nor one whose owner is still there.
+/// The warning names the token that is left, and neither a dropped one nor one whose owner is still
+/// there.
 pub(super) fn token_is_forgotten(stage: &Stage) {
     let fleet = fleet(1);
     let locks = stage.build(support::builder(&fleet).ttl(support::SHORT_TTL));

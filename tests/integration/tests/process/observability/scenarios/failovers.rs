@@ -1,4 +1,5 @@
-//! Behind sentinels, the log and the operator's report name each cause that leaves a planned failover unprotected.
+//! Behind sentinels, the log and the operator's report name each cause that leaves a planned
+//! failover unprotected.
 
 use std::time::Duration;
 

@@ -170,7 +170,8 @@ pub(super) fn redis_certificates_expire(stage: &Stage) {
     });
 }
 
-/// The servers restart for their new certificates, which ends the warnings without the hourly handshake.
+/// The servers restart for their new certificates, which ends the warnings without the hourly
+/// handshake.
 pub(super) fn certificates_of_other_stores_expire(stage: &Stage) {
     let files = expiring();
     let memcached = MemcachedServer::options().tls(files.server(true)).start().unwrap();
@@ -193,7 +194,8 @@ pub(super) fn certificates_of_other_stores_expire(stage: &Stage) {
     });
 }
 
-/// The last node keeps its old certificates. Its warnings show that the first one has been checked too.
+/// The last node keeps its old certificates. Its warnings show that the first one has been checked
+/// too.
 pub(super) fn renewal_under_an_open_connection_raises_no_warning(stage: &Stage) {
     let files = [expiring(), expiring()];
     let servers =

@@ -4,7 +4,8 @@ local function granted(counter, token)
     return {DONE, now, counter}
 end
 
--- Returns the fencing counter (0 if there is none) and its stored text, or nothing if the text is invalid.
+-- Returns the fencing counter (0 if there is none) and its stored text, or nothing if the text is
+-- invalid.
 local function read_counter(counter_key)
     local text = call('GET', counter_key) or '0'
     local digits = string.match(text, DESCRIBED_COUNTER) or string.match(text, BARE_COUNTER)

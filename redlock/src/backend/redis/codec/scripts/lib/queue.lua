@@ -22,7 +22,8 @@ local function is_behind(queue, at, ticket)
     end
 end
 
--- Splits a queue into the entries before and after `ticket`, and says whether it has an entry for it.
+-- Splits a queue into the entries before and after `ticket`, and says whether it has an entry for
+-- it.
 local function split_queue(queue, ticket)
     local at = string.find(queue, ticket, 1, true)
     if at then return string.sub(queue, 1, at - 1), string.sub(queue, at + ENTRY_LENGTH), true end
@@ -33,7 +34,8 @@ local function split_queue(queue, ticket)
     return string.sub(queue, 1, cut), string.sub(queue, cut + 1), false
 end
 
--- Finds the last live entry. Returns the entries up to it, its ticket, and its remaining milliseconds.
+-- Finds the last live entry. Returns the entries up to it, its ticket, and its remaining
+-- milliseconds.
 local function last_live_entry(queue)
     for at = #queue - ENTRY_LENGTH + 1, 1, -ENTRY_LENGTH do
         local millis = entry_millis(queue, at)

@@ -47,7 +47,8 @@ local function clock_shift(key, last)
     local left = call('PTTL', key)
     local earliest = math.floor(now / MICROS_PER_MILLI) + left
     if left < 0 or earliest == last then return 0 end
-    -- Before Redis 7.2 the clock advances during a script, so the expiry is known only within two bounds.
+    -- Before Redis 7.2 the clock advances during a script, so the expiry is known only within two
+    -- bounds.
     local after = call('TIME')
     local latest = after[1] * 1000 + math.floor(after[2] / MICROS_PER_MILLI) + left
     return earliest <= last and last <= latest and 0 or latest - last
