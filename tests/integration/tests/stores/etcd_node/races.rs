@@ -7,6 +7,7 @@ use futures::FutureExt as _;
 use redlock::node::{Description, Effect, Fence, NodeErrorKind, RevokeRequest};
 use redlock_testkit::asking::{acquisition, extension, from_now, owner, raising, release_behind, ttl};
 use redlock_testkit::moved_env::MovedEnv;
+use redlock_testkit::support::LIMIT;
 
 use super::relay::{Answer, Relay};
 use super::*;
@@ -53,7 +54,7 @@ fn release_does_not_wait_for_the_long_timeout_of_a_hung_extension() {
     request.description = Some(Description::new("web-3"));
     let mut hung = Arc::clone(&node).extend(request);
     assert!((&mut hung).now_or_never().is_none());
-    arrival.recv().unwrap();
+    arrival.recv_timeout(LIMIT).unwrap();
 
     eventually("the release is confirmed", || release(&node, "a", 1).is_ok());
 
