@@ -6,9 +6,12 @@ With --check, it only names the comments that it would change.
 Only comments on lines of their own are wrapped, and only paragraphs that have a line that is too long.
 Tables, headings, code blocks, indented commands, commented-out settings and the targets of links
 stay as they are. A link or a span of code is never split.
+
+The script does not parse the code, so it also wraps comments inside strings and here-documents.
 """
 
 import argparse
+import os
 import re
 import subprocess
 import sys
@@ -32,12 +35,13 @@ EXCLUDED = {
 HASH_SUFFIXES = {".conf", ".py", ".service", ".sh", ".toml", ".yaml", ".yml"}
 HASH_NAMES = {".gitattributes", "Dockerfile"}
 
-LIST_MARKER = re.compile(r" *([-*]|\d+\.) ")
+LIST_MARKER = re.compile(r" *([-*+]|\d+\.) ")
 NOT_PROSE = re.compile(
     r"""\| | \#+\s | >          # A table, a heading or a quotation.
     | \[[^]]+\]:\s\S+$          # The target of a link.
     | .*\S\s{3}                 # Aligned columns.
     | [A-Z]\w+= | \w+:\s[{\[]   # A setting that is commented out.
+    | \S+(\s=)?\s?\S*[^\s.,:;]$ # The same, or the underline of a heading: too few words for prose.
     | include: | shellcheck\s   # A directive.""",
     re.VERBOSE,
 )
@@ -106,13 +110,16 @@ def paragraphs(lines: list[str], marker: str) -> Iterator[Paragraph]:
         content = text.lstrip()
         indentation = len(text) - len(content)
 
-        is_fence = content.startswith("```")
+        is_fence = content.startswith(("```", "~~~"))
         if is_fence:
             is_in_code_block = not is_in_code_block
+        elif not re.match(rf"\s*{marker}", line):
+            is_in_code_block = False
         is_prose = bool(content) and not (is_fence or is_in_code_block or NOT_PROSE.match(content))
         item = LIST_MARKER.match(text)
+        may_continue = is_prose and not item and not content.startswith("SAFETY:")
 
-        if current and is_prose and not item and (prefix, indentation) == (current.prefix, len(current.lead)):
+        if current and may_continue and (prefix, indentation) == (current.prefix, len(current.lead)):
             current.texts.append(content)
             continue
 
@@ -152,6 +159,7 @@ def main() -> int:
         "--check", action="store_true", help="change nothing, and fail if a comment is too wide"
     )
     only_checks = parser.parse_args().check
+    os.chdir(Path(__file__).resolve().parents[2])
 
     places: list[str] = []
     for path in tracked_files():
@@ -159,11 +167,11 @@ def main() -> int:
         if marker is None:
             continue
 
-        lines = path.read_text(encoding="utf-8").split("\n")
+        lines = path.read_text(encoding="utf-8", errors="surrogateescape").split("\n")
         changed = wrap(lines, marker)
         places += [f"{path}:{number}" for number in changed]
         if changed and not only_checks:
-            path.write_text("\n".join(lines), encoding="utf-8")
+            path.write_text("\n".join(lines), encoding="utf-8", errors="surrogateescape")
 
     if only_checks and places:
         print(*places, sep="\n", file=sys.stderr)
