@@ -323,8 +323,8 @@ pub enum AcquireError {
         /// The maximum.
         max: Duration,
     },
-    /// A node's locks end with their holder, so it cannot support
-    /// [`Lock::hold_at_least`](crate::Lock::hold_at_least).
+    /// A node releases a lock when its holder exits, so
+    /// [`Lock::hold_at_least`](crate::Lock::hold_at_least) is not supported.
     #[error(
         "a lock cannot outlast its holder on {node}, so it cannot have a minimum hold time; use another \
          kind of store"

@@ -75,9 +75,8 @@ impl LocksBuilder {
         Ok((driver, settings))
     }
 
-    /// Adds the error with which `build` would fail, if any, to the report. Skips this check if the
-    /// report already shows that the nodes cannot grant locks even after their quarantines, unless
-    /// the nodes are new.
+    /// Adds the error with which `build` would fail, if any, to the report. The check runs only if
+    /// the nodes are new, or can grant locks now or after their quarantines.
     async fn with_start_error(&self, report: Report, env: &Arc<dyn Env>, nodes: &[Arc<dyn Node>]) -> Report {
         let readiness = report.readiness();
         if readiness.ready_in().is_none() && !readiness.is_new() {

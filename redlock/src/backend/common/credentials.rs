@@ -115,8 +115,8 @@ impl Provider {
     }
 }
 
-/// One call to the provider. If the call is abandoned, as after a timeout, its future is dropped on
-/// a helper thread too.
+/// One call to the provider. Its future is polled on helper threads. If the call is abandoned, as
+/// after a timeout, the future is also dropped on one.
 struct Call {
     /// `None` once the future has completed or panicked.
     future: Option<BoxFuture<'static, Result<Credentials, String>>>,

@@ -46,8 +46,8 @@ pub struct RedisConfig {
     pub(crate) sentinel_login: Login,
     pub(super) restart_guard: bool,
     pub(super) trust_aof: bool,
-    /// Whether to assume that the ACL user may run `CONFIG GET`, as `trust_aof` requires, even if
-    /// this client only reads.
+    /// Whether preflight assumes that the ACL user may run `CONFIG GET`. Unlike `trust_aof`, which
+    /// needs that command, this stays set for a read-only client.
     pub(crate) expects_config_get: bool,
     /// The quarantine settings for a Cluster, which has no marker. Unused otherwise.
     pub(crate) quarantine: QuarantineTimer,

@@ -22,7 +22,7 @@ use crate::node::{
     Description, Fence, Grant, NodeError, NodeErrorKind, OwnerId, Raise, Refusal, RefusalReason, Reply,
 };
 
-/// The maximum number of attempts when other clients keep changing the name concurrently.
+/// The maximum number of attempts when other clients keep writing to the lock's znodes.
 pub(super) const MAX_ATTEMPTS: usize = 8;
 /// An allowance for the reply's latency, added to the time that the session must outlast.
 const REPLY_TIME: Duration = Duration::from_millis(200);

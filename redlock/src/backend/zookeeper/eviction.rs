@@ -69,8 +69,8 @@ pub(super) async fn evict_stalled(
 async fn evict(client: &Client, path: String) -> Result<(), Error> {
     let Some(stat) = client.check_stat(&path).await? else { return Ok(()) };
 
-    // A persistent znode with a waiter's name is the fencing counter of a nested prefix, so keep
-    // it.
+    // Waiters are ephemeral. A persistent znode at this path is a fencing counter of a client whose
+    // prefix is nested in ours, so keep it.
     if stat.ephemeral_owner == 0 {
         return Ok(());
     }

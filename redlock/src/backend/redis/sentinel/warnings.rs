@@ -86,7 +86,8 @@ impl Warnings {
         !is_known
     }
 
-    /// Marks the matching causes as resolved, so that they end unless they are seen again.
+    /// Marks the matching causes as resolved. Their warnings then expire `RETENTION` after the
+    /// cause was last seen.
     pub(super) fn resolve(&self, is_resolved: impl Fn(&Risk) -> bool) {
         for warning in lock(&self.0).iter_mut() {
             if is_resolved(&warning.cause) {

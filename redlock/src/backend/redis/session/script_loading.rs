@@ -130,8 +130,8 @@ impl Bundle {
         }
     }
 
-    /// Adds the short receipt to a server that only has the full one. This only benefits later
-    /// clients, so the replies are not awaited.
+    /// Loads [`Receipt::Short`] on a server that only has [`Receipt::Full`], so that later clients
+    /// start faster. Does not wait for the replies.
     pub(crate) fn leave_short_receipt(&self, connection: &Connection) {
         for text in [self.short_receipt(), self.revision_script.clone()] {
             // The first poll sends the command.

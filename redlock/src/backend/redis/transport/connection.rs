@@ -423,7 +423,7 @@ impl Outcome {
             },
             Self::NotSent(failure) => Err(failure),
             Self::Lost(why) if is_first => Err(closed_early(&format!("no reply to {name}: {why}"))),
-            // The server has replied before, so there is no need to ask whether it is Redis.
+            // The server has replied before, so leave out the hint that it may not be Redis.
             Self::Lost(why) => {
                 let detail = format!("the connection ended before the reply to {name}: {why}");
                 Err(Failure::new(NodeErrorKind::Unreachable, detail))
