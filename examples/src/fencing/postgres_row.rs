@@ -14,8 +14,8 @@ CREATE TABLE account (
 );
 ";
 
-/// Reads a balance and stores the token, which locks out all earlier holders. Creates a missing
-/// account.
+/// Reads a balance and stores the token, which locks out all earlier holders.
+/// Creates a missing account.
 pub async fn read(db: &Client, id: i64, token: FencingToken) -> Result<i64, StoreError> {
     let sql = "INSERT INTO account (id, token) VALUES ($1, $2)
                ON CONFLICT (id) DO UPDATE SET token = $2 WHERE account.token <= $2
