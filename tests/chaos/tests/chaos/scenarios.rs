@@ -50,9 +50,13 @@ macro_rules! in_containers {
 }
 
 macro_rules! in_tier {
-    (FIRST_TIER $test:item) => {
+    // A client retries its releases until its locks expire, which takes minutes in these scenarios.
+    // In one process, the clients of finished tests would use up a low limit of open files.
+    (FIRST_TIER fn $name:ident() $body:block) => {
         #[test]
-        $test
+        fn $name() {
+            redlock_testkit::isolated(|| $body);
+        }
     };
     (SECOND_TIER $test:item) => {
         #[test]
