@@ -42,7 +42,9 @@ fn servers_of_the_readme_survive_a_restart() {
     let shutdown = "for port in 7001 7002 7003; do redis-cli -p $port shutdown nosave || true; done";
     let _stop = CleanUp::new(&ports.insert(shutdown), folder.path());
     let start = || {
-        run(servers);
+        // Newer versions of Redis exit if the locale is not installed, as after SSH to a new
+        // machine.
+        run(&format!("export LANG=xx_XX.UTF-8\n{servers}"));
         for port in ports.0 {
             eventually("the server starts", || TcpStream::connect(("127.0.0.1", port)).is_ok());
         }
