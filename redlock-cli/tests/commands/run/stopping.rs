@@ -32,7 +32,10 @@ fn stop_timeout_kills_all_before_the_release() {
 
 #[test]
 fn drain_behind_a_shell_outlasts_grace() {
-    let service = "trap 'sleep 0.5; echo drained; exit' TERM; echo ready; while :; do sleep 0.05; done";
+    // The empty line needs a live reader. The result bypasses that reader, which is stopped as soon
+    // as the service has exited.
+    let drain = "sleep 0.5; echo && echo drained >&3; exit";
+    let service = &format!("trap '{drain}' TERM; echo ready; while :; do sleep 0.05; done");
     for (wrapper, limit) in [
         #[cfg(linux_side)] // Only `/proc` shows that cat is no service.
         ("sh -c \"$0\" | cat; echo next", &[][..]),
@@ -40,11 +43,12 @@ fn drain_behind_a_shell_outlasts_grace() {
         ("trap exit TERM; sh -c \"$0\" & wait", &["--stop-timeout", "1h"]),
     ] {
         let sandbox = Sandbox::new();
-        let arguments = [&["--grace", "0.05"], limit, &["a", "bash", "-c", wrapper, service]].concat();
+        let script = format!("exec 3>&1; {wrapper}");
+        let arguments = [&["--grace", "0.05"], limit, &["a", "bash", "-c", &script, service]].concat();
         let mut leader = Process::start(sandbox.redlock("elect", &arguments));
         assert_eq!(leader.line(), "ready");
         leader.signal(Signal::TERM);
-        assert_eq!(leader.finish().stdout, "drained\n", "{wrapper}");
+        assert_eq!(leader.finish().stdout.trim(), "drained", "{wrapper}");
     }
 }
 

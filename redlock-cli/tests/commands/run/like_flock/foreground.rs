@@ -74,7 +74,8 @@ fn slow_front_reports_ctrl_c_before_the_closed_terminal() {
 fn ctrl_z_is_ignored_without_a_shell() {
     let line = "exec sh -c 'trap - TSTP; locked work a; echo went on; read line'";
     for wrapper in [RUN, ELECT] {
-        screen("dash", wrapper, line, &[RUNS, CTRL_Z, END, See("went on")]);
+        // The command must still be running when the key arrives, and not just be exiting.
+        screen("dash", wrapper, line, &[RUNS, CTRL_Z, Feed("on"), See("fed on"), END, See("went on")]);
     }
 }
 
