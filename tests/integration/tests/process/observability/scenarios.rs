@@ -145,6 +145,8 @@ scenarios! {
         #[ignore = "second tier: needs real time"]
         full_caches_raise_no_warning,
         #[ignore = "second tier: needs real time"]
+        cache_of_a_few_large_values_raises_no_warning,
+        #[ignore = "second tier: needs real time"]
         clocks_far_from_each_other_warn,
     }
 }

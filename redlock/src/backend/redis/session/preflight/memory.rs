@@ -20,6 +20,8 @@ pub(super) struct Memory<'a> {
     limit: u64,
     /// `None` if the server does not report them.
     keys: Option<KeyCounts>,
+    /// Whether the server has evicted a key since its statistics were last reset.
+    has_evicted: bool,
 }
 
 /// Key counts, summed over all databases.
@@ -43,6 +45,7 @@ impl<'a> Memory<'a> {
             used: number("used_memory")?.saturating_sub(buffers),
             limit: number("maxmemory")?,
             keys: KeyCounts::from_info(info),
+            has_evicted: number("evicted_keys").is_some_and(|count| count > 0),
         })
     }
 
@@ -93,8 +96,14 @@ impl<'a> Memory<'a> {
     /// is worse than a missing one.
     fn has_expiring_data(&self) -> bool {
         let Some(keys) = self.keys else { return true };
-        let permanent = keys.all.saturating_sub(keys.expiring);
 
+        // The server has made room before, and still has keys to evict. A cache of a few large
+        // values looks like this.
+        if self.has_evicted && keys.expiring > 0 {
+            return true;
+        }
+
+        let permanent = keys.all.saturating_sub(keys.expiring);
         keys.expiring > FEW_KEYS || keys.expiring >= permanent
     }
 }
@@ -160,6 +169,17 @@ mod tests {
 
             assert_eq!(warning.is_some(), warns, "{more}");
             assert!(memory("allkeys-lru", 990, &more).forecast().finding.is_none());
+        }
+    }
+
+    #[test]
+    fn server_that_evicts_is_a_cache_while_it_has_keys_with_a_ttl() {
+        for (evicted, expiring, warns) in [(0, 8, true), (1, 8, false), (1, 0, true)] {
+            let more = format!("evicted_keys:{evicted}\r\n{}", keyspace(100, expiring));
+
+            let warning = memory("volatile-lru", 990, &more).forecast().finding;
+
+            assert_eq!(warning.is_some(), warns, "{more}");
         }
     }
 

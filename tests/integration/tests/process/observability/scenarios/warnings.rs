@@ -257,6 +257,10 @@ fn nearly_fill(server: &RedisServer, filler: Filler) {
         }
     }
 
+    leave_little_memory(server);
+}
+
+fn leave_little_memory(server: &RedisServer) {
     let info = server.command(&["INFO", "memory"]).unwrap();
     let used = info.text().unwrap().lines().find_map(|line| line.strip_prefix("used_memory:"));
     let used: u64 = used.unwrap().parse().unwrap();
@@ -288,6 +292,28 @@ pub(super) fn full_caches_raise_no_warning(stage: &Stage) {
         set(server, "maxmemory-policy", policy);
         nearly_fill(server, filler);
     }
+
+    let _locks = stage.init(patient().nodes(fleet.urls()).allow_eviction(true));
+    await_change(stage, &fleet.server(2).address(), "memory", 1.0, BEGINS);
+
+    assert_eq!(stage.recorder.value("redlock_node_warnings", &[]), 1.0);
+}
+
+/// The last server cannot evict anything. Its warning shows that the first has been checked too.
+pub(super) fn cache_of_a_few_large_values_raises_no_warning(stage: &Stage) {
+    let options = RedisServer::options().arg("--maxmemory-policy", "volatile-lru");
+    let fleet = RedisFleet::start_with(3, &options).unwrap();
+    nearly_fill(fleet.server(2), Filler::Permanent);
+
+    let cache = fleet.server(0);
+    set(cache, "maxmemory", "64mb");
+    for number in 0..40 {
+        let page = format!("page{number}");
+        cache.command(&["INCR", &format!("visits{number}")]).unwrap();
+        cache.command(&["SET", &page, "", "EX", "3600"]).unwrap();
+        cache.command(&["SETRANGE", &page, "6000000", "x"]).unwrap();
+    }
+    leave_little_memory(cache);
 
     let _locks = stage.init(patient().nodes(fleet.urls()).allow_eviction(true));
     await_change(stage, &fleet.server(2).address(), "memory", 1.0, BEGINS);
