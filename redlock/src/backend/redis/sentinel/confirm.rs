@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot};
 
+use super::isolation;
 use super::listing::{MasterInfo, read_info};
 use super::suspects::evidence_timeout;
 use super::warnings::{Risk, report_protection, warn};
@@ -89,6 +90,15 @@ struct CheckedGrant {
     grant: HeldGrant,
     /// The master's replication offset at that check. It covers the grant's write.
     position: Position,
+    /// Whether the master was [isolated](MasterInfo::is_isolated) at that check.
+    is_isolated: bool,
+}
+
+/// The state of the master at one check.
+struct CheckedMaster {
+    connection: Arc<Connection>,
+    position: Position,
+    is_isolated: bool,
 }
 
 /// Sends a vote with `send`. Behind sentinels, a grant is checked before it reaches `callback`.
@@ -221,7 +231,7 @@ pub(crate) async fn confirm_grants(state: &NodeState) -> Infallible {
         let checked = Box::pin(check(state, timeout)).await;
         let new_grants = state.failover.checks.finish();
 
-        let (connection, position) = match checked {
+        let CheckedMaster { connection, position, is_isolated } = match checked {
             Ok(checked) => checked,
             Err(failure) => {
                 for grant in waiting.drain(..).map(|checked| checked.grant).chain(new_grants) {
@@ -235,7 +245,7 @@ pub(crate) async fn confirm_grants(state: &NodeState) -> Infallible {
         if has_renewal && state.failover.master().replicas.await_acks(position) {
             state.failover.acks_due.notify_one();
         }
-        waiting.extend(new_grants.into_iter().map(|grant| CheckedGrant { grant, position }));
+        waiting.extend(new_grants.into_iter().map(|grant| CheckedGrant { grant, position, is_isolated }));
 
         for checked in std::mem::take(&mut waiting) {
             match conclude(state, &connection, &checked) {
@@ -266,9 +276,8 @@ async fn next_check(state: &NodeState, waiting_since: Option<Instant>) -> Durati
     }
 }
 
-/// Runs one check, and records the master's replicas. Returns the connection that was used, and the
-/// master's replication offset.
-async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>, Position), Failure> {
+/// Runs one check, and records the master's replicas.
+async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Failure> {
     let session = state.connectivity.now().session().cloned().ok_or_else(ended)?;
     let connection = &session.connection;
 
@@ -279,7 +288,8 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>,
     else {
         return Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to INFO within {timeout:.1?}")));
     };
-    let MasterInfo { replication_id, predecessor_id, offset, replicas } = MasterInfo::parse(&info?)?;
+    let MasterInfo { replication_id, predecessor_id, offset, replicas, is_isolated } =
+        MasterInfo::parse(&info?)?;
 
     // Discard the reply if the connection has ended. The shared state may already describe the
     // replicas of a different master.
@@ -303,7 +313,9 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>,
         state.failover.inquiry_due.notify_one();
         state.failover.suspected.notify_one();
     }
-    Ok((Arc::clone(connection), Position { offset, reached_at: now }))
+
+    let position = Position { offset, reached_at: now };
+    Ok(CheckedMaster { connection: Arc::clone(connection), position, is_isolated })
 }
 
 /// Returns the result of a grant after a check on `connection`, or `None` if the grant must wait.
@@ -344,6 +356,11 @@ fn conclude(
             }
             for gap in gaps {
                 warn(state, Risk::Replica(gap));
+            }
+
+            // The master should have refused this write, because it may have been replaced.
+            if checked.is_isolated {
+                return Some(Err(isolation::refusal()));
             }
             Some(Ok(()))
         }
@@ -433,9 +450,10 @@ mod tests {
         let server = FakeRedis::start().await;
         let earlier = connect(server.config()).await.session().unwrap();
         let node = connect(server.config()).await;
-        let (connection, position) = check(&node.state, TEST_TIMEOUT).await.unwrap();
+        let CheckedMaster { connection, position, is_isolated } =
+            check(&node.state, TEST_TIMEOUT).await.unwrap();
 
-        let checked = CheckedGrant { grant: held_grant(&earlier), position };
+        let checked = CheckedGrant { grant: held_grant(&earlier), position, is_isolated };
         assert_eq!(conclude(&node.state, &connection, &checked), Some(Err(ended())));
     }
 

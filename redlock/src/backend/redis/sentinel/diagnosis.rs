@@ -11,7 +11,7 @@ use crate::backend::common::diagnosis::on_io_thread;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Ttl;
-use crate::node::{Diagnosis, FindingKind, Severity};
+use crate::node::{Cause, Diagnosis, FindingKind, Severity};
 
 pub(crate) fn diagnosis(state: &Arc<NodeState>) -> Diagnosis {
     on_io_thread(&state.env, state, |state, locks| Box::pin(async move { diagnose(&state, locks.ttl).await }))
@@ -39,7 +39,11 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
         let what = format!("a planned failover can give a lock a second holder: {}", cause.description());
         findings.push(warning(what, cause.advice()));
     }
-    if let Err(failure) = confirmed {
+
+    // Missing replicas have a finding of their own.
+    if let Err(failure) = confirmed
+        && failure.cause != Cause::NoReplicas
+    {
         let what = format!("grants no lock now: {}", failure.detail);
         findings.push(warning(what, "check again in a minute"));
     }

@@ -1,5 +1,4 @@
-//! A diagnostic check that the locks of an isolated master expire before its successor starts
-//! granting locks.
+//! Checks that the locks of an isolated master expire before its successor starts granting locks.
 //!
 //! A master that is cut off from its replicas keeps renewing locks for `min-replicas-max-lag`, and
 //! the last renewal is valid for one TTL. Its successor is promoted after
@@ -8,11 +7,15 @@
 //! ```text
 //! lag + TTL + MARGIN <= down-after + quarantine
 //! ```
+//!
+//! Early releases of Redis 6, such as 6.2.6, let scripts write despite `min-replicas-to-write`. The
+//! client therefore refuses the grants of a master that reports no good replica.
 
 use std::time::Duration;
 
 use super::diagnosis::warning;
 use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::failure::refused_command;
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::session::preflight;
 use crate::backend::redis::session::state::{NodeState, Session};
@@ -27,6 +30,23 @@ const DEFAULT_LAG: Duration = Duration::from_secs(10);
 /// The lowest lag limit that we advise. Replicas report once a second, so a lower one could stop a
 /// healthy master.
 const MIN_LAG: Duration = Duration::from_secs(2);
+
+/// The error with which Redis refuses a write for lack of replicas.
+const NO_REPLICAS: &str = "NOREPLICAS Not enough good replicas to write";
+
+/// The error for a grant from an isolated master.
+pub(super) fn refusal() -> Failure {
+    refused_command("writes", NO_REPLICAS)
+}
+
+/// Reports an isolated master as unable to grant locks, even if it has accepted the test write.
+pub(crate) fn report_isolation(findings: &mut [FindingKind]) {
+    for finding in findings {
+        if matches!(finding, FindingKind::LacksReplicas { .. }) {
+            *finding = FindingKind::RefusesWrites { reason: NO_REPLICAS.to_owned(), setting: None };
+        }
+    }
+}
 
 /// The time for which a master accepts writes after it has lost its replicas.
 pub(super) enum WriteLimit {

@@ -24,6 +24,8 @@ pub(super) struct MasterInfo {
     /// The master's current replication offset.
     pub(super) offset: u64,
     pub(super) replicas: Vec<ListedReplica<Endpoint>>,
+    /// Whether `min-replicas-to-write` is enabled, and no replica is recent enough to count for it.
+    pub(super) is_isolated: bool,
 }
 
 /// An entry in a reply to `SENTINEL REPLICAS`.
@@ -59,6 +61,7 @@ impl MasterInfo {
             // date.
             offset: number(field(info, "master_repl_offset")).unwrap_or(u64::MAX),
             replicas: lines.filter_map(parse_listed).collect(),
+            is_isolated: field(info, "min_slaves_good_slaves") == Some("0"),
         })
     }
 }
@@ -148,6 +151,7 @@ mod tests {
             predecessor_id: String::new(),
             offset: 9,
             replicas,
+            is_isolated: false,
         };
 
         assert_eq!(MasterInfo::parse(info), Ok(expected));

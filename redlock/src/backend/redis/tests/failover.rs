@@ -67,6 +67,22 @@ async fn renewal_still_waits_after_a_transient_failure_of_wait() {
 }
 
 #[tokio::test]
+async fn grants_of_an_isolated_master_do_not_count() {
+    let group = Group::start().await;
+    group.acknowledge(100);
+
+    group.master.set(&[("min_slaves_good_slaves", "0")]);
+    for vote in [acquire(&group.node), extend(&group.node)] {
+        let error = in_time(vote).await.unwrap_err();
+        assert_eq!((error.kind, error.effect), (NodeErrorKind::ReadOnly, Effect::Unknown), "{error}");
+    }
+
+    group.master.set(&[("min_slaves_good_slaves", "1")]);
+    in_time(acquire(&group.node)).await.unwrap();
+    in_time(extend(&group.node)).await.unwrap();
+}
+
+#[tokio::test]
 async fn no_grant_counts_without_a_listing() {
     let group = Group::start().await;
     group.master.set(&[("role", "slave")]);

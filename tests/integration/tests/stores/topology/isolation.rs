@@ -1,10 +1,12 @@
-//! `doctor` checks that the locks of an isolated master would end before its successor grants any.
+//! An isolated master stops granting locks, and `doctor` checks that they would end before its
+//! successor grants any.
 
 use redlock::LocksBuilder;
 use redlock::preflight::{Finding, Severity};
-use redlock_testkit::markdown;
+use redlock_testkit::redis_kind::RedisKind;
+use redlock_testkit::{markdown, on_every_redis};
 
-use super::switchover::slow_sentinels;
+use super::switchover::{await_replicas, slow_sentinels};
 use super::*;
 
 const LAG: &str = "min-replicas-max-lag";
@@ -42,6 +44,33 @@ fn configure(group: &RedisSentinels, lag: u32, down_after_millis: u32) {
     apply(group, "min-replicas-to-write 1");
     apply(group, &format!("{LAG} {lag}"));
     apply(group, &format!("SENTINEL SET mymaster down-after-milliseconds {down_after_millis}"));
+}
+
+on_every_redis!(master_without_replicas_grants_nothing);
+
+fn master_without_replicas_grants_nothing(redis: RedisKind) {
+    let group = steady_sentinels(RedisSentinels::start_with(&redis.options()).unwrap());
+    let master = group.server(0);
+    await_replicas(master, 2);
+    apply(&group, "min-replicas-to-write 1");
+    let locks = locks(by_sentinels(&group));
+    let guard = block_on(locks.lock("held").acquire()).unwrap();
+
+    group.server(1).kill();
+    group.server(2).kill();
+    await_replicas(master, 0);
+
+    let error = block_on(locks.lock("job").try_acquire()).unwrap_err();
+    assert!(format!("{error:#}").contains("min-replicas-to-write"), "{error:#}");
+    assert!(block_on(guard.extend()).is_err());
+    let readiness = block_on(locks.preflight()).readiness().to_string();
+    assert!(readiness.contains("NOREPLICAS"), "{readiness}");
+
+    let replica = redis.options().start().unwrap();
+    master.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]).unwrap();
+    replica.command(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).unwrap();
+    drop(block_on(locks.lock("job").wait_at_most(LIMIT).acquire()).unwrap());
+    block_on(guard.extend()).unwrap();
 }
 
 #[test]
