@@ -172,6 +172,27 @@ fn node_that_frees_its_locks_with_the_client_is_kept_until_they_expire() {
     assert!(driver.upgrade().is_none());
 }
 
+#[test]
+fn node_is_kept_for_the_validity_that_a_handoff_has_passed_on() {
+    let fleet = Fleet::new(3);
+    fleet.server(0).abilities.outlives_holder = false;
+    let client = fleet.run(fleet.builder(0..3).build()).unwrap();
+    let driver = std::sync::Arc::downgrade(&client.client.driver);
+    let first = fleet.run(client.lock(NAME).ttl(MAX_TTL).acquire()).unwrap();
+    let second = fleet.interrupt(client.lock(NAME).acquire(), || drop(first)).unwrap();
+    let remaining = second.remaining();
+    assert!(remaining > 2 * TTL);
+
+    second.let_expire();
+    drop(client);
+
+    fleet.time.advance(remaining - MOMENT);
+    assert!(driver.upgrade().is_some());
+
+    fleet.time.advance(SECOND);
+    assert!(driver.upgrade().is_none());
+}
+
 /// A lock on node 0, and in a second group on node 1.
 fn in_two_groups(fleet: &Fleet, ttls: [Duration; 2]) -> Lock {
     let second = fleet.run(fleet.builder(1..2).init()).unwrap();

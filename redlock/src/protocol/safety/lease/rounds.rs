@@ -162,6 +162,15 @@ impl LeaseMachine {
         Ttl::new(with_delay.max(remaining_min_hold)).unwrap_or(ttl)
     }
 
+    /// The time until which the nodes must keep the keys of a lease that is left to expire.
+    pub(crate) fn keys_needed_until(&self, now: Instant) -> Instant {
+        let after_ttl = now.saturating_add(self.on_nodes(self.terms.ttl, now).get());
+
+        // After a handoff from a holder with a longer TTL, the validity can exceed the current TTL.
+        let after_validity = self.session.valid_until().saturating_add(self.takeover_delay());
+        after_ttl.max(after_validity)
+    }
+
     /// Decides whether a reply counts for its round. It may be a vote, or the reply to a request to
     /// raise a fencing counter. The session records the sender, so that a server with two addresses
     /// counts only once.

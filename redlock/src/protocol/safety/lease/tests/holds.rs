@@ -62,6 +62,17 @@ fn acquire_ends_with_the_node_timeout_or_when_its_caller_gives_up() {
 }
 
 #[test]
+fn keys_are_needed_for_the_longer_of_ttl_and_validity() {
+    let long = Terms { takeover_delay: SECOND, ..PLAIN };
+    let short = Terms { ttl: Ttl::new(2 * SECOND).unwrap(), ..long };
+    let mut lease = offered(long);
+    assert_eq!(apply(&mut lease, Event::Begin(short), 5), Outcome::Done);
+
+    assert_eq!(lease.keys_needed_until(at(10)), at(VALID + 1_000));
+    assert_eq!(lease.keys_needed_until(at(9_000)), at(12_000));
+}
+
+#[test]
 fn acquire_reserves_one_token_for_each_possible_hold() {
     for (terms, span) in [(PLAIN, 3), (KEPT, 1), (Terms { is_shared: true, ..PLAIN }, 1)] {
         assert_eq!(acquire(terms, None).1.span, span);
