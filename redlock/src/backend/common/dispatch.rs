@@ -12,6 +12,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use futures::future::{Either, select};
 use tokio::sync::oneshot;
 
 use super::task::until;
@@ -97,7 +98,9 @@ impl Dispatch {
                 work().await
             });
 
-            if let Some(reply) = until(&*dispatch.env, give_up_at, &mut in_turn).await {
+            // `until` would box the work a second time.
+            let timer = dispatch.env.sleep_until(give_up_at);
+            if let Either::Left((reply, _)) = select(&mut in_turn, timer).await {
                 drop(in_turn);
                 drop(turn);
                 return callback(reply);
