@@ -14,7 +14,8 @@ pub fn eventually(what: &str, condition: impl FnMut() -> bool) {
 
 /// Pauses before each read, so that a long wait or a read that starts a process keeps no core busy.
 pub(crate) fn paced<T>(mut read: impl FnMut() -> T) -> impl FnMut() -> T {
-    let (start, mut pause) = (Instant::now(), Duration::ZERO);
+    let start = Instant::now();
+    let mut pause = Duration::ZERO;
     move || {
         thread::sleep(pause);
         let before = Instant::now();
