@@ -226,9 +226,9 @@ impl ZooKeeperConfig {
         Self { session_timeout: Some(timeout), ..self }
     }
 
-    /// How long a heartbeat may take, at most, to travel from the connected member to the leader.
-    /// It must be more than `tickTime` x (`syncLimit` + 1/2) of the servers' configuration. The
-    /// default is 12 s.
+    /// How long a heartbeat may take, at most, to travel from this client to the leader. It must
+    /// be more than `tickTime` x (`syncLimit` + 1/2) of the servers' configuration, plus the
+    /// latency to the connected member. The default is 12 s.
     ///
     /// A smaller value is unsafe. A leader that stalls for a while may then end the session sooner
     /// than this client expects ([`ZooKeeperNode`](super::ZooKeeperNode), "Sessions").

@@ -10,7 +10,8 @@
 //!   either reported the heartbeat, or lost its leader and disconnected us. The delay is at most
 //!   `tickTime` x (`syncLimit` + 1/2). It has to be this long, because a leader that stalls for a
 //!   shorter time sends no pings in the meantime, and may then expire sessions based on what it
-//!   knew before the stall.
+//!   knew before the stall. The delay counts from when the heartbeat was sent, so the configured
+//!   value must also cover its way to the member.
 //! * A successful write was ordered by the leader, so the session was alive at that moment.
 //! * So after a successful write that was sent at `t`, take the latest heartbeat that was sent
 //!   before `t` minus the touch delay. The session lives at least for the session timeout after
