@@ -149,7 +149,7 @@
 //! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
-//! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
+//! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection, and fails if the master is isolated. The tests `topology::switchover`, `topology::replicas` and `topology::isolation` show it | | |
 //!
 //! # The command
 //! `redlock run` and `elect` must stop their child command before its lock ends. The *front* is the

@@ -125,7 +125,9 @@ pub(crate) fn send_confirmed(
     let known_check = Arc::clone(&pipelined_check);
 
     send(Box::new(move |reply| {
-        let Ok(Reply::Granted(_)) = reply else { return callback(reply) };
+        if !reply.as_ref().is_ok_and(|reply| needs_check(&state_for_reply, write, reply)) {
+            return callback(reply);
+        }
         if let Some(notice) = notice {
             notice.send(None);
         }
@@ -141,6 +143,15 @@ pub(crate) fn send_confirmed(
     // A renewal almost always succeeds, so request its check now instead of waiting for the reply.
     if write == Write::Renewal {
         pipelined_check.get_or_init(|| state.failover.checks.request(timeout));
+    }
+}
+
+fn needs_check(state: &NodeState, write: Write, reply: &Reply) -> bool {
+    match reply {
+        Reply::Granted(_) => true,
+        // An isolated master may still store other callers' rejected grants and queue entries.
+        // Those would make the outage look like a busy lock.
+        Reply::Refused(_) => write == Write::Grant && state.failover.master().was_isolated,
     }
 }
 
@@ -306,6 +317,7 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<CheckedMaster, Fa
     let mut master = state.failover.master();
     master.replication_id = replication_id;
     master.predecessor_id = predecessor_id;
+    master.was_isolated = is_isolated;
     let has_new_suspect = master.replicas.update(Listing { requested_at, replicas }, now);
     drop(master);
 

@@ -40,10 +40,13 @@ pub(super) fn refusal() -> Failure {
 }
 
 /// Reports an isolated master as unable to grant locks, even if it has accepted the test write.
-pub(crate) fn report_isolation(findings: &mut [FindingKind]) {
+pub(crate) fn report_isolation(state: &NodeState, findings: &mut [FindingKind]) {
     for finding in findings {
         if matches!(finding, FindingKind::LacksReplicas { .. }) {
             *finding = FindingKind::RefusesWrites { reason: NO_REPLICAS.to_owned(), setting: None };
+
+            // A new client has not confirmed any grant yet, so this is how it finds out.
+            state.failover.master().was_isolated = true;
         }
     }
 }

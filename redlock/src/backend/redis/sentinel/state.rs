@@ -51,6 +51,9 @@ pub(super) struct Master {
     pub(super) replicas: ReplicaSet<Endpoint>,
     /// Whether the master has refused `WAIT` since that connection attempt.
     pub(super) refuses_wait: bool,
+    /// Whether the master was [isolated](super::listing::MasterInfo::is_isolated) when we last
+    /// asked.
+    pub(super) was_isolated: bool,
 }
 
 impl FailoverState {

@@ -4,9 +4,10 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use super::server::*;
+use crate::backend::redis::codec::scripts::code;
 use crate::backend::redis::{RedisConfig, RedisNode};
 use crate::env::lock;
-use crate::node::{Effect, Node, NodeErrorKind};
+use crate::node::{Effect, Node, NodeErrorKind, Reply};
 
 /// A master whose replica has not acknowledged its latest write.
 struct Group {
@@ -80,6 +81,20 @@ async fn grants_of_an_isolated_master_do_not_count() {
     group.master.set(&[("min_slaves_good_slaves", "1")]);
     in_time(acquire(&group.node)).await.unwrap();
     in_time(extend(&group.node)).await.unwrap();
+}
+
+#[tokio::test]
+async fn refusals_of_an_isolated_master_report_the_outage() {
+    let group = Group::start().await;
+    group.master.set(&[("min_slaves_good_slaves", "0")]);
+    in_time(acquire(&group.node)).await.unwrap_err();
+
+    group.master.state().next_code = code::MISSING;
+    assert_eq!(in_time(acquire(&group.node)).await.unwrap_err().kind, NodeErrorKind::ReadOnly);
+
+    group.master.set(&[("min_slaves_good_slaves", "1")]);
+    group.master.state().next_code = code::MISSING;
+    assert!(matches!(in_time(acquire(&group.node)).await, Ok(Reply::Refused(_))));
 }
 
 #[tokio::test]

@@ -66,6 +66,13 @@ fn master_without_replicas_grants_nothing(redis: RedisKind) {
     let readiness = block_on(locks.preflight()).readiness().to_string();
     assert!(readiness.contains("NOREPLICAS"), "{readiness}");
 
+    if redis == RedisKind::Redis6_2 {
+        // This version also stores rejected grants, so a key does not prove that there is a holder.
+        let newcomer = super::locks(by_sentinels(&group));
+        let error = block_on(newcomer.lock("held").try_acquire()).unwrap_err();
+        assert!(matches!(error, redlock::AcquireError::Unavailable { .. }), "{error}");
+    }
+
     let replica = redis.options().start().unwrap();
     master.command(&["CONFIG", "SET", "repl-diskless-sync-delay", "0"]).unwrap();
     replica.command(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).unwrap();
