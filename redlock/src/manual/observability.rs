@@ -68,8 +68,8 @@
 //! * **`memory` on Redis:** the warning applies to a server that does not evict, or whose policy is
 //!   `volatile-*` while at most 16 of its keys, and fewer than half of them, have a TTL. A lock is
 //!   then among the few keys that it can evict. Once it has evicted a key, it counts as a cache for
-//!   as long as any key has a TTL. `INFO` does not give the sizes of keys, so a server that looks
-//!   like a cache can fill up without a warning.
+//!   as long as any key has a TTL, even a lock. `INFO` does not give the sizes of keys, so a server
+//!   that looks like a cache can fill up without a warning.
 //! * **`memory` on memcached:** the threshold is 72 %, because the server pads items and can be
 //!   full at 80 %. It can still fill up without a warning if its items are very small, or if their
 //!   sizes change.
