@@ -270,7 +270,7 @@ impl MedianClock {
             return None;
         }
 
-        clocks.sort_by_key(ClockReading::middle);
+        clocks.sort_unstable_by_key(ClockReading::middle);
         Some(Self { median: clocks[clocks.len() / 2] })
     }
 
