@@ -158,8 +158,22 @@ pub(crate) fn fleet(count: usize) -> RedisFleet {
 /// its place in the queue.
 pub(crate) fn fleet_with_slow_clocks(count: usize) -> RedisFleet {
     let fleet = RedisFleet::start_with(count, &RedisServer::options().clock_shim(clock_shim())).unwrap();
-    fleet.iter().for_each(|server| server.slew_clock(-900_000).unwrap());
+    slew_clocks(&fleet, SLOW_CLOCK_PPM);
     fleet
+}
+
+const SLOW_CLOCK_PPM: i32 = -900_000;
+
+fn slew_clocks(fleet: &RedisFleet, rate_ppm: i32) {
+    fleet.iter().for_each(|server| server.slew_clock(rate_ppm).unwrap());
+}
+
+/// Runs the clocks of a [`fleet_with_slow_clocks`] at their normal rate during `action`.
+pub(crate) fn with_normal_clocks<T>(fleet: &RedisFleet, action: impl FnOnce() -> T) -> T {
+    slew_clocks(fleet, 0);
+    let result = action();
+    slew_clocks(fleet, SLOW_CLOCK_PPM);
+    result
 }
 
 /// Fails if a text contains the password of a node.

@@ -9,6 +9,7 @@ use rustix::process::Signal;
 
 use crate::support::{
     Process, Sandbox, client, configured, eventually, finish, fleet, fleet_with_slow_clocks, unguarded,
+    with_normal_clocks,
 };
 
 /// Candidates for one name. Each leader adds its label to a file.
@@ -38,7 +39,16 @@ impl Replicas {
             &self.fleet,
             &[&["elect", "--ttl", "30"], options, &["a", "sh", "-c", &script]].concat(),
         );
-        let running = Process::start(elect.current_dir(self.sandbox.path("")));
+
+        // A candidate estimates its arrival by the servers' clocks. If they were slow, a stall
+        // would put that estimate seconds off, and change the order.
+        let running = with_normal_clocks(&self.fleet, || {
+            let running = Process::start(elect.current_dir(self.sandbox.path("")));
+            self.settle(waiters);
+            running
+        });
+
+        // A place may have expired just before the clocks slowed down again.
         self.settle(waiters);
         running
     }
