@@ -13,7 +13,7 @@ use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
 use redlock::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
 use redlock::env::{Env, RandomError};
 use redlock::node::Node;
-use redlock::testing::conformance::{self, Outcome, Subject};
+use redlock::testing::conformance::{self, Need, Outcome, Subject};
 use redlock::testing::real_env;
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisCluster, ZooKeeperEnsemble};
 use redlock::{Instant, Protections};
@@ -69,9 +69,12 @@ impl Env for WithoutTokio {
     }
 }
 
+/// Creates a subject whose clients have an I/O thread of their own.
+type NewSubject<'a> = &'a dyn Fn() -> Subject;
+
 /// Requires that no check fails. Returns the names of those that apply to the store.
-fn pass_side_by_side(subject: &Subject) -> Vec<&'static str> {
-    let report = conformance::run(subject);
+fn pass_side_by_side(new_subject: NewSubject<'_>) -> Vec<&'static str> {
+    let report = conformance::run(&new_subject());
     println!("{report}");
     report.assert_ok();
 
@@ -80,13 +83,20 @@ fn pass_side_by_side(subject: &Subject) -> Vec<&'static str> {
 }
 
 /// As [`pass_side_by_side`], with one check at a time.
-fn pass_in_turn(subject: &Subject) -> Vec<&'static str> {
+fn pass_in_turn(new_subject: NewSubject<'_>) -> Vec<&'static str> {
+    let mut subject = new_subject();
     let mut passed = Vec::new();
     for check in conformance::suite() {
-        let outcome = check.run(subject);
+        let outcome = check.run(&subject);
         assert!(!outcome.is_failed(), "{}: {outcome:?}", check.name());
         if outcome == Outcome::Ok {
             passed.push(check.name());
+        }
+
+        // A check that pauses the store can leave thousands of requests behind. They time out
+        // together, and would then keep the I/O thread from serving the clients of later checks.
+        if check.needs().contains(&Need::Pausing) {
+            subject = new_subject();
         }
     }
     passed
@@ -95,7 +105,7 @@ fn pass_in_turn(subject: &Subject) -> Vec<&'static str> {
 /// Checks that the nodes from `open` keep the contract, and break it if any of these safeguards is
 /// off.
 fn keeps_the_contract(
-    pass: fn(&Subject) -> Vec<&'static str>,
+    pass: fn(NewSubject<'_>) -> Vec<&'static str>,
     safeguards: &[(&str, &str)],
     open: impl Fn(&str, Arc<dyn Env>, Protections) -> Arc<dyn Node> + Send + Sync + 'static,
     hooked: impl Fn(Subject) -> Subject,
@@ -108,7 +118,7 @@ fn keeps_the_contract(
             open(namespace, Arc::clone(&of_nodes), protections)
         }))
     };
-    let revokes = pass(&subject(Protections::default())).contains(&OF_REVOCATIONS.1);
+    let revokes = pass(&|| subject(Protections::default())).contains(&OF_REVOCATIONS.1);
 
     let suite = conformance::suite();
     for (safeguard, missed) in safeguards.iter().chain(revokes.then_some(&OF_REVOCATIONS)) {
