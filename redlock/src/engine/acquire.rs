@@ -9,8 +9,7 @@
 //! 3. Ask all nodes in parallel to store the owner token with the TTL, unless the name is taken:
 //!    [`Lease::send_acquires`].
 //! 4. Validate each reply. A grant counts only from a checked member with a trusted clock, and each
-//!    server counts
-//!    once: [`Lease::on_vote`].
+//!    server counts once: [`Lease::on_vote`].
 //! 5. Count the votes, until a quorum has granted or no longer can: [`LockSession::on_reply`].
 //! 6. With fencing, raise the counters that are behind until a quorum stores the fencing token:
 //!    [`Lease::send_raise`].

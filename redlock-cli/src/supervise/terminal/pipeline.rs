@@ -25,8 +25,8 @@ const FILTERS: [&str; 20] = [
 /// A needless "yes" has a price: a few programs, such as openssl, fail in the background instead of
 /// waiting for the terminal.
 pub(crate) fn may_need_terminal() -> bool {
-    // The terminal is the input of an earlier program, or of a script that has started this one
-    // with `&`.
+    // Our stdin is not the terminal, so an earlier program in the pipeline, or a calling script,
+    // may be reading it.
     if !isatty(io::stdin()) {
         return true;
     }

@@ -77,8 +77,8 @@ pub(super) struct OpenDirectory {
     pub(super) new: Folder,
     /// Device and inode of the directory.
     pub(super) instance: String,
-    /// The last value of the mark that this process has seen. Another process may have raised it
-    /// since.
+    /// The last value read from or written to the file `mark`, up to which counters may rise
+    /// without a sync. Another process may have raised it since.
     mark: AtomicU64,
     /// A counter for naming the temporary files that this process creates.
     pub(super) made: AtomicU64,

@@ -36,7 +36,7 @@ pub(crate) enum Group {
 
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(600);
 const OLD_PREFIX: &[u8] = b"old/";
-/// The share of nodes without a [`Reader`].
+/// One node in this many has no [`Reader`].
 const HANDS_BACK_ONE_IN: u64 = 5;
 
 impl Group {

@@ -64,7 +64,7 @@ pub(crate) struct Session {
     pub(crate) aof: AofMode,
     /// The time at which the handshake sent its probe, and the probe's result.
     pub(crate) first_probe: Option<(Instant, Identity)>,
-    /// Taken by the first examination.
+    /// Readings from the handshake. The first preflight check consumes them.
     pub(crate) preview: Mutex<Option<Preview>>,
 }
 
