@@ -15,6 +15,7 @@
 pub mod due;
 pub mod fencing;
 pub mod own_store;
+pub mod shards;
 
 use std::env;
 

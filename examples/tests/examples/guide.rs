@@ -30,7 +30,6 @@ const SOURCES: &str = concat!(
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
     include_str!("guide/results.rs"),
-    include_str!("guide/shards.rs"),
     include_str!("guide/spawned_work.rs"),
     include_str!("guide/stampede.rs"),
     include_str!("guide/without_server.rs"),

@@ -176,6 +176,21 @@ fn leader_election_shows_both_leaders() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
+fn shards_move_to_the_second_replica() {
+    let ran = run(env!("CARGO_BIN_EXE_shards"));
+    ran.prints_in_order(&[
+        "web-0: serves shard",
+        "all shards are served by web-0",
+        "web-1: starts",
+        "web-0: leaves shard",
+        "web-1: serves shard",
+        "all shards are served by web-0 and web-1",
+        "done",
+    ]);
+}
+
+#[test]
 fn blocking_lets_one_thread_in_at_a_time() {
     let ran = run(env!("CARGO_BIN_EXE_blocking"));
     let turns: Vec<&str> = ran.stdout.lines().filter(|line| line.starts_with("worker ")).collect();

@@ -1,4 +1,4 @@
-//! The recipe that spreads shards over replicas.
+//! The recipe that spreads shards over replicas, `src/shards.rs`.
 //!
 //! The work of a shard is to process numbered items, and to record each in the shard's journal. It
 //! reads its position only when a term starts, so two workers at a time would repeat an item.
@@ -13,10 +13,11 @@ use std::{env, thread};
 
 use anyhow::Result;
 use futures::executor::block_on;
+use redlock::Locks;
 use redlock::backend::memory::MemoryNode;
 use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::servers::RedisFleet;
-use redlock::{Locks, Term};
+use redlock_examples::shards::{self, owner};
 use redlock_testkit::child::Process;
 use redlock_testkit::support::{LIMIT, eventually};
 use tempfile::TempDir;
@@ -33,59 +34,8 @@ const TTL: Duration = Duration::from_secs(10);
 /// The limit for moving shards between live replicas.
 const MOVE_LIMIT: Duration = Duration::from_secs(5);
 
-/// All replicas must agree on this hash. `DefaultHasher` can change with the Rust version.
-fn score(replica: &str, shard: usize) -> u64 {
-    format!("{shard}/{replica}/{shard}").bytes().fold(0, |hash, byte| {
-        let hash = (hash ^ u64::from(byte)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        hash ^ (hash >> 32)
-    })
-}
-
 async fn serve_shards(locks: &Locks, my_name: &str, journals: &Journals) -> Result<()> {
-    let shard_count = SHARDS;
-    let serve_shard = |shard, _: Term| journals.process_items(shard, my_name);
-
-    // A name that comes back shortened or escaped would leave its shards without a worker.
-    let is_plain = my_name.len() <= 64 && my_name.bytes().all(|byte| byte.is_ascii_graphic());
-    anyhow::ensure!(is_plain, "the name {my_name:?} must be at most 64 visible ASCII characters");
-
-    let mut elections = Vec::new();
-    let mut workers = Vec::new();
-    for shard in 0..shard_count {
-        let election = locks.election(format!("shard:{shard}"));
-        election.set_eligible(false);
-        workers.push(election.keep_running(move |term| serve_shard(shard, term)));
-        elections.push(election);
-    }
-
-    let membership = locks.lock("replicas").shared().description(my_name);
-    let mut member = membership.acquire().await?;
-    let assign_shards = async {
-        loop {
-            if !member.is_valid() {
-                // After an error, the next round tries again.
-                member = membership.acquire().await.unwrap_or(member);
-            }
-
-            let readers = locks.look("replicas").await?.readers();
-            let current = readers.into_iter().filter(|reader| !reader.is_revoked);
-            let names: Vec<_> = current.filter_map(|reader| Some(reader.holder?.text)).collect();
-
-            // In an outage the list is empty, and the last assignment stays.
-            if names.iter().any(|name| name == my_name) {
-                for (shard, election) in elections.iter().enumerate() {
-                    let owner = names.iter().max_by_key(|name| score(name, shard));
-                    election.set_eligible(owner.is_some_and(|name| name == my_name));
-                }
-            }
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-    };
-
-    tokio::select! {
-        result = futures::future::try_join_all(workers) => Ok(result.map(drop)?),
-        result = assign_shards => result,
-    }
+    shards::serve_shards(locks, my_name, SHARDS, |shard, _| journals.process_items(shard, my_name)).await
 }
 
 /// A folder with one file for each shard. Each line names an item and the replica that processed
@@ -139,13 +89,9 @@ impl Journals {
     fn are_served_by(&self, replicas: &[&str], progress: &[usize]) -> bool {
         (0..SHARDS).all(|shard| {
             let journal = self.read(shard);
-            journal[progress[shard]..].last().is_some_and(|replica| replica == owner(replicas, shard))
+            journal[progress[shard]..].last().is_some_and(|replica| owner(replicas, shard) == Some(replica))
         })
     }
-}
-
-fn owner<'a>(replicas: &[&'a str], shard: usize) -> &'a str {
-    replicas.iter().max_by_key(|replica| score(replica, shard)).unwrap()
 }
 
 /// The program of each process. It shuts down when its stdin is closed.
@@ -227,7 +173,7 @@ impl Service {
 fn scores_give_each_replica_a_fair_share() {
     let replicas = ["web-0", "web-1", "web-2", "web-3", "web-4"];
     let shares = |shards| {
-        replicas.map(|replica| (0..shards).filter(|&shard| owner(&replicas, shard) == replica).count())
+        replicas.map(|replica| (0..shards).filter(|&shard| owner(&replicas, shard) == Some(replica)).count())
     };
 
     assert!(shares(SHARDS).iter().all(|share| (5..=15).contains(share)), "{:?}", shares(SHARDS));
