@@ -125,7 +125,7 @@ pub fn main() -> Result<()> {
     let required = if is_suite { &[][..] } else { &[name.as_str()] };
     let document = write.map(|path| Document::open(&path, required)).transpose()?;
     chosen.retain(|(name, _)| document.as_ref().is_none_or(|document| document.has_chapter(name)));
-    let mut machine = None;
+    let mut software = None;
     let count = chosen.len();
     for (index, (name, what)) in chosen.iter().enumerate() {
         if count > 1 {
@@ -136,18 +136,19 @@ pub fn main() -> Result<()> {
             // A child process has already reported to its parent.
             return Ok(());
         }
-        if machine.is_none() {
-            println!("{}\n", machine.insert(machine::description()?));
+        if software.is_none() {
+            println!("{}\n", software.insert(machine::software()?));
         }
+
+        // Chapters can be rewritten separately, so each names its own version and hardware.
+        let section = section.text(machine::stamp());
         println!("{section}");
         if let Some(document) = &document {
-            // Chapters can be rewritten separately, so each names the version that it has measured.
-            let version = format!("Measured with redlock {}.", env!("CARGO_PKG_VERSION"));
-            document.write(name, &section.text(version))?;
+            document.write(name, &section)?;
         }
     }
-    match (document, machine) {
-        (Some(document), Some(machine)) if is_suite => document.write_machine(&machine),
+    match (document, software) {
+        (Some(document), Some(software)) if is_suite => document.write_machine(&software),
         _ => Ok(()),
     }
 }

@@ -1,4 +1,4 @@
-//! The cost of a lock on a node and in the client, extrapolated to a million locks a second.
+//! The cost of a lock on a node and in the client, and the rate that five nodes can serve.
 
 use std::time::Duration;
 
@@ -128,31 +128,31 @@ impl Model {
                  counter stays for `fencingRetention`, and takes {:.0} of them.",
                 self.held, self.counter
             ))
-            .text(self.million())
+            .text(self.capacity())
             .table(table)
     }
 
-    fn million(&self) -> String {
-        const LOCKS: f64 = 1e6;
+    /// The paragraph on what one group of nodes can serve.
+    fn capacity(&self) -> String {
         /// The usable share of a core. Requests would queue above it.
         const BUSY: f64 = 0.6;
         const RETENTION: f64 = 600.0;
-        let of = |get: fn(&Operation) -> f64| -> f64 {
+
+        let per_cycle = |get: fn(&Operation) -> f64| -> f64 {
             self.operations.iter().filter(|one| one.name != "extend").map(get).sum()
         };
-        let (node, client) = (of(|one| one.served.cpu), of(|one| one.client));
-        let (bytes_in, bytes_out) = (of(|one| one.served.bytes_in), of(|one| one.served.bytes_out));
-        let groups = (LOCKS * node / BUSY).ceil();
-        let megabits = |bytes: f64| LOCKS * NODES as f64 * bytes * 8.0 / 1e6;
+        let rate = BUSY / per_cycle(|one| one.served.cpu);
+        let bytes = NODES as f64 * per_cycle(|one| one.served.bytes_in + one.served.bytes_out);
         format!(
-            "**A million cycles a second** would take {groups:.0} groups of five servers that are {:.0} % busy, and {:.0} cores in clients. \
+            "**Five servers that are {:.0} % busy** would serve about {:.0} cycles a second, for which the clients need {:.1} cores. \
              The network would carry {:.0} Mbit/s, without headers. If no name repeats, the counters of {:.0} minutes take {:.1} GB on each \
              node. This is computed from the table, for free locks without renewals. Lower concurrency costs more.",
             BUSY * 100.0,
-            LOCKS * client,
-            megabits(bytes_in + bytes_out),
+            (rate / 100.0).round() * 100.0,
+            rate * per_cycle(|one| one.client),
+            rate * bytes * 8.0 / 1e6,
             RETENTION / 60.0,
-            LOCKS * RETENTION * self.counter / groups / 1e9,
+            rate * RETENTION * self.counter / 1e9,
         )
     }
 }

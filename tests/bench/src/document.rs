@@ -38,7 +38,7 @@ impl Document {
         Ok(fs::write(&self.path, text)?)
     }
 
-    /// Writes the description of the machine.
+    /// Writes the description of the machine's software.
     pub fn write_machine(&self, description: &str) -> Result<()> {
         Ok(fs::write(&self.path, marks("machine").replace(&self.read()?, description)?)?)
     }

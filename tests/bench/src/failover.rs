@@ -56,11 +56,26 @@ pub fn run(effort: &Effort) -> Result<Section> {
         .table(table)
         .text(format!(
             "{CANDIDATES} processes campaign on {NODES} Redis, with a TTL of {ttl:?}. A leader counts while its work runs. \
-             Leaders overlapped {overlaps} times. Two nodes were killed {} times for {:?}, and the leader changed {changes} times.",
-            effort.faults,
-            away(effort)
+             Two nodes were killed {} for {:?}, and the leader {}. Leaders {}.",
+            how_often(effort.faults as usize),
+            away(effort),
+            happened("changed", changes),
+            happened("overlapped", overlaps),
         ));
     Ok(section)
+}
+
+/// `never changed`, `changed once`, `changed 4 times`.
+fn happened(verb: &str, count: usize) -> String {
+    if count == 0 {
+        return format!("never {verb}");
+    }
+
+    format!("{verb} {}", how_often(count))
+}
+
+fn how_often(count: usize) -> String {
+    if count == 1 { "once".to_owned() } else { format!("{count} times") }
 }
 
 /// All candidates of one election, each a process of this very program.

@@ -1,8 +1,8 @@
 //! The `bench` command: what is compared, how it is measured, and how it is reported.
 //!
 //! A new benchmark is a file with a function `run` that returns a [`section::Section`], a few lines
-//! in `command.rs`, a pair of marks in `docs/performance.md` or `loopback.md`, and its name in
-//! `tests/bench.rs`. A new thing to measure is a [`contender::Contender`].
+//! in `command.rs`, a pair of marks in `docs/performance.md`, `load.md` or `loopback.md`, and its
+//! name in `tests/bench.rs`. A new thing to measure is a [`contender::Contender`].
 
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
 

@@ -1,25 +1,25 @@
 //! The conditions of a measurement: the machine, the server and the versions.
 
-use std::{fs, process::Command, thread, time::SystemTime};
+use std::{fs, process::Command, thread};
 
 use super::Result;
+use super::figures::counted;
 
 /// The lock file that this binary was built with.
 const LOCK_FILE: &str = include_str!("../../../Cargo.lock");
 
-/// Describes those conditions in a paragraph of Markdown.
-pub fn description() -> Result<String> {
-    let day = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
+/// The sentence that names this build of the library, and the hardware.
+pub fn stamp() -> String {
+    let cores = counted(thread::available_parallelism().map_or(0, usize::from), "core");
+    format!("Measured with redlock {} on {cores} ({}).", env!("CARGO_PKG_VERSION"), cpu_model())
+}
+
+/// The versions of all other software, as a Markdown list.
+pub fn software() -> Result<String> {
     let lines = [
         format!(
-            "- {}, {} cores, Linux {}, on {}",
-            cpu_model(),
-            thread::available_parallelism().map_or(0, usize::from),
+            "- Linux {}, {}, {}, {}",
             one_line("/proc/sys/kernel/osrelease"),
-            day.split('T').next().unwrap_or_default()
-        ),
-        format!(
-            "- {}, {}, {}",
             version("redis-server", "v=")?,
             version("memcached", "")?,
             version("etcd", "")?

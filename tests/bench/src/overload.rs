@@ -102,6 +102,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
         "busy though free",
         "errors that blame nodes",
         "leaders lost",
+        "quiet calls",
         "quiet calls failed",
     ]);
     let fleet = RedisFleet::start(NODES)?;
@@ -163,7 +164,8 @@ impl Bench<'_> {
                 if load.is_free() { busy.to_string() } else { "-".to_owned() },
                 offered.iter().map(|one| one.blamed).sum::<u64>().to_string(),
                 (same.lost + other.lost).to_string(),
-                format!("{}/{}", same.failed + other.failed, same.calls + other.calls),
+                (same.calls + other.calls).to_string(),
+                (same.failed + other.failed).to_string(),
             ]);
         }
         Ok(())

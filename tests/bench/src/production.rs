@@ -58,7 +58,10 @@ const TASKS_IN_TURN: u32 = 4;
 /// The library passes a lock on through the nodes after a hold of this length.
 const LONG_HOLD: Duration = Duration::from_millis(120);
 
-/// A column of the table.
+/// The quantiles of the time to acquire that each client gets a column for.
+const QUANTILES: [(&str, f64); 2] = [("median", 0.5), ("p99", 0.99)];
+
+/// A column of the tables.
 struct Client {
     name: &'static str,
     strategy: Strategy,
@@ -190,8 +193,13 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let columns = clients(effort, Strategy::Synced)?;
     let names = || columns.iter().map(|client| client.name.to_owned());
     let ratios = names().skip(1).map(|name| format!("redlock/{name}"));
-    let waits = ["median acquire, ms", "p99 acquire, ms"].map(String::from);
-    let mut table = Table::new(["cycles/s".to_owned()].into_iter().chain(names()).chain(ratios).chain(waits));
+    let mut rates = Table::new(["cycles/s".to_owned()].into_iter().chain(names()).chain(ratios));
+
+    let mut headings = vec!["acquire, ms".to_owned()];
+    for (quantile, _) in QUANTILES {
+        headings.extend(names().map(|name| format!("{name} {quantile}")));
+    }
+    let mut latencies = Table::new(headings);
 
     let layouts: Vec<_> = LAYOUTS
         .into_iter()
@@ -229,11 +237,12 @@ pub fn run(effort: &Effort) -> Result<Section> {
 
             let label = load.label(layout, ours);
             let samples = measure(effort, &label, load, round_trips, &clients, &mut crowds)?;
-            table.row(row(label, load, &samples, columns.len()));
+            rates.row(row_of_rates(&label, load, &samples, columns.len()));
+            latencies.row(row_of_latencies(&label, &samples, columns.len()));
             holds_millis.extend(samples.into_iter().flat_map(|client| client.holds_millis));
         }
     }
-    Ok(describe(effort, &holds_millis).table(table))
+    Ok(describe(effort, &holds_millis).table(rates).table(latencies))
 }
 
 /// The workload and the library's strategy in each row that `--only` selects.
@@ -277,10 +286,10 @@ fn measure(
     Ok(samples)
 }
 
-fn row(label: String, load: Load, samples: &[Samples], client_count: usize) -> Vec<String> {
+fn row_of_rates(label: &str, load: Load, samples: &[Samples], client_count: usize) -> Vec<String> {
     let left_out = vec!["-".to_owned(); client_count - samples.len()];
 
-    let mut cells = vec![label];
+    let mut cells = vec![label.to_owned()];
     for client in samples {
         let rate = stats::median(&client.rates);
         cells.push(if load == Load::NextTask {
@@ -295,11 +304,14 @@ fn row(label: String, load: Load, samples: &[Samples], client_count: usize) -> V
         cells.push(Ratio::told(Ratio::paired(&samples[0].rates, &peer.rates)));
     }
     cells.extend(left_out);
+    cells
+}
 
-    for share in [0.5, 0.99] {
-        let waits: Vec<_> =
-            samples.iter().map(|client| rounded(stats::share(&client.waits_millis, share))).collect();
-        cells.push(waits.join("/"));
+fn row_of_latencies(label: &str, samples: &[Samples], client_count: usize) -> Vec<String> {
+    let mut cells = vec![label.to_owned()];
+    for (_, share) in QUANTILES {
+        cells.extend(samples.iter().map(|client| rounded(stats::share(&client.waits_millis, share))));
+        cells.extend(vec!["-".to_owned(); client_count - samples.len()]);
     }
     cells
 }
@@ -328,8 +340,7 @@ fn describe(effort: &Effort, holds_millis: &[f64]) -> Section {
     Section::new("The recommended set-up")
         .text(format!(
             "The {NODES} Redis servers run with `appendfsync always`, and redlock uses `trustAof`. Proxies add the network latency. \
-             Rates are medians of {blocks} blocks of {lasts:?}. A ratio above 1 means that redlock is faster. \
-             The last two columns list the clients in the same order as the first ones."
+             Rates are medians of {blocks} blocks of {lasts:?}. A ratio above 1 means that redlock is faster."
         ))
         .text(format!(
             "- **Tasks** acquire and release uncontended locks. \"No fencing\" sets `fencing = false`.\n\

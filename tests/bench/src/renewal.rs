@@ -89,14 +89,16 @@ pub fn run(effort: &Effort) -> Result<Section> {
         return Ok(Section::default());
     }
     let mut table = Table::new([
-        "locks held, TTL",
+        "locks held",
+        "TTL",
         "acquired in, s",
         "CPU, % of a core",
         "us a renewal",
         "bytes a lock",
         "lost",
         "least validity left",
-        "another lock p50 / p99 us",
+        "another lock: p50, us",
+        "another lock: p99, us",
         "a node: script calls/s",
         "a node: KB/s in",
         "a node: CPU, % of a core",
@@ -106,16 +108,18 @@ pub fn run(effort: &Effort) -> Result<Section> {
         let _progress = Progress::start(format!("{locks} locks with a TTL of {ttl:?}"), 1_u64);
         let (found, served) = measure(many, effort)?;
         table.row([
-            format!("{locks}, {ttl:?}"),
+            locks.to_string(),
+            format!("{ttl:?}"),
             format!("{:.2}", found.acquired_in),
             format!("{:.1}", found.cpu * 100.0),
             format!("{:.1}", found.cpu * 1e6 / found.rate),
             format!("{:.0}", found.memory),
             found.lost.to_string(),
             format!("{:.0} %", found.least_left * 100.0),
+            format!("{:.0}", found.others.0),
             match found.unconfirmed {
-                0 => format!("{:.0} / {:.0}", found.others.0, found.others.1),
-                more => format!("{:.0} / {:.0}, {more} unconfirmed", found.others.0, found.others.1),
+                0 => format!("{:.0}", found.others.1),
+                more => format!("{:.0} ({more} unconfirmed)", found.others.1),
             },
             format!("{:.0}", served.scripts),
             format!("{:.0}", served.bytes_in / 1e3),

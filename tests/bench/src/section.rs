@@ -10,7 +10,7 @@ pub struct Section {
     pub title: String,
     /// What was measured and how, and what it shows; Markdown, a paragraph each.
     pub text: Vec<String>,
-    pub table: Option<Table>,
+    pub tables: Vec<Table>,
 }
 
 impl Section {
@@ -25,16 +25,20 @@ impl Section {
         self
     }
 
-    /// Sets the one table.
+    /// Adds a table.
     #[must_use]
-    pub fn table(self, table: Table) -> Self {
-        Self { table: Some(table), ..self }
+    pub fn table(mut self, table: Table) -> Self {
+        self.tables.push(table);
+        self
     }
 }
 
 impl fmt::Display for Section {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let table = self.table.as_ref().map(|table| format!("{table}\n")).unwrap_or_default();
-        write!(f, "## {}\n{}\n\n{table}", self.title, self.text.join("\n\n"))
+        write!(f, "## {}\n{}\n\n", self.title, self.text.join("\n\n"))?;
+        for table in &self.tables {
+            writeln!(f, "{table}")?;
+        }
+        Ok(())
     }
 }

@@ -26,11 +26,13 @@ pub struct Effort {
 pub fn run(effort: &Effort) -> Result<Section> {
     let mut table = Table::new([
         "workload",
-        "clients x tasks",
+        "clients",
+        "tasks each",
         "hold, ms",
         "turns/s",
         "ideal turns/s",
-        "calls failed",
+        "calls",
+        "failed",
         "longest wait, s",
         "ideal wait, s",
     ]);
@@ -73,11 +75,13 @@ fn add_rows(table: &mut Table, workload: &Workload, effort: &Effort) -> Result<(
         let figures = measured[index];
         table.row([
             workload.label(index),
-            format!("{} x {}", group.clients, group.tasks),
+            group.clients.to_string(),
+            group.tasks.to_string(),
             group.hold.as_millis().to_string(),
             format!("{:.1}", rate(figures.turns, duration)),
             format!("{:.1}", rate(ideal[index].turns, duration)),
-            format!("{}/{}", figures.failed, figures.failed + figures.turns),
+            (figures.failed + figures.turns).to_string(),
+            figures.failed.to_string(),
             format!("{:.3}", figures.longest_wait.as_secs_f64()),
             format!("{:.3}", ideal[index].longest_wait.as_secs_f64()),
         ]);

@@ -10,8 +10,9 @@ use redlock_testkit::child::{Finished, finish};
 
 redlock_testkit::prepare_environment!();
 
-fn documents() -> [PathBuf; 2] {
-    ["../../docs/performance.md", "loopback.md"].map(|path| Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
+fn documents() -> [PathBuf; 3] {
+    ["../../docs/performance.md", "load.md", "loopback.md"]
+        .map(|path| Path::new(env!("CARGO_MANIFEST_DIR")).join(path))
 }
 
 fn bench(arguments: &[&str]) -> Finished {
@@ -42,7 +43,10 @@ fn check_chapter(benchmark: &str, texts: &[&str]) {
     let after = fs::read_to_string(&path).unwrap();
     assert_eq!(written_by_people(&after), written_by_people(&before));
     let chapter = marks(benchmark).part(&after).unwrap();
-    assert!(["## "].iter().chain(texts).all(|text| chapter.contains(text)), "{chapter}");
+    assert!(
+        ["## ", "Measured with redlock "].iter().chain(texts).all(|text| chapter.contains(text)),
+        "{chapter}"
+    );
 }
 
 /// Defines a test for each benchmark, and `TESTED` with their names.
@@ -64,7 +68,7 @@ benchmarks! {
     latency "| fred, current-thread ",
     throughput,
     production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, next task "
-        "| 2 ms, 2 tasks, no fencing " "| 40 ms, one lock, `try_acquire` ",
+        "| 2 ms, 2 tasks, no fencing " "| 40 ms, one lock, `try_acquire` " " rslock p99 |",
     one_key "| `handoff` ",
     overload "**130 readers**" "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,

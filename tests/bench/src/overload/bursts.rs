@@ -9,6 +9,7 @@ use tokio::time::{sleep, timeout};
 use super::bystander::LEADER_TTL;
 use super::{LAYOUTS, Layout};
 use crate::Result;
+use crate::figures::part_of;
 use crate::layout::SyncedFleet;
 use crate::progress::Progress;
 
@@ -48,7 +49,8 @@ pub(super) async fn describe(size: u32) -> Result<String> {
     }
     Ok(format!(
         "**Bursts** of {size} acquires, releases or queries ran on each layout, with and without a fast node's death. \
-         The client held other locks with a TTL of {LEADER_TTL:?}, and lost {lost} of {held}.{details}"
+         The client held other locks with a TTL of {LEADER_TTL:?}, and lost {}.{details}",
+        part_of(lost, held)
     ))
 }
 

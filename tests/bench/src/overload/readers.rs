@@ -12,6 +12,7 @@ use redlock::node::ReaderEntry;
 
 use super::bystander::{Bystanders, NODE_TIMEOUT, QUIET_WAIT};
 use crate::Result;
+use crate::figures::part_of;
 use crate::usage::{peak_resident, resident};
 
 /// The time for which each reader holds the lock.
@@ -57,15 +58,18 @@ pub fn run(options: &Options) -> Result<()> {
 
     let served = results.iter().filter(|result| matches!(result, Ok(Ok(())))).count();
     let [same, other] = bystanders.stop(&runtime)?;
+    let leaders = match same.lost + other.lost {
+        0 => "no leader lost its lock",
+        1 => "one leader lost its lock",
+        _ => "both leaders lost their locks",
+    };
     println!(
         "**{readers} readers** asked for one name at once, to hold it for {READ_TIME:?} each. {served} were served in {took:.1?}, {:.2} \
          times the possible {possible:?}. They ran in a new process, whose memory grew by {:.1} KB per reader at its peak. \
-         {} leaders were lost, and {} of {} quiet calls failed.",
+         Meanwhile, {leaders}, and {} quiet calls failed.",
         took.as_secs_f64() / possible.as_secs_f64(),
         grown as f64 / 1e3 / f64::from(readers),
-        same.lost + other.lost,
-        same.failed + other.failed,
-        same.calls + other.calls,
+        part_of(same.failed + other.failed, same.calls + other.calls),
     );
     Ok(())
 }

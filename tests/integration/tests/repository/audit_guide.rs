@@ -29,14 +29,14 @@ fn is_test(file: &Path) -> bool {
     below_sources.any(|part| part == "tests" || part == "tests.rs")
 }
 
-/// The lines and the number of the files below these paths of the library, without tests.
-fn size(paths: &[String]) -> [usize; 2] {
+/// The number of lines below these paths of the library, without tests.
+fn size(paths: &[String]) -> usize {
     let all = paths.iter().flat_map(|below| files(&path(&format!("redlock/src/{below}"))));
     let all: BTreeSet<_> = all.filter(|file| !is_test(file)).collect();
     let lines = |file: &PathBuf| {
         source(file).lines().take_while(|&line| line != "mod tests {" && line != "#[test]").count()
     };
-    [all.iter().map(lines).sum(), all.len()]
+    all.iter().map(lines).sum()
 }
 
 /// The names in backticks in the audit guide's columns with this heading.
@@ -140,8 +140,8 @@ fn readme_states_the_amount_to_read() {
     let readme = source(&path("README.md"));
     let section = markdown::section(&readme, "Auditing");
     let stated: Vec<usize> =
-        section.split_whitespace().filter_map(|word| word.replace(',', "").parse().ok()).collect();
-    let actual = [size(&["protocol/safety".to_owned()]), size(&column("file"))].concat();
+        section.split_whitespace().filter_map(|word| word.replace([',', '.'], "").parse().ok()).collect();
+    let actual = [size(&["protocol/safety".to_owned()]), size(&column("file"))];
     let is_close = |(stated, actual): (&usize, &usize)| stated.abs_diff(*actual) * 20 <= *actual;
     assert!(
         stated.len() == actual.len() && stated.iter().zip(&actual).all(is_close),

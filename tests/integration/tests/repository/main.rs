@@ -7,6 +7,7 @@ mod manual;
 mod marks;
 mod public_api;
 mod reachable;
+mod readme;
 mod released_links;
 mod test_setup;
 

@@ -14,16 +14,21 @@ use redlock_testkit::markdown::{self, code};
 use crate::layers::sources;
 
 /// The pages outside `docs/`.
-const OTHER_PAGES: [&str; 10] = [
+const OTHER_PAGES: [&str; 15] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
+    "RELEASING.md",
+    ".ci/README.md",
     ".ci/mutation/README.md",
     "examples/README.md",
     "redlock/README.md",
     "tests/bench/README.md",
+    "tests/bench/load.md",
+    "tests/bench/loopback.md",
     "tests/chaos/README.md",
     "tests/drills/README.md",
+    "tests/kit/README.md",
     "tests/simulation/README.md",
 ];
 
@@ -184,6 +189,29 @@ const TABLES: [&str; 7] = [
     "[lock.file]\ndirectory = '/run/lock/a'\n",
     "[lock.memory]\n",
 ];
+
+/// Clients with different prefixes do not exclude each other, and an etcd role covers only one.
+#[test]
+fn pages_name_the_prefix_of_each_single_store() {
+    let choosing = read(&root().join("docs/choosing.md"));
+    let rows = markdown::table(&choosing, "| configured as |");
+    let stated = code(rows[1][1]).next().unwrap();
+
+    // Locks in memory are not shared with other processes.
+    for table in TABLES.into_iter().filter(|table| !table.contains("redlock") && !table.contains("memory")) {
+        let [given, default] = [&format!("{table}prefix = '{stated}'\n"), table]
+            .map(|text| format!("{:?}", load(text).unwrap()));
+        assert_eq!(given, default, "{table}");
+
+        let name = table.lines().next().unwrap();
+        let is_named = |line: &str| line.contains(name) && line.contains(&format!("`{stated}`"));
+        assert!(choosing.lines().any(is_named), "choosing.md lacks the prefix of {name}");
+    }
+
+    let page = configuration();
+    let role = page.lines().find(|line| line.starts_with("| etcd, user |")).unwrap();
+    assert!(role.contains(&format!("`{stated}:` for `[lock.etcd]`")), "{role}");
+}
 
 #[test]
 fn every_key_is_described_once() {

@@ -14,7 +14,7 @@ const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-/// The workloads of `docs/performance.md`, which also run on real servers.
+/// The workloads of `tests/bench/load.md`, which also run on real servers.
 pub fn main_rows() -> Vec<Workload> {
     vec![
         on_redis(NEAR, [Group::new(Kind::Lock, 4, 4, SHORT_HOLD)]),
