@@ -21,8 +21,8 @@
 //!   Nothing else may lock the name `replicas`.
 //! - **All replicas need the same `shard_count` and `score`.** While they differ, a shard can be
 //!   left without a worker.
-//! - **Shards move whenever a replica comes or goes,** so keep their progress in shared storage, and
-//!   send the term's epoch with every read and write.
+//! - **Shards move whenever a replica comes or goes,** so keep their progress in shared storage,
+//!   and send the term's epoch with every read and write.
 
 use std::time::Duration;
 
