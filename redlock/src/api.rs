@@ -2,6 +2,7 @@
 
 pub mod blocking;
 pub(crate) mod builder;
+pub(crate) mod cancel;
 pub(crate) mod election;
 pub(crate) mod error;
 pub(crate) mod groups;

@@ -188,6 +188,11 @@ impl Lock {
         Self { inner: self.inner.renew_at_most(limit) }
     }
 
+    /// As [`Lock::takeover_delay`](crate::Lock::takeover_delay).
+    pub fn takeover_delay(self, delay: Duration) -> Self {
+        Self { inner: self.inner.takeover_delay(delay) }
+    }
+
     /// As [`Lock::hold_at_least`](crate::Lock::hold_at_least).
     pub fn hold_at_least(self, time: Duration) -> Self {
         Self { inner: self.inner.hold_at_least(time) }

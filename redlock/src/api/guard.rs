@@ -176,13 +176,6 @@ impl Held {
         }
     }
 
-    /// Keeps the keys on the nodes after a loss, until the guard and its work tokens have ended.
-    pub(crate) fn keep_until_stopped(&self) {
-        for hold in &self.holds {
-            hold.lease.step(Event::KeepUntilStopped);
-        }
-    }
-
     /// How long the keys stay on the nodes after the validity ends, if the clocks run at the same
     /// rate. This does not include any takeover delay.
     pub(crate) fn drift_allowance(&self) -> Duration {
@@ -190,7 +183,9 @@ impl Held {
     }
 
     /// Extends the lock now, with one round to the nodes, and returns the new end of its validity.
-    /// Renewal happens automatically; call this before a step that needs most of the TTL.
+    /// Renewal happens automatically; call this before a step that needs most of the TTL. It also
+    /// works after [`renew_at_most`](crate::Lock::renew_at_most) or a shutdown has stopped the
+    /// automatic renewals.
     ///
     /// Cancel safe: if the future is dropped, the nodes may keep the lock for longer, but only for
     /// this holder.
@@ -213,7 +208,10 @@ impl Held {
 
     /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held,
     /// with one round to the nodes. An empty text removes it. Waiters are not woken. The lock is
-    /// extended only if less than half of its TTL is left.
+    /// extended only if less than half of its TTL is left, as by [`extend`](Held::extend).
+    ///
+    /// A request that is delayed on its way to a node can bring back an earlier text there, until
+    /// the next renewal.
     ///
     /// Cancel safe, as [`extend`](Held::extend). If the future is dropped, some nodes may show the
     /// new text; all of them do after the next renewal.
@@ -267,6 +265,9 @@ impl fmt::Debug for Held {
 /// Dropping a future drops its guard too, and web servers drop a handler when the client
 /// disconnects. Move the guard into a spawned task if the work must run to completion. If its
 /// outcome is unknown, call [`let_expire`](LockGuard::let_expire).
+///
+/// A loss does not release the lock, because the work may still be running. Drop a lost guard once
+/// its work has stopped. Otherwise others wait until its keys expire.
 ///
 /// A [work token](crate::Working) defers all three kinds of release until its work has ended.
 ///
@@ -504,8 +505,9 @@ impl LockGuard {
     /// added to this time. A reader keeps only writers out. [`shutdown`](crate::Locks::shutdown)
     /// neither releases the lock nor waits for it.
     ///
-    /// Views and metrics count the lock as released immediately. The call cannot undo a loss, or an
-    /// earlier [`try_release`](LockGuard::try_release).
+    /// Views and metrics count the lock as released immediately. After a loss, the call keeps only
+    /// those keys that the nodes still have. It cannot undo an earlier
+    /// [`try_release`](LockGuard::try_release).
     ///
     /// On stores whose locks [end with their holder](crate::node::Abilities::outlives_holder), the
     /// connection stays open until the lock expires, even if the `Locks` is dropped. If the process
@@ -515,10 +517,27 @@ impl LockGuard {
     /// memcached and etcd count whole seconds, so the lock stays up to 3 s longer there. That also
     /// applies to [`hold_at_least`](crate::Lock::hold_at_least).
     pub fn let_expire(mut self) {
-        for (ownership, hold) in self.leases.drain(..).zip(&self.held.holds) {
-            // A lease that was handed over belongs to its next holder.
-            if let Ownership::Owned(lease) = ownership {
-                lease.let_expire(hold);
+        self.mark_unfinished();
+    }
+
+    /// Records that the work may still take effect, so that the keys are left to expire.
+    pub(crate) fn mark_unfinished(&mut self) {
+        self.record_ending(Event::LetExpire);
+    }
+
+    /// Records that the library cancels the work because of a loss, a lack of validity or a stall.
+    pub(crate) fn mark_cut_short(&mut self) {
+        self.record_ending(Event::CutShort);
+    }
+
+    fn record_ending(&mut self, event: Event) {
+        for ownership in &self.leases {
+            // A lease that was handed over belongs to its next holder, and after a fork it belongs
+            // to the parent.
+            if let Ownership::Owned(guard) = ownership
+                && !guard.lease().is_forked()
+            {
+                guard.lease().step(event);
             }
         }
     }

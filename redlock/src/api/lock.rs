@@ -32,6 +32,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api::cancel::run_under;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::compact::precompiled;
@@ -155,7 +156,8 @@ impl Lock {
     /// tolerates only short outages of the nodes.
     ///
     /// If the lock was [handed over](crate::LocksBuilder::handoff) by a holder in this process that
-    /// had a longer TTL, the nodes may still keep it for that longer TTL.
+    /// had a longer TTL, the nodes may still keep it for that longer TTL. The new holder also
+    /// inherits that validity, and keeps its predecessor's node timeout.
     #[doc(alias = "lease")]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.with(|lock| lock.ttl = ttl)
@@ -207,7 +209,8 @@ impl Lock {
     /// No limit by default. Use it to bound work that may hang.
     ///
     /// After this time the validity runs out within a TTL, and the lock is lost with
-    /// [`LostReason::RenewLimit`](crate::LostReason::RenewLimit).
+    /// [`LostReason::RenewLimit`](crate::LostReason::RenewLimit). The limit applies only to
+    /// automatic renewals: [`Held::extend`] and [`Held::describe`] still extend the lock.
     #[doc(alias = "watchdog")]
     pub fn renew_at_most(self, limit: Duration) -> Self {
         self.with(|lock| lock.renew_limit = Some(limit))
@@ -230,8 +233,13 @@ impl Lock {
     ///
     /// The nodes are asked to keep the lock for the TTL plus this delay. Together they must not
     /// exceed [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). The validity still counts
-    /// from the TTL alone. A release lets others in immediately, even if it comes after the
-    /// validity has ended: a holder that drops its guard has stopped.
+    /// from the TTL alone.
+    ///
+    /// The delay also applies if [`run`](Lock::run) cancels its work because the lock is lost. The
+    /// keys are then left to expire, so others wait for the remaining validity and the delay. Work
+    /// that returns releases the lock immediately, and so does a guard or future that you drop,
+    /// even after a loss. If such work may still take effect, call
+    /// [`let_expire`](LockGuard::let_expire) instead.
     pub fn takeover_delay(self, delay: Duration) -> Self {
         self.with(|lock| lock.takeover_delay = delay)
     }
@@ -262,8 +270,10 @@ impl Lock {
     /// Use [`try_acquire`](Lock::try_acquire) or a short [`wait_at_most`](Lock::wait_at_most),
     /// because a caller that waited longer would run the job again. The minimum hold time is sent
     /// to the nodes when the lock is acquired, so it applies even if the process is killed. Others
-    /// may be kept out for up to a TTL longer. The validity is still based on the TTL, and the lock
-    /// is renewed as long as the guard exists. The lock is not [handed over](Lock::handoff).
+    /// may be kept out for up to a TTL and the takeover delay longer. If the nodes reply slowly,
+    /// the time can be shorter by up to one round trip. The validity is still based on the TTL, and
+    /// the lock is renewed as long as the guard exists. The lock is not
+    /// [handed over](Lock::handoff).
     ///
     /// The maximum is [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl), because a restarted
     /// node keeps others out only for that long. ZooKeeper does not support this option, because
@@ -567,7 +577,9 @@ impl Lock {
     /// of the work is dropped, which cancels it at its current await point.
     ///
     /// `work` receives a view of the held lock, to pass on or to check before a side effect. If the
-    /// work panics, the lock is released.
+    /// work panics, the lock is released. The work's future is always dropped before the release,
+    /// so its destructors run under the lock. If a loss cancels the work and the lock has a
+    /// [takeover delay](Lock::takeover_delay), the lock is left to expire instead.
     ///
     /// **Threads and tasks that the work has spawned are not cancelled,** even if it awaits them.
     /// Give each a token from [`Held::working`], which keeps the lock until the token is dropped.
@@ -575,14 +587,14 @@ impl Lock {
     /// [remaining](Held::remaining) time, as [`Working`](crate::Working) shows.
     ///
     /// Returns once a majority of the nodes has confirmed the release. A failed release is not an
-    /// error.
+    /// error, even if it finds that somebody has deleted the keys since the last renewal.
     ///
     /// Cancel safe: a dropped future drops the work first, and then releases the lock in the
     /// background.
     ///
     /// # Errors
     /// * [`RunError::Acquire`] if the lock was not acquired.
-    /// * [`RunError::Lost`] if the lock was lost before the work had ended.
+    /// * [`RunError::Lost`] if the lock was known to be lost before the work had ended.
     pub fn run<T, F, W>(&self, work: F) -> impl Future<Output = Result<T, RunError>> + use<T, F, W>
     where
         F: FnOnce(Held) -> W,
@@ -591,7 +603,7 @@ impl Lock {
         let lock = self.clone();
         async move {
             let guard = lock.acquire().await?;
-            let work = work(guard.held());
+            let work = Box::pin(work(guard.held()));
             run_under(guard, work).await
         }
     }
@@ -636,6 +648,7 @@ impl fmt::Debug for Lock {
             .field("kind", &self.kind)
             .field("ttl", &self.ttl)
             .field("wait_limit", &self.wait_limit)
+            .field("renew_limit", &self.renew_limit)
             .finish_non_exhaustive()
     }
 }
@@ -649,24 +662,4 @@ fn remaining_wait(limit: Duration, waited: Duration) -> Duration {
     // Keep an exhausted limit above zero, because a limit of zero would allow one more full
     // attempt.
     limit.saturating_sub(waited).max(Duration::from_nanos(1))
-}
-
-/// Runs `work` under a lock, and drops the work if the lock is lost before it finishes.
-pub(crate) async fn run_under<T>(guard: LockGuard, work: impl Future<Output = T>) -> Result<T, RunError> {
-    tokio::pin!(work);
-    tokio::select! {
-        // Check for a loss first, because work that finishes after the loss must not count as a
-        // success.
-        biased;
-        Some(reason) = guard.lost() => Err(RunError::Lost(reason)),
-        value = &mut work => {
-            if let crate::LockState::Lost(reason) = guard.state() {
-                return Err(RunError::Lost(reason));
-            }
-            // The lock was valid when the work ended, so the result counts even if the release is
-            // not confirmed.
-            let _ = guard.release().await;
-            Ok(value)
-        }
-    }
 }

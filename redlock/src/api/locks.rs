@@ -259,8 +259,9 @@ impl Locks {
     ///
     /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its
     /// next renewal, about a third of its TTL later. Nobody else gets the lock before the holder's
-    /// validity would have ended, so this takes up to a TTL. On memcached it takes up to 8 s
-    /// longer, because the expiry times of the lock and of its tombstone are rounded up.
+    /// validity would have ended, so this takes up to a TTL and its takeover delay. On memcached it
+    /// takes up to 8 s longer, because the expiry times of the lock and of its tombstone are
+    /// rounded up.
     ///
     /// On a [shared](Lock::shared) lock it revokes all current readers. New readers can still join.
     ///
@@ -294,7 +295,8 @@ impl Locks {
     /// their futures are not polled.
     ///
     /// Open guards are still renewed while this waits. Guards that are open when it returns are no
-    /// longer renewed. They stay valid until their `valid_until`, then report the loss, and their
+    /// longer renewed, unless their holders call [`extend`](crate::Held::extend) or a method like
+    /// it. They stay valid until their `valid_until`, then report the loss, and their
     /// locks expire on the nodes. A lock is never released while its guard is open, because the
     /// holder may still be acting. A [work token](crate::Working) counts as an open guard, so
     /// choose a timeout that outlasts its work.
@@ -305,8 +307,9 @@ impl Locks {
     /// longer. Holders of ordinary locks are not told to stop, so cancel any endless work of theirs
     /// first.
     ///
-    /// This applies to all clones and cannot be undone. Cancel safe: if the future is dropped,
-    /// acquiring stays disabled, and open guards are still renewed.
+    /// This applies to all clones and cannot be undone. If several shutdowns wait at once, the
+    /// first one that returns stops the renewals for all of them. Cancel safe: if the future is
+    /// dropped, acquiring stays disabled, and open guards are still renewed.
     pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
         if self.client.driver.is_forked() {
             // Any open guards and pending releases belong to the parent process.
@@ -380,6 +383,7 @@ impl fmt::Debug for Locks {
 #[non_exhaustive]
 pub struct ShutdownReport {
     /// Locks whose guard or [work token](crate::Working) was not dropped. They expire on the nodes.
+    /// A lock that is already lost counts only while it has a work token.
     pub open_guards: usize,
     /// Releases that are still unconfirmed, either by a quorum or by a node that is up. They
     /// continue in the background, and the locks expire after their TTL at the latest.

@@ -6,9 +6,10 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::api::cancel::run_under;
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
-use crate::api::lock::{Lock, run_under};
+use crate::api::lock::Lock;
 use crate::engine::hold::error::ReleaseError;
 use crate::id::slot;
 
@@ -120,7 +121,7 @@ impl Semaphore {
         let acquiring = self.acquire();
         async move {
             let permit = acquiring.await?;
-            let work = work(permit.held(), permit.slot());
+            let work = Box::pin(work(permit.held(), permit.slot()));
             run_under(permit.guard, work).await
         }
     }

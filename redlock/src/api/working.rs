@@ -67,7 +67,7 @@ use crate::protocol::LostReason;
 ///   [`let_expire`](crate::LockGuard::let_expire) was called.
 /// * [`Locks::shutdown`](crate::Locks::shutdown) waits for the token and counts it as an open
 ///   guard, even after a loss.
-/// * If the lock is lost, its keys stay on the nodes until they expire.
+/// * If the lock is lost, its keys stay on the nodes unless they expire.
 /// * A leadership has [further rules](crate::Term::working).
 ///
 /// A token cannot prevent a loss, or interrupt a step that is running. Protect your data with the
@@ -98,13 +98,6 @@ impl Held {
     #[track_caller]
     pub fn working(&self) -> Option<Working> {
         let work: Vec<_> = self.holds.iter().map(Hold::begin_work).collect::<Option<_>>()?;
-        self.keep_until_stopped();
-
-        // If the lock was lost between the two calls above, its keys were released, so the work
-        // must not start.
-        if !self.is_valid() {
-            return None;
-        }
 
         // Only the first hold records the origin, so a lock in two groups of nodes logs one
         // warning.

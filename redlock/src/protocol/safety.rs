@@ -32,13 +32,13 @@
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
 //! | A lock that is restored on a single node is lost if another client took a fencing token in between | `LeaseMachine::shows_rival` | `rival_token` | `scenarios::restarted_and_held_in_between` |
 //! | A shutdown releases only leases that were not delivered to a caller | `LeaseMachine::apply` | | `within::lifecycle` |
-//! | After a revocation, or with a takeover delay, a lost lock keeps its keys until the guard is dropped | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::leader_killed`, `scenarios::revoked_while_working` |
-//! | The keys stay for the minimum hold time | `LeaseMachine::end_hold` | `at_least` | `scenarios::job_runs_twice` |
-//! | Keys that are left to expire are never released | `LeaseMachine::let_expire` | | `no_event_releases_keys_left_to_expire` |
 //! | A handoff ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over`, `scenarios::handed_over_for_ever` |
 //! | The next hold begins with at least half of its TTL left | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
 //! | A reader's lease is never handed off | `Terms::handoffs` | | `within::sharing` |
 //! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |
+//! | **ending** | | | |
+//! | A loss never releases a delivered lease. Its holder does, unless its work was cut short with a takeover delay or may still take effect | `ending::may_release` | `takeover_delay`, `revoke_keeps_out` | `only_finished_work_releases_its_keys`, `scenarios::leader_killed`, `scenarios::revoked_while_working` |
+//! | The keys stay for the minimum hold time | `ending::may_release` | `at_least` | `scenarios::job_runs_twice` |
 //! | **validation, query** | | | |
 //! | Rounds and queries count only a `Validated` reply, which no other module can construct | `validation::validate_reply` | | `reply_that_was_not_validated_proves_nothing` |
 //! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
@@ -110,6 +110,7 @@
 //! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, and a step reads it under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/restart_guard.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A jump of the client's clock, a short quarantine or a change of fleet ends every lease, including those being acquired | | |
+//! | `api/cancel.rs`, `api/election/runner.rs` | Work is dropped before its lock is released, and is not polled after its deadline | | |
 //! | `api/working.rs`, `api/election/working.rs`, `engine/hold/work.rs` | No hold is released or handed off while one of its work tokens lives | | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
 //! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
@@ -161,6 +162,7 @@
 //! | `options/margins.rs` | SIGTERM, SIGKILL and the front's deadline lie within the validity | `margins::` |
 //! | `keeper/lifecycle.rs`, `keeper/stop.rs` | Pure. The kill is ordered before the validity ends. A valid lock is kept while a process runs, except after `--close` | `lifecycle::` |
 //! | `keeper.rs`, `keeper/lease.rs`, `keeper/supervisor.rs` | The events of the lock come first, and each action is carried out | `run::loss` |
+//! | `keeper/lifecycle.rs`, `options/lock_settings.rs` | The keys are left to expire beside a process that cannot be killed, and for the takeover delay of a command that was cut short | `run::endings` |
 //! | `keeper/tree.rs`, `system` | The kill reaches every process | `run::outliving`, `run::hidden` |
 //! | `front/watchdog.rs` | Pure. If the keeper hangs, the front orders the kill before the validity ends | `front::watchdog::`, `lifecycle::` |
 //! | `front.rs`, `exec.rs` | The command is killed if the keeper dies or hangs | `run::signals` |
@@ -175,6 +177,7 @@ pub(crate) mod aof;
 pub(crate) mod balancer;
 pub(crate) mod clocks;
 pub(crate) mod coarse_clock;
+pub(crate) mod ending;
 pub(crate) mod failover;
 pub(crate) mod fleet;
 pub(crate) mod lease;

@@ -70,6 +70,7 @@ impl Lease {
             ttl,
             node_timeout,
             takeover_delay: Duration::ZERO,
+            surplus: Duration::ZERO,
             at_least: None,
             renew_limit: None,
             handoff,

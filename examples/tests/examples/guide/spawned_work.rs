@@ -5,7 +5,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use futures::FutureExt as _;
 use futures::future::try_join_all;
 use redlock::testing::servers::RedisFleet;
 use redlock::{FencingToken, Locks, RunError};
@@ -48,7 +47,7 @@ async fn consume(locks: &Locks, consume_next: impl Fn() -> Result<()> + Send + '
 }
 
 async fn compact_while_leading(term: redlock::Term, store: Arc<Store>) -> Result<()> {
-    while term.stop_requested().now_or_never().is_none() {
+    while !term.is_stop_requested() {
         let working = term.working().context("the leadership has ended")?;
         let store = store.clone();
         let job = tokio::task::spawn_blocking(move || {

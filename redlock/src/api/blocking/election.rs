@@ -60,7 +60,7 @@ impl Election {
 }
 
 /// A leadership that is renewed until it is resigned or dropped. Methods of [`Term`] that do not
-/// wait can be called on it directly.
+/// wait, such as [`is_stop_requested`](Term::is_stop_requested), can be called on it directly.
 #[derive(Debug)]
 #[must_use = "a leadership ends as soon as it is dropped"]
 pub struct Leadership {
@@ -95,6 +95,11 @@ impl Leadership {
     /// As [`Leadership::resign`](crate::Leadership::resign).
     pub fn resign(&mut self) -> Result<(), ReleaseError> {
         block_on(self.inner.resign())
+    }
+
+    /// As [`Leadership::let_expire`](crate::Leadership::let_expire); does not block.
+    pub fn let_expire(self) {
+        self.inner.let_expire();
     }
 }
 

@@ -32,6 +32,16 @@ impl Semaphore {
         Self { inner: self.inner.wait_at_most(limit) }
     }
 
+    /// As [`Semaphore::renew_at_most`](crate::Semaphore::renew_at_most).
+    pub fn renew_at_most(self, limit: Duration) -> Self {
+        Self { inner: self.inner.renew_at_most(limit) }
+    }
+
+    /// As [`Semaphore::takeover_delay`](crate::Semaphore::takeover_delay).
+    pub fn takeover_delay(self, delay: Duration) -> Self {
+        Self { inner: self.inner.takeover_delay(delay) }
+    }
+
     /// As [`Semaphore::hold_at_least`](crate::Semaphore::hold_at_least).
     pub fn hold_at_least(self, time: Duration) -> Self {
         Self { inner: self.inner.hold_at_least(time) }

@@ -15,27 +15,39 @@ pub(super) enum Candidacy {
     Retired,
 }
 
+#[derive(Debug, Clone, Copy)]
+struct State {
+    candidacy: Candidacy,
+    /// How often the candidacy has changed.
+    changes: u64,
+}
+
 /// The candidacy, which all clones of an election have in common. Cheap to clone.
 #[derive(Debug, Clone)]
-pub(super) struct Eligibility(Arc<watch::Sender<Candidacy>>);
+pub(super) struct Eligibility(Arc<watch::Sender<State>>);
 
 impl Eligibility {
     pub(super) fn new() -> Self {
-        Self(Arc::new(watch::Sender::new(Candidacy::Eligible)))
+        Self(Arc::new(watch::Sender::new(State { candidacy: Candidacy::Eligible, changes: 0 })))
     }
 
     pub(super) fn get(&self) -> Candidacy {
-        *self.0.borrow()
+        self.0.borrow().candidacy
+    }
+
+    /// The mandate for a term that begins now.
+    pub(super) fn mandate(&self) -> Mandate {
+        Mandate { eligibility: self.clone(), changes: self.0.borrow().changes }
     }
 
     /// Changes the candidacy and wakes its waiters, unless the candidate has retired.
     pub(super) fn set(&self, new: Candidacy) {
         self.0.send_if_modified(|current| {
-            if *current == new || *current == Candidacy::Retired {
+            if current.candidacy == new || current.candidacy == Candidacy::Retired {
                 return false;
             }
 
-            *current = new;
+            *current = State { candidacy: new, changes: current.changes + 1 };
             true
         });
     }
@@ -43,13 +55,22 @@ impl Eligibility {
     /// Waits until the candidacy satisfies the predicate `is`, and returns it. Cancel safe and
     /// level-triggered.
     pub(super) async fn until(&self, is: impl Fn(Candidacy) -> bool) -> Candidacy {
+        self.until_state(|state| is(state.candidacy).then_some(state.candidacy)).await
+    }
+
+    /// Waits until `check` returns a result for the current state.
+    async fn until_state(&self, check: impl Fn(State) -> Option<Candidacy>) -> Candidacy {
         let mut receiver = self.0.subscribe();
-        // Copy the value at once: a borrow held across the `await` would make campaigns not `Send`.
-        let candidacy = receiver.wait_for(|candidacy| is(*candidacy)).await.map(|candidacy| *candidacy);
-        match candidacy {
-            Ok(candidacy) => candidacy,
+        loop {
+            // Copy the value at once: a borrow held across the `await` would make campaigns not
+            // `Send`.
+            let state = *receiver.borrow_and_update();
+            if let Some(candidacy) = check(state) {
+                return candidacy;
+            }
+
             // The channel cannot close while this sender exists.
-            Err(_) => std::future::pending().await,
+            let _ = receiver.changed().await;
         }
     }
 
@@ -61,5 +82,33 @@ impl Eligibility {
     /// Completes once the candidate may not lead.
     pub(super) async fn until_not_eligible(&self) -> Candidacy {
         self.until(|candidacy| candidacy != Candidacy::Eligible).await
+    }
+}
+
+/// The permission to lead for one term. It ends when the candidate becomes ineligible, and does not
+/// come back, so the work and the library never disagree about a request to step down.
+#[derive(Debug, Clone)]
+pub(super) struct Mandate {
+    eligibility: Eligibility,
+    changes: u64,
+}
+
+impl Mandate {
+    fn end_in(&self, state: State) -> Option<Candidacy> {
+        match state.candidacy {
+            Candidacy::Eligible if state.changes == self.changes => None,
+            Candidacy::Eligible | Candidacy::Ineligible => Some(Candidacy::Ineligible),
+            Candidacy::Retired => Some(Candidacy::Retired),
+        }
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        let state = *self.eligibility.0.borrow();
+        self.end_in(state).is_some()
+    }
+
+    /// Completes with the cause once the mandate has ended. Cancel safe and level-triggered.
+    pub(super) async fn ended(&self) -> Candidacy {
+        self.eligibility.until_state(|state| self.end_in(state)).await
     }
 }

@@ -4,7 +4,6 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, OnceLock};
 
-use super::eligibility::Candidacy;
 use super::grace::Grace;
 use super::term::Term;
 use crate::env::lock;
@@ -19,8 +18,8 @@ pub(crate) struct Ending {
     stop_deadline: Mutex<Option<Instant>>,
     /// Why the term ended. Set when the work ends, if the term is still valid then.
     cause: OnceLock<TermEnd>,
-    /// Whether the work has awaited `stop_requested`, which suggests that it has a clean-up to run.
-    /// Other work expects to simply be dropped.
+    /// Whether the work has checked for a request to stop, which suggests that it has a clean-up to
+    /// run. Other work expects to simply be dropped.
     has_clean_up: AtomicBool,
     /// The grace period and the time at which it ends, counted from the first request to step down.
     pub(super) grace_ends: OnceLock<(Grace, Instant)>,
@@ -84,7 +83,7 @@ impl Term {
         }
 
         // During a planned stop, a single failed renewal does not count as a loss.
-        if self.eligibility.get() != Candidacy::Eligible || *self.shutdown.borrow() {
+        if self.mandate.has_ended() || *self.shutdown.borrow() {
             return false;
         }
 

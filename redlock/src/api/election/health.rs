@@ -32,7 +32,8 @@ pub enum Health {
     },
     /// Unhealthy: the candidate leads and little of its validity is left, but no renewal was
     /// attempted. Renewal is stuck, or has stopped because a [work token](crate::Term::working) has
-    /// outlasted the grace.
+    /// outlasted the grace. With a [node timeout](crate::LocksBuilder::node_timeout) of about half
+    /// the TTL or more, an outage can look like this too, until the first renewal has timed out.
     RenewalWedged {
         /// How much of the validity is left.
         remaining: Duration,

@@ -7,7 +7,7 @@ use crate::env::{Env, abort_after, catch_panic, spawn_callback, write_to_stderr}
 use crate::telemetry::log;
 use crate::{FencingToken, LockName, LostReason};
 
-/// A leadership was lost and its validity has ended, but its work is still running: see
+/// A leadership was lost and another leader may have begun, but its work is still running: see
 /// [`Election::on_overrun`](crate::Election::on_overrun).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]

@@ -6,13 +6,13 @@ use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 
 use futures::FutureExt as _;
-use futures::future::{Either, select};
 
 use super::activity::Interruption;
 use super::grace::Grace;
 use super::runner::{Runner, WorkEnd};
 use super::term::Term;
 use super::{CampaignError, Election};
+use crate::api::cancel::run_until;
 
 impl Election {
     /// Calls `work` each time this candidate is elected, and stays in the election when the work
@@ -76,6 +76,10 @@ impl Election {
     ///   renewed. The work gets the same deadline as when renewals fail, but no more than the
     ///   [`grace`](Election::grace).
     /// * **The leadership is lost**: the future of the work is dropped immediately.
+    ///
+    /// If the work is dropped in one of the last three cases and the election has a
+    /// [takeover delay](Election::takeover_delay), the leadership is left to expire instead of
+    /// being resigned.
     ///
     /// Dropping the future cancels the work at its current `await`. It does not stop work that
     /// blocks its thread, or threads and tasks that the work has spawned. Give each of those a
@@ -152,11 +156,9 @@ impl Election {
                 let Some(mut leadership) = runner.next_leadership().await? else { return Ok(None) };
                 let work = Box::pin(work(leadership.term()));
 
-                // Poll the deadline first, so that work that must stop is not polled again. The
-                // work is dropped at the end of this statement, before the leadership ends.
-                let flow = match select(runner.deadline(&mut leadership), work).await {
-                    Either::Left((cutoff, _)) => ControlFlow::Continue(WorkEnd::Cancelled(cutoff)),
-                    Either::Right((output, _)) => classify(output),
+                let flow = match run_until(runner.deadline(&mut leadership), work).await {
+                    Ok(output) => classify(output),
+                    Err(cutoff) => ControlFlow::Continue(WorkEnd::Cancelled(cutoff)),
                 };
 
                 match flow {

@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
+use tokio::task::unconstrained;
 
 use super::candidate::Candidate;
-use super::eligibility::{Candidacy, Eligibility};
+use super::eligibility::{Candidacy, Mandate};
 use super::ending::Ending;
 use super::error::{MAX_VALUE_BYTES, ProclaimError};
 use super::grace::Grace;
@@ -31,9 +32,9 @@ pub enum LeadershipState {
     },
     /// The candidate no longer leads, and somebody else may.
     Lost(LostReason),
-    /// The term was resigned, or its [`Leadership`](crate::Leadership) was dropped. A leader that
-    /// has stopped in time after [`StopReason::AtRisk`] has this state too, but the log and the
-    /// metrics report a loss.
+    /// The term was resigned or left to expire, or its [`Leadership`](crate::Leadership) was
+    /// dropped. A leader that has stopped in time after [`StopReason::AtRisk`] has this state too,
+    /// but the log and the metrics report a loss.
     Resigned,
 }
 
@@ -116,7 +117,7 @@ pub struct Term {
     pub(super) epoch: FencingToken,
     pub(super) candidate: Candidate,
     pub(super) description: CandidateText,
-    pub(super) eligibility: Eligibility,
+    pub(super) mandate: Mandate,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) stop_margin: Duration,
     pub(super) grace: Option<Grace>,
@@ -265,10 +266,11 @@ impl Term {
             heartbeat.end();
         }
         self.record_end(is_handover);
+        self.shared.ended(self);
 
         let has_failed = !self.is_valid() || self.has_stalled() || std::thread::panicking();
         let is_voluntary = is_handover && self.remaining() > self.stop_margin;
-        if !has_failed && (is_voluntary || self.eligibility.get() != Candidacy::Eligible) {
+        if !has_failed && (is_voluntary || self.mandate.has_ended()) {
             self.shared.restore_priority();
         }
     }
@@ -295,14 +297,36 @@ impl Term {
     /// * Renewals are failing, and less validity is left than
     ///   [`Election::stop_margin`](crate::Election::stop_margin).
     /// * A [heartbeat](Term::heartbeat) is overdue.
-    /// * The candidate is [no longer eligible](crate::Election::set_eligible).
+    /// * The candidate has become [ineligible](crate::Election::set_eligible) during this term,
+    ///   however briefly.
     /// * Its locks are [shut down](crate::Locks::shutdown).
     ///
-    /// After it has completed once, another call may wait again, because a late renewal can
-    /// succeed. Cancel safe and level-triggered.
+    /// Only the request for failing renewals can be withdrawn: if a late renewal succeeds, another
+    /// call waits again. Cancel safe and level-triggered.
     pub async fn stop_requested(&self) -> StopReason {
         self.ending.expect_clean_up();
-        self.must_stop().await
+
+        // A loop that polls this once between its steps must see the request, even if its task has
+        // used up tokio's cooperative budget.
+        unconstrained(self.must_stop()).await
+    }
+
+    /// Whether the leader must stop working: see [`stop_requested`](Term::stop_requested). It does
+    /// not block or need a runtime, so a thread can call it between its steps.
+    pub fn is_stop_requested(&self) -> bool {
+        self.ending.expect_clean_up();
+
+        // This comes before the other checks, because it also detects a fork.
+        if self.held.is_stop_requested() {
+            return true;
+        }
+
+        if self.remaining() <= self.stop_margin {
+            self.record_risk();
+            return true;
+        }
+
+        self.has_stalled() || self.mandate.has_ended() || *self.shutdown.borrow()
     }
 
     /// As [`stop_requested`](Self::stop_requested), for the library's own use. Unlike that method,
@@ -351,7 +375,7 @@ impl Term {
         tokio::select! {
             biased;
             () = self.stalled() => StopReason::Stalled,
-            candidacy = self.eligibility.until_not_eligible() => match candidacy {
+            candidacy = self.mandate.ended() => match candidacy {
                 Candidacy::Retired => StopReason::Retired,
                 _ => StopReason::Ineligible,
             },
@@ -361,7 +385,8 @@ impl Term {
 
     /// Publishes a value, usually an address, to anyone who asks for the leader or observes the
     /// election. This takes one round to the nodes. The value is stored there unencrypted until it
-    /// is replaced or the leadership ends.
+    /// is replaced or the leadership ends. It can extend the leadership, as [`Held::describe`]
+    /// does.
     ///
     /// Cancel safe: if the future is dropped, some nodes may show the new value; all of them do
     /// after the next renewal. Concurrent calls are carried out one after the other.
@@ -415,7 +440,8 @@ impl Term {
 
     /// Asks the nodes whether this candidate still leads, and returns the new end of its validity.
     /// Call it before a step that needs much of the validity, or before answering a request that a
-    /// former leader must not answer.
+    /// former leader must not answer. Like [`Held::extend`], it also works after a renewal limit or
+    /// a shutdown has stopped the automatic renewals.
     ///
     /// Cancel safe, as [`Held::extend`].
     ///

@@ -28,6 +28,8 @@ pub(super) struct Siblings<'a> {
     pub(super) signal: Option<&'a WaitSignal>,
     /// Set if the locks share a wait limit.
     pub(super) rivals: Option<&'a Rivals>,
+    /// The start of the call, if it has had to start over.
+    pub(super) arrived: Option<Instant>,
 }
 
 impl Lock {
@@ -60,6 +62,7 @@ impl Lock {
             if is_single_attempt { Attempts::Single } else { Attempts::with_retries(self.max_retries) };
 
         let mut acquisition = self.acquisition(started, deadline, siblings.position, attempts)?;
+        acquisition.request.arrived = siblings.arrived.unwrap_or(started);
         match acquisition.run(siblings.signal).await {
             Ok(acquired) => {
                 if let Some(rivals) = siblings.rivals {
@@ -113,6 +116,7 @@ impl Lock {
             permits,
             options: self.hold_options(client, ttl),
             started,
+            arrived: started,
             deadline,
             position,
             attempts,
@@ -140,12 +144,13 @@ impl Lock {
         let settings = &client.settings;
 
         // The nodes keep the lock for the whole TTL, but the holder may not be able to rely on all
-        // of it. Add the remainder to the takeover delay.
+        // of it.
         let (ttl, surplus) = settings.split_ttl(ttl);
         let terms = Terms {
             ttl,
             node_timeout: settings.node_timeout(ttl),
-            takeover_delay: self.takeover_delay.saturating_add(surplus),
+            takeover_delay: self.takeover_delay,
+            surplus,
             at_least: self.at_least,
             renew_limit: self.renew_limit,
             handoff: self.handoff_limit(client),

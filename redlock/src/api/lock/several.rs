@@ -52,7 +52,8 @@ impl Lock {
     /// The call waits for busy locks in the order of their names, regardless of the order of the
     /// arguments, so two callers cannot deadlock. Free locks are acquired together, unless one has
     /// [`retries`](Lock::retries) or a wait limit of zero. Locks that are already held are renewed
-    /// while the call waits for the next one. Limits apply to each lock separately. If a lock is
+    /// while the call waits for the next one. Limits apply to each lock separately, and
+    /// [`renew_at_most`](Lock::renew_at_most) counts from the end of the whole wait. If a lock is
     /// lost meanwhile, all of them are acquired again.
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
@@ -209,7 +210,15 @@ pub(super) fn acquire_in_order<'a>(
         // Losing a lock does not interrupt the wait for a later one, so that wait can still reach
         // its limit.
         let attempt = |attempts| async move {
-            let guards = acquire_pipelined(ordered).await?;
+            if attempts > 1 {
+                ordered.keep_arrival(began);
+            }
+
+            let guards = tokio::select! {
+                biased;
+                guards = acquire_pipelined(ordered) => guards?,
+                never = ordered.postpone_renew_limits() => match never {},
+            };
             restart_or_repeat(locks, guards, began, attempts).await
         };
 

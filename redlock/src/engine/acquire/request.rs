@@ -22,6 +22,9 @@ pub(crate) struct Request {
     pub(crate) permits: Vec<LockName>,
     pub(crate) options: HoldOptions,
     pub(crate) started: Instant,
+    /// The time by which the wait queue orders the caller. It precedes `started` if a call for
+    /// several locks has had to start over.
+    pub(crate) arrived: Instant,
     /// The end of the wait limit.
     pub(crate) deadline: Option<Instant>,
     pub(crate) position: Position,

@@ -16,19 +16,10 @@ use crate::telemetry::{LockEvent, events};
 /// The source location at which each live work token was created.
 type Origins = Arc<Mutex<Slab<&'static Location<'static>>>>;
 
-/// How the guard wanted the hold to end, to be applied once the work is done.
-#[derive(Clone, Copy)]
-pub(crate) enum DeferredEnd {
-    /// The lease is handed off or released.
-    Release,
-    /// The keys stay until they expire.
-    Expiry,
-}
-
 pub(crate) struct Work {
     hold: Hold,
     /// The lease, once its guard has ended.
-    inherited: Mutex<Option<(Box<LeaseGuard>, DeferredEnd)>>,
+    inherited: Mutex<Option<Box<LeaseGuard>>>,
     origins: Origins,
 }
 
@@ -38,8 +29,8 @@ impl Work {
     }
 
     /// Takes over the lease of a guard that ends.
-    pub(super) fn inherit(&self, lease: Box<LeaseGuard>, end: DeferredEnd) {
-        *lock(&self.inherited) = Some((lease, end));
+    pub(super) fn inherit(&self, lease: Box<LeaseGuard>) {
+        *lock(&self.inherited) = Some(lease);
 
         // The task must not hold a reference to this `Work`, because that would count as a work
         // token.
@@ -64,10 +55,8 @@ impl Drop for Work {
         }
 
         let inherited = lock(&self.inherited).take();
-        match inherited {
-            Some((lease, DeferredEnd::Release)) => drop(lease.hand_off(&self.hold)),
-            Some((lease, DeferredEnd::Expiry)) => lease.let_expire(&self.hold),
-            None => {}
+        if let Some(lease) = inherited {
+            drop(lease.hand_off(&self.hold));
         }
 
         self.hold.notify_work_ended();

@@ -2,7 +2,7 @@
 //! last holder is done.
 //!
 //! ```text
-//! Acquiring --Conclude--> Undelivered --Deliver--> Held --Release, Drop, LetExpire--> Released
+//! Acquiring --Conclude--> Undelivered --Deliver--> Held --Release, Drop--> Released
 //!                              ^                     |
 //!                              +--Begin-- Offered <--+ Offer
 //! ```
@@ -21,6 +21,7 @@ mod tests;
 
 use std::time::Duration;
 
+use super::ending::{Ending, Safeguards, may_release};
 use super::session::LockSession;
 use super::validation::Validated;
 use crate::id::{FencingToken, Instant, Ttl};
@@ -44,8 +45,10 @@ const LOSS_LEAD_TIME: Duration = Duration::from_millis(1);
 pub(crate) struct Terms {
     pub(crate) ttl: Ttl,
     pub(crate) node_timeout: Duration,
-    /// The time that nodes keep the key beyond the TTL.
+    /// The takeover delay that the caller has asked for.
     pub(crate) takeover_delay: Duration,
+    /// The part of the requested TTL on which the holder may not rely. Nodes keep the key for it.
+    pub(crate) surplus: Duration,
     /// The minimum time that nodes keep the key, even after a release.
     pub(crate) at_least: Option<Duration>,
     pub(crate) renew_limit: Option<Duration>,
@@ -53,6 +56,13 @@ pub(crate) struct Terms {
     pub(crate) handoff: Option<u32>,
     pub(crate) is_shared: bool,
     pub(crate) is_fenced: bool,
+}
+
+impl Terms {
+    /// The time that nodes keep the key beyond the TTL.
+    fn extra_time(&self) -> Duration {
+        self.takeover_delay.saturating_add(self.surplus)
+    }
 }
 
 /// The stage of a lease in the diagram of this module.
@@ -103,17 +113,6 @@ enum Renewal {
     Stalled,
 }
 
-/// How the keys are removed from the nodes, ordered from earliest removal to latest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Removal {
-    /// The client deletes them.
-    Release,
-    /// The client deletes them only once the holder has stopped, even if the lease is lost earlier.
-    AfterStop,
-    /// They stay until they expire, because the work of the holder may still take effect.
-    Expiry,
-}
-
 /// The state of one lease. Its session tracks the requests to the nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaseMachine {
@@ -129,7 +128,8 @@ pub(crate) struct LeaseMachine {
     /// The end of the minimum hold time.
     kept_until: Instant,
     renewal: Renewal,
-    removal: Removal,
+    /// How the work of the current hold ends, as far as its holder has reported it.
+    ending: Ending,
     /// The token of the current hold.
     token: Option<FencingToken>,
     /// The highest fencing token reserved for this lease. A quorum stores it.
@@ -224,16 +224,16 @@ impl LeaseMachine {
             Event::Deliver => return self.deliver(now),
             Event::RestartTimes => return self.restart_times(now),
             Event::Stall => self.renewal = Renewal::Stalled,
-            Event::KeepUntilStopped => self.removal = self.removal.max(Removal::AfterStop),
             Event::RaiseToken(token) => return self.raise_token(token),
 
             Event::Offer { hold } => return self.offer(hold, now),
             Event::SetAside => self.set_aside(now),
             Event::Begin(terms) => return self.begin(terms, now),
 
+            Event::CutShort => self.ending = Ending::CutShort,
+            Event::LetExpire => self.ending = Ending::Unfinished,
             Event::Release => return self.release(now),
             Event::Drop => self.drop_guard(now),
-            Event::LetExpire => self.let_expire(now),
             Event::Abandon => self.abandon(),
             // The holder may still be working, so only stop further handoffs.
             Event::Shutdown if self.is_delivered() => self.handoffs = None,
@@ -263,7 +263,7 @@ impl LeaseMachine {
         }
     }
 
-    /// Marks an open lease as lost, and releases its keys unless they must stay.
+    /// Marks an open lease as lost. If a caller has received it, only that caller releases it.
     fn lose(&mut self, reason: LostReason, now: Instant) {
         if !self.is_open() {
             return;
@@ -271,14 +271,12 @@ impl LeaseMachine {
 
         self.state = State::Lost { reason, is_delivered: self.is_delivered() };
 
-        // In these cases, leave the keys on the nodes so that nobody else can take the lock yet.
-        let is_revoked = reason == LostReason::Revoked && self.session.protections.revoke_keeps_out();
-        let has_takeover_delay = !self.takeover_delay().is_zero();
-        if is_revoked || has_takeover_delay || self.removal == Removal::AfterStop || self.is_kept(now) {
-            return;
+        // Only tests switch this safeguard off.
+        let is_unprotected = reason == LostReason::Revoked && !self.session.protections.revoke_keeps_out();
+        let ending = if is_unprotected { Ending::Stopped } else { Ending::Lost };
+        if self.may_release(ending, now) {
+            self.session.close();
         }
-
-        self.session.close();
     }
 
     /// Handles an explicit release, whose caller waits for the nodes' replies. Returns `Refused` if
@@ -311,27 +309,31 @@ impl LeaseMachine {
         }
     }
 
-    /// Ends the hold, and leaves its keys on the nodes until they expire.
-    fn let_expire(&mut self, now: Instant) {
-        self.removal = Removal::Expiry;
-        self.drop_guard(now);
-    }
-
-    /// Ends the current hold. Returns whether the keys may be released. The minimum hold time
-    /// applies only if the lease was delivered to a caller.
+    /// Ends the current hold. Returns whether the keys may be released.
     fn end_hold(&mut self, now: Instant) -> bool {
         // A hold that has outlived its validity ends as lost, even if no timer has noticed that
         // yet.
         self.expire(now);
 
-        let must_keep_keys = self.is_delivered() && self.is_kept(now);
+        let may_release_keys = self.may_release(self.ending, now);
 
         // A lost lease keeps its state, so that `end_of` still reports the loss.
         if !matches!(self.state, State::Lost { .. }) {
             self.state = State::Released;
         }
 
-        !must_keep_keys
+        may_release_keys
+    }
+
+    /// Whether the keys may go if the hold ends in this way now.
+    fn may_release(&self, ending: Ending, now: Instant) -> bool {
+        let ending = if self.is_delivered() { ending } else { Ending::Undelivered };
+        let safeguards = Safeguards {
+            has_takeover_delay: !self.terms.takeover_delay.is_zero(),
+            is_within_min_hold: now < self.kept_until && self.session.protections.at_least(),
+        };
+
+        may_release(ending, safeguards)
     }
 
     /// Releases a lease that will never be delivered. The minimum hold time does not apply.
@@ -363,14 +365,8 @@ impl LeaseMachine {
     }
 
     /// The time that nodes keep the key beyond the TTL. Only tests switch this safeguard off.
-    fn takeover_delay(&self) -> Duration {
-        if self.session.protections.takeover_delay() { self.terms.takeover_delay } else { Duration::ZERO }
-    }
-
-    /// Whether the keys must stay on the nodes: they are left to expire, or the minimum hold time
-    /// still runs.
-    fn is_kept(&self, now: Instant) -> bool {
-        self.removal == Removal::Expiry || (now < self.kept_until && self.session.protections.at_least())
+    fn extra_time(&self) -> Duration {
+        if self.session.protections.takeover_delay() { self.terms.extra_time() } else { Duration::ZERO }
     }
 
     /// The reason to report when the validity has ended: renewals were stopped on purpose, or they

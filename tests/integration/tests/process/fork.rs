@@ -131,6 +131,7 @@ fn read_state(election: &Election, term: &Term) {
     term.valid_until();
     term.at_risk(Duration::ZERO).now_or_never();
     term.stop_requested().now_or_never();
+    term.is_stop_requested();
     redlock::testing::held_of(term).stop_requested().now_or_never();
     redlock::testing::held_of(term).is_stop_requested();
     term.renewal_error();

@@ -47,6 +47,8 @@ const WAITING: &[Promise] = promises![
     ends::paused_holder_loses_its_lock,
     ends::short_locks_last_for_their_ttl,
     ends::renew_limit_ends_the_lock,
+    ends::lost_guard_blocks_only_until_its_keys_expire,
+    ends::cancelled_work_gets_its_takeover_delay,
     ends::lock_is_left_to_expire,
     ends::minimum_hold_outlasts_a_release,
     ends::minimum_hold_outlasts_the_process,

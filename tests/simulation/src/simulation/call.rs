@@ -21,6 +21,8 @@ pub(crate) struct Call {
     pub(crate) step_down_at: Option<Instant>,
     /// The caller cancels the call when it is woken next, even if the lock is offered to it.
     pub(crate) cancels_on_wake: bool,
+    /// Whether the caller has dropped the future.
+    pub(crate) is_dropped: bool,
     /// The number of locks that the caller has got from this call.
     pub(crate) holds: usize,
 }

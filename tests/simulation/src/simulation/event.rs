@@ -82,6 +82,15 @@ pub(crate) enum Event<'a> {
     TookToken {
         hold: usize,
     },
+    /// A holder begins a step of this length, which its remaining validity covers.
+    Step {
+        hold: usize,
+        length: Duration,
+    },
+    /// The library has dropped unfinished work because of a loss, a lack of validity or a stall.
+    CutShort {
+        hold: usize,
+    },
     /// The work of a leader returns an error to `keep_running`.
     WorkFailed {
         hold: usize,
@@ -231,6 +240,8 @@ impl Event<'_> {
             | Self::Heartbeat { .. }
             | Self::LeftToExpire { .. }
             | Self::TookToken { .. }
+            | Self::Step { .. }
+            | Self::CutShort { .. }
             | Self::WorkFailed { .. }
             | Self::Promised { .. }
             | Self::ClockSet { .. }

@@ -3,6 +3,7 @@
 //! | invariant | requirement |
 //! |---|---|
 //! | exclusion, as requested, tokens | A guard is for the requested lock or one of its slots. Each has one writer or only readers, and its tokens rise |
+//! | exclusive work | No rival starts during a step that `remaining()` has covered, before the work's destructor has run, or within the takeover delay of work that was cut short. Only keys that the nodes have lost or expired excuse that |
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
 //! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
 //! | rival noticed, true rival | On one node without a quarantine, a writer is never renewed after a rival has had its lock. No lock is superseded without a rival |
@@ -56,6 +57,7 @@ mod queries;
 mod rivals;
 mod spare;
 mod unpolled;
+mod work;
 
 use super::event::Event;
 use super::scene::Scene;
@@ -70,6 +72,7 @@ pub(crate) type Rule = Box<dyn FnMut(&Scene, &Event<'_>) -> Verdict + Send>;
 pub(crate) fn before() -> Vec<(&'static str, Rule)> {
     vec![
         ("exclusion", Box::new(holds::exclusion)),
+        ("exclusive work", work::exclusive_work()),
         ("members", Box::new(members::quorum_of_members)),
         ("mixed list", Box::new(fleets::mixed_list)),
         ("own fleet", fleets::own_fleet()),

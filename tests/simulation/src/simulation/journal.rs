@@ -37,6 +37,8 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
             format!("{} sends a late heartbeat", holder(*hold))
         }
         Event::TookToken { hold } => format!("{} takes a work token", holder(*hold)),
+        Event::Step { hold, length } => format!("{} begins a step of {length:.1?}", holder(*hold)),
+        Event::CutShort { hold } => format!("{} has its work cut short", holder(*hold)),
         Event::LeftToExpire { hold } => format!("{} lets its lock expire", holder(*hold)),
         Event::WorkFailed { hold } => format!("{} fails in its work", holder(*hold)),
         Event::Told { hold, reason } => format!("{} is notified of a loss: {reason:?}", holder(*hold)),

@@ -251,6 +251,7 @@ impl Scene {
                 self.holds[*hold].let_go = Some(self.now);
             }
             Event::TookToken { hold } => self.holds[*hold].has_token = true,
+            Event::CutShort { hold } => self.holds[*hold].is_cut_short = true,
             Event::LeftToExpire { hold } => self.holds[*hold].is_left_to_expire = true,
             Event::Heartbeat { hold, timeout } if !self.holds[*hold].is_stalled() => {
                 let hold = &mut self.holds[*hold];

@@ -49,6 +49,9 @@ const ALL: &[&str] = &[
     "a late heartbeat",
     "a leader fails",
     "left to expire",
+    "a step of work",
+    "work cut short",
+    "work cut short with a takeover delay",
     "a holder takes a work token",
     "a leader takes a work token",
     "lost after a stall",
@@ -211,6 +214,11 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         Event::WorkFailed { .. } => "a leader fails",
         Event::TookToken { hold } if scene.holds[*hold].term.is_some() => "a leader takes a work token",
         Event::TookToken { .. } => "a holder takes a work token",
+        Event::Step { .. } => "a step of work",
+        Event::CutShort { hold } if scene.request_of(&scene.holds[*hold]).takeover_delay.is_zero() => {
+            "work cut short"
+        }
+        Event::CutShort { .. } => "work cut short with a takeover delay",
         Event::LeftToExpire { .. } => "left to expire",
         Event::Evicted { .. } => "a key evicted",
         Event::Replayed { is_trusted: true, .. } => "an AOF trusted",

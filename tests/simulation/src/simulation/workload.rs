@@ -14,6 +14,7 @@ mod tokens;
 mod traffic;
 mod waiters;
 mod wakers;
+mod work;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

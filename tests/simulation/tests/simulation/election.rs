@@ -12,4 +12,5 @@ mod health;
 mod heartbeats;
 mod observers;
 mod running;
+mod stop_requests;
 mod working;

@@ -2,6 +2,7 @@
 
 mod contention;
 mod election;
+mod endings;
 mod gaps;
 mod guarded_nodes;
 mod lock_on_virtual_time;

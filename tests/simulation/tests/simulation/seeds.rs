@@ -141,6 +141,18 @@ fn work_tokens_keep_all_invariants() {
     panic!("no seed has {missing:?}");
 }
 
+#[test]
+fn work_in_steps_keeps_all_invariants() {
+    assert_seeds_pass_and_reach(&["Steps"], "a step of work");
+}
+
+#[test]
+fn work_that_is_cut_short_keeps_all_invariants() {
+    // Few seeds cancel work that has a takeover delay, so begin with one that does.
+    let seeds = [45].into_iter().chain(simulation::seeds_with("mixed", &["TakeoverDelay", "Elect"]));
+    assert_runs_pass_and_reach(seeds, "work cut short with a takeover delay");
+}
+
 fn assert_seeds_pass_and_reach(switches: &[&str], situation: &str) {
     assert_runs_pass_and_reach(simulation::seeds_with("mixed", switches), situation);
 }

@@ -109,8 +109,12 @@ impl World {
 
     /// Gives the lock `a` on one node to another owner.
     pub(crate) fn occupy(&self, node: usize, ttl: Duration) {
+        self.occupy_name(node, "a", ttl);
+    }
+
+    pub(crate) fn occupy_name(&self, node: usize, name: &str, ttl: Duration) {
         let owner = OwnerToken::from_bytes([0xee; OwnerToken::BYTES]);
-        let (name, ttl) = (LockName::new("a").unwrap(), Ttl::new(ttl).unwrap());
+        let (name, ttl) = (LockName::new(name).unwrap(), Ttl::new(ttl).unwrap());
         let request = AcquireRequest::new(name, owner, ttl, self.sim.now());
         let reply = self.sim.block_on(Arc::clone(&self.nodes[node]).acquire(request)).unwrap();
         assert!(matches!(reply, Reply::Granted(_)), "{reply:?}");

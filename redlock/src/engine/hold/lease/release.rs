@@ -54,6 +54,18 @@ impl Lease {
         }
     }
 
+    /// Ends the hold of a guard that is dropped. If its keys stay on the nodes, returns the time
+    /// until which they are needed.
+    pub(crate) fn end_with_guard(self: &Arc<Self>) -> Option<Instant> {
+        self.step_with(Event::Drop, |inner, _| {
+            if inner.machine.session().is_closing() {
+                return None;
+            }
+
+            Some(inner.machine.keys_needed_until(self.now()))
+        })
+    }
+
     /// Fails if the lease was lost before its release.
     fn ensure_not_lost(&self, state: State) -> Result<(), ReleaseError> {
         match state {

@@ -35,9 +35,6 @@ pub(crate) enum Event {
     RestartTimes,
     /// The work of the holder has stalled. The lease keeps its validity, and is not renewed again.
     Stall,
-    /// Declares that the holder may keep working after the lease is lost. A loss then leaves the
-    /// keys on the nodes until the guard is released or dropped, or until they expire.
-    KeepUntilStopped,
     /// Raises the fencing token of the current hold to at least this value.
     RaiseToken(FencingToken),
     /// A holder ends its hold and offers the lease to a waiter in this process.
@@ -46,12 +43,15 @@ pub(crate) enum Event {
     SetAside,
     /// A waiter takes the offered lease.
     Begin(Terms),
+    /// The library cancels the work because of a loss, a lack of validity or a stall. The hold
+    /// lasts until its guard ends.
+    CutShort,
+    /// The keys must stay until they expire. The hold lasts until its guard ends.
+    LetExpire,
     /// The guard is released, and its caller waits for the replies.
     Release,
     /// The guard is dropped.
     Drop,
-    /// The hold ends, and its keys stay until they expire. No later event releases them.
-    LetExpire,
     /// The acquisition has failed after all, so no caller gets the lease.
     Abandon,
     /// The client shuts down. Handoffs end, and the lease is released unless a caller holds it.

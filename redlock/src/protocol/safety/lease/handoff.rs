@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
+use super::{Ending, LeaseMachine, Outcome, Renewal, State, Terms};
 use crate::id::{FencingToken, Instant};
 
 /// Handoffs end this long after the grant. By then the cost of acquiring again is small in
@@ -67,7 +67,7 @@ impl LeaseMachine {
     /// happen in one step, so that a loss of the lease always affects exactly one of the two holds.
     pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Outcome {
         let is_held = self.state == State::Held && hold == self.hold() && now < self.lost_at();
-        if !is_held {
+        if !is_held || !self.may_release(self.ending, now) {
             return Outcome::Refused;
         }
         let Some(handoffs) = self.handoffs else { return Outcome::Refused };
@@ -86,10 +86,7 @@ impl LeaseMachine {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
 
-        // Undo any `KeepUntilStopped` event. It applied only to the outgoing holder, which has
-        // stopped working.
-        self.removal = Removal::Release;
-
+        self.ending = Ending::Stopped;
         self.former.push(self.session.valid_until());
         self.await_holder(now);
         Outcome::Done
@@ -131,7 +128,7 @@ impl LeaseMachine {
 
         // The waiter must allow handoffs too. It also needs the same takeover delay, which is
         // already part of the keys' expiry.
-        wanted.handoffs().is_some() && wanted.takeover_delay == self.terms.takeover_delay
+        wanted.handoffs().is_some() && wanted.extra_time() == self.terms.extra_time()
     }
 
     /// Begins the next hold with the new holder's `terms`. The holder must start with at least half

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
+use super::{Ending, LeaseMachine, Outcome, Renewal, State, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest, VoteEvent};
@@ -77,7 +77,7 @@ impl LeaseMachine {
             held_since: now,
             kept_until: now,
             renewal: Renewal::Unlimited,
-            removal: Removal::Release,
+            ending: Ending::Stopped,
             token: None,
             top: None,
             handoffs,
@@ -157,7 +157,7 @@ impl LeaseMachine {
     /// How long the nodes must keep the key: the TTL plus the takeover delay, or the remaining
     /// minimum hold time if that is longer.
     pub(crate) fn on_nodes(&self, ttl: Ttl, now: Instant) -> Ttl {
-        let with_delay = ttl.get().saturating_add(self.takeover_delay());
+        let with_delay = ttl.get().saturating_add(self.extra_time());
         let remaining_min_hold = self.kept_until.saturating_since(now);
         Ttl::new(with_delay.max(remaining_min_hold)).unwrap_or(ttl)
     }
@@ -167,7 +167,7 @@ impl LeaseMachine {
         let after_ttl = now.saturating_add(self.on_nodes(self.terms.ttl, now).get());
 
         // After a handoff from a holder with a longer TTL, the validity can exceed the current TTL.
-        let after_validity = self.session.valid_until().saturating_add(self.takeover_delay());
+        let after_validity = self.session.valid_until().saturating_add(self.extra_time());
         after_ttl.max(after_validity)
     }
 

@@ -14,6 +14,7 @@ const PLAIN: Terms = Terms {
     ttl: Ttl::from_const(Duration::from_secs(10)),
     node_timeout: SECOND,
     takeover_delay: Duration::ZERO,
+    surplus: Duration::ZERO,
     at_least: None,
     renew_limit: None,
     handoff: Some(2),
@@ -64,12 +65,22 @@ fn minimum_hold_time_binds_only_a_delivered_lease() {
 }
 
 #[test]
-fn takeover_delay_keeps_lost_keys_until_the_drop() {
-    let (terms, lose) = (Terms { takeover_delay: SECOND, ..PLAIN }, Event::Lose(LostReason::Missing));
-    assert!(releases(PLAIN, &[Event::Deliver, lose]));
-    assert!(!releases(terms, &[Event::Deliver, lose, Event::Shutdown]));
-    assert!(releases(terms, &[Event::Deliver, lose, Event::Drop]));
-    assert!(releases(terms, &[lose, Event::Shutdown]), "no caller is at work");
+fn lost_keys_stay_until_the_holder_releases_them() {
+    let lose = Event::Lose(LostReason::Missing);
+    for terms in [PLAIN, Terms { takeover_delay: SECOND, ..PLAIN }] {
+        assert!(!releases(terms, &[Event::Deliver, lose, Event::Shutdown]));
+        assert!(releases(terms, &[Event::Deliver, lose, Event::Drop]));
+        assert!(releases(terms, &[lose]), "no caller is at work");
+    }
+}
+
+#[test]
+fn work_that_is_cut_short_keeps_its_keys_only_for_a_takeover_delay() {
+    for end in [Event::Release, Event::Drop] {
+        let events = [Event::Deliver, Event::CutShort, end];
+        assert!(!releases(Terms { takeover_delay: SECOND, ..PLAIN }, &events));
+        assert!(releases(Terms { surplus: SECOND, ..PLAIN }, &events));
+    }
 }
 
 #[test]

@@ -1,12 +1,14 @@
 //! A lock that is not released ends neither early nor late.
 
+use std::future::pending;
 use std::thread;
 use std::time::Duration;
 
 use futures::executor::block_on;
 use redlock::blocking::Locks;
-use redlock::{AcquireError, Instant, LostReason, RevokeError};
+use redlock::{AcquireError, Instant, LostReason, RevokeError, RunError};
 use redlock_testkit::child::Process;
+use redlock_testkit::support::LIMIT;
 use rustix::process::Signal;
 
 use super::fixture::{Fixture, Tier, assert_not_before, time_until};
@@ -63,6 +65,40 @@ pub(super) fn renew_limit_ends_the_lock(fixture: &Fixture, name: &str) {
     fixture.assert_free_between(&waiter, name, guard.valid_until(), latest);
     assert!(!guard.is_valid());
     assert_eq!(guard.wait_lost(), Some(LostReason::RenewLimit));
+}
+
+/// The guard is never dropped, and its client keeps running.
+pub(super) fn lost_guard_blocks_only_until_its_keys_expire(fixture: &Fixture, name: &str) {
+    let waiter = fixture.client();
+    let locks = fixture.client();
+    let lock = locks.lock(name).renew_at_most(Duration::from_millis(1)).takeover_delay(TAKEOVER_DELAY);
+    let guard = lock.acquire().unwrap();
+    let earliest = guard.valid_until() + TAKEOVER_DELAY;
+    let latest = expiry_from_now(fixture, &waiter) + TAKEOVER_DELAY;
+
+    assert_eq!(guard.wait_lost(), Some(LostReason::RenewLimit));
+    fixture.assert_free_between(&waiter, name, earliest, latest);
+
+    // The holder's own client can take the lock again too.
+    locks.lock(name).wait_at_most(LIMIT).acquire().unwrap().finish();
+}
+
+pub(super) fn cancelled_work_gets_its_takeover_delay(fixture: &Fixture, name: &str) {
+    let waiter = fixture.client();
+    let locks = fixture.client();
+    let lock = locks.as_async().lock(name).renew_at_most(Duration::from_millis(1));
+
+    let mut bounds = None;
+    let result = block_on(lock.takeover_delay(TAKEOVER_DELAY).run(|held| {
+        bounds = Some((held.valid_until(), expiry_from_now(fixture, &waiter)));
+        pending::<()>()
+    }));
+    assert!(matches!(result, Err(RunError::Lost(LostReason::RenewLimit))), "{result:?}");
+
+    // Not even the end of the client releases it.
+    drop(locks);
+    let (earliest, latest) = bounds.unwrap();
+    fixture.assert_free_between(&waiter, name, earliest + TAKEOVER_DELAY, latest + TAKEOVER_DELAY);
 }
 
 pub(super) fn lock_is_left_to_expire(fixture: &Fixture, name: &str) {

@@ -71,13 +71,13 @@ pub(super) fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool
     scene.has_right_clock(node) && scene.moved < Some(lease.sent)
 }
 
-/// Whether a caller got the lease with `hold_at_least` or has left it to expire, so that it
-/// outlasts its hold.
+/// Whether the lease outlasts its hold: it has a minimum hold time, was left to expire, or keeps
+/// others out for a takeover delay.
 pub(super) fn is_kept(scene: &Scene, lease: &Lease) -> bool {
     let Some(number) = lease.hold else { return false };
 
     let hold = &scene.holds[number];
-    hold.is_left_to_expire || !scene.request_of(hold).at_least.is_zero()
+    hold.is_left_to_expire || scene.is_delayed(hold) || !scene.request_of(hold).at_least.is_zero()
 }
 
 /// The library calls no waker and no node while it holds a mutex.

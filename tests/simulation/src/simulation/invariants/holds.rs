@@ -309,11 +309,11 @@ pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// A valid lock that is left to expire is never released, and keeps others out for its validity.
+/// A lock that is left to expire is never released, and keeps others out for its validity.
 pub(super) fn left_to_expire() -> Rule {
     let mut owners = Vec::new();
     Box::new(move |scene, event| match event {
-        Event::LeftToExpire { hold } if scene.holds[*hold].held.is_valid() => {
+        Event::LeftToExpire { hold } => {
             owners.extend_from_slice(&scene.holds[*hold].owners);
             Ok(())
         }
@@ -375,7 +375,10 @@ pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Pairs the hold that begins with this event with the previous writer and, for a writer, with the
 /// readers since.
-fn successions<'a>(scene: &'a Scene, event: &Event<'_>) -> impl Iterator<Item = (&'a Hold, &'a Hold)> {
+pub(super) fn successions<'a>(
+    scene: &'a Scene,
+    event: &Event<'_>,
+) -> impl Iterator<Item = (&'a Hold, &'a Hold)> {
     successor(scene, event).into_iter().flat_map(move |(number, new)| {
         let writer = scene.holds[..number].iter().rposition(|old| old.name == new.name && !old.is_shared);
         let earlier = scene.holds[writer.unwrap_or(0)..number].iter();

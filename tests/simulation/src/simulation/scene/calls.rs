@@ -130,6 +130,7 @@ impl Scene {
             stalled_until: None,
             step_down_at: None,
             cancels_on_wake: false,
+            is_dropped: false,
             holds: 0,
         });
         self.calls.len() - 1

@@ -66,6 +66,8 @@ pub(crate) struct Hold {
     /// A holder that crashes never lets go.
     pub(crate) let_go: Option<Instant>,
     pub(crate) is_left_to_expire: bool,
+    /// Whether the library has dropped its work for a loss, a lack of validity or a stall.
+    pub(crate) is_cut_short: bool,
     /// Whether its work has a token, and cannot be cancelled.
     pub(crate) has_token: bool,
     pub(crate) held: Held,
@@ -101,6 +103,11 @@ impl Scene {
 
     pub(crate) fn request_of(&self, hold: &Hold) -> &Request {
         self.calls[hold.call].request().expect("only an acquiring call gets a lock")
+    }
+
+    /// Whether the keys of a hold must stay for its takeover delay, although its work is gone.
+    pub(crate) fn is_delayed(&self, hold: &Hold) -> bool {
+        hold.is_cut_short && !self.request_of(hold).takeover_delay.is_zero()
     }
 
     /// Whether a lock may have a second holder through no fault of the library.
@@ -147,6 +154,7 @@ impl Scene {
             validity: held.remaining(),
             let_go: None,
             is_left_to_expire: false,
+            is_cut_short: false,
             has_token: false,
             heartbeat_due: None,
             held,

@@ -46,6 +46,11 @@ impl World {
 }
 
 impl Caller<'_> {
+    /// The number of the call in the scene.
+    pub(super) fn number(&self) -> usize {
+        self.call
+    }
+
     /// Polls the future of the call, as badly as the seed allows. Returns `None` if it was
     /// cancelled.
     pub(super) async fn drive<T>(&self, future: impl Future<Output = T>) -> Option<T> {
@@ -67,6 +72,7 @@ impl Caller<'_> {
             }
             let is_due = cancel.as_mut().is_some_and(|timer| timer.as_mut().poll(context).is_ready());
             if is_due || world.ledger.now().scene.calls[self.call].cancels_on_wake {
+                world.ledger.now().scene.calls[self.call].is_dropped = true;
                 return Poll::Ready(None);
             }
             let result = match &wakers {

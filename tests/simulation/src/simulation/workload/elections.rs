@@ -37,6 +37,7 @@ impl Process {
         let target = Target::new(self.draw_name(), Kind::Election);
         let has_priority = self.world.setting.has(Feature::Priorities);
         let priority = if has_priority { dice.one_of(&[0, 1, 1, 2, u64::MAX]) } else { 0 };
+        let stop_margin = ttl / dice.one_of(&[2, 4, 8]);
         let mut election = self
             .locks
             .election(&target.name)
@@ -44,7 +45,7 @@ impl Process {
             .ttl(ttl)
             .wait_at_most(wait)
             .takeover_delay(takeover_delay)
-            .stop_margin(ttl / dice.one_of(&[2, 4, 8]));
+            .stop_margin(stop_margin);
         let grace = dice.coin().then(|| self.world.millis(500));
         if let Some(grace) = grace {
             election = election.grace(grace);
@@ -55,12 +56,15 @@ impl Process {
         let request =
             Request { method, takeover_delay, priority, grace, ..Request::new(target.clone(), ttl, wait) };
         let caller = self.begin(Action::Acquire(request));
+        let reserve = stop_margin / 4;
         let result = match method {
-            Method::Run if has_tokens => Box::pin(self.lead_with_tokens(&caller, &target, &election)).await,
-            Method::Run if self.world.setting.has(Feature::FailingWork) => {
-                Box::pin(self.keep_running(&caller, &target, &election, timeout)).await
+            Method::Run if has_tokens => {
+                Box::pin(self.lead_with_tokens(&caller, &target, &election, reserve)).await
             }
-            Method::Run => Box::pin(self.run_election(&caller, &target, &election, timeout)).await,
+            Method::Run if self.world.setting.has(Feature::FailingWork) => {
+                Box::pin(self.keep_running(&caller, &target, &election, timeout, reserve)).await
+            }
+            Method::Run => Box::pin(self.run_election(&caller, &target, &election, timeout, reserve)).await,
             _ => Box::pin(self.campaign(&caller, &target, &election, method, timeout)).await,
         };
         match result {
@@ -121,6 +125,13 @@ impl Process {
                 drop(leadership.verify().await);
             }
         }
+        if self.world.sometimes(Feature::FailingWork, 6) {
+            self.world.ledger.tell(&Event::LeftToExpire { hold: holder.number() });
+            drop(holder);
+            leadership.let_expire();
+            return Ok(());
+        }
+
         drop(holder);
         match self.world.below(3) {
             0 => drop(leadership),
@@ -137,6 +148,7 @@ impl Process {
         target: &Target,
         election: &Election,
         timeout: Option<Duration>,
+        reserve: Duration,
     ) -> Result<(), CampaignError> {
         let world = &self.world;
         let latest = Mutex::new(None);
@@ -144,7 +156,7 @@ impl Process {
             let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
             let work = self.begin_work(term.clone(), &holder, timeout);
             *latest.lock().unwrap() = Some(work.clone());
-            async move {
+            self.cancellable(caller, holder.number(), reserve, async move {
                 if world.below(3) == 0 {
                     self.lead(&work).await;
                 } else if let Either::Left(_) =
@@ -154,7 +166,7 @@ impl Process {
                 }
                 drop(holder);
                 if world.below(3) == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            }
+            })
         };
         let retire = async {
             for is_eligible in [world.dice().coin(), true] {
@@ -184,12 +196,13 @@ impl Process {
         target: &Target,
         election: &Election,
         timeout: Option<Duration>,
+        reserve: Duration,
     ) -> Result<(), CampaignError> {
         let world = &self.world;
         let work = |term: Term| {
             let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
             let work = self.begin_work(term, &holder, timeout);
-            async move {
+            self.cancellable(caller, holder.number(), reserve, async move {
                 self.lead(&work).await;
                 match world.below(6) {
                     0 => pending().await,
@@ -199,7 +212,7 @@ impl Process {
                         Err("the database is down")
                     }
                 }
-            }
+            })
         };
         let retire = async {
             self.rest(world.millis(3_000)).await;

@@ -112,6 +112,8 @@ pub(crate) enum Feature {
     Reconnects,
     /// Holders and leaders pass work tokens to work that nobody can cancel.
     WorkTokens,
+    /// Work runs in steps that the remaining validity covers, and that no loss interrupts.
+    Steps,
 }
 
 impl Feature {

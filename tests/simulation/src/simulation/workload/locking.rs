@@ -1,5 +1,6 @@
 //! Acquires, holds and releases locks and permits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, select_all};
@@ -7,6 +8,7 @@ use redlock::node::{LockMode, NodeErrorKind};
 use redlock::{AcquireError, Lock, LockGuard, LockName, NodeReport, NodeVote, Permit, RunError, Semaphore};
 
 use super::caller::{Caller, Holder};
+use super::work::owning;
 use super::{Feature, Process};
 use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
 use crate::simulation::event::Event;
@@ -208,7 +210,12 @@ impl Process {
         let work = |held, slot| {
             let holder = caller.got(target, slot, held, None);
             caller.end(&CallResult::Ok);
-            async move { self.hold(&[holder]).await }
+
+            let hold = holder.number();
+            let holders = Arc::new([holder]);
+            let resource = Arc::clone(&holders);
+            let work = async move { self.hold(&*holders).await };
+            owning(resource, self.cancellable(caller, hold, Duration::ZERO, work))
         };
         match self.semaphore_for(target, request) {
             Some(semaphore) => semaphore.run(work).await,
@@ -249,6 +256,10 @@ impl Process {
         // Only a hold that outlasts its validity shows that a late caller's lock is renewed.
         if self.world.setting.has(Feature::LatePolls) && holders[0].was_polled_late() {
             time = time.max(holders[0].held().remaining());
+        }
+
+        if self.world.sometimes(Feature::Steps, 2) {
+            return self.work_in_steps(holders, time).await;
         }
 
         let is_lost = self.within(time, lost).await.is_some();

@@ -10,8 +10,8 @@ use futures::{FutureExt as _, StreamExt as _};
 use redlock::testing::held_of;
 use redlock::{CampaignError, Election, Term, Working};
 
-use super::Process;
 use super::caller::{Caller, Holder};
+use super::{Feature, Process};
 use crate::simulation::call::{CallResult, Target};
 use crate::simulation::event::Event;
 
@@ -57,7 +57,12 @@ impl Process {
 
     /// Works under tokens alone. No loss stops it.
     pub(super) async fn work_with_tokens(&self, holders: Vec<Holder>, tokens: Vec<Working>) {
-        self.rest(self.draw_hold_time()).await;
+        let time = self.draw_hold_time();
+        if self.world.sometimes(Feature::Steps, 2) {
+            self.work_in_steps(&holders, time).await;
+        } else {
+            self.rest(time).await;
+        }
 
         drop(holders);
         drop(tokens);
@@ -70,23 +75,25 @@ impl Process {
         caller: &Caller<'_>,
         target: &Target,
         election: &Election,
+        reserve: Duration,
     ) -> Result<(), CampaignError> {
         let (threads, mut spawned) = mpsc::unbounded();
         let work = move |term: Term| {
             let holder = caller.got(target, 0, held_of(&term), Some(term));
+            let hold = holder.number();
             let token = self.token_of(&holder);
             let (running, ended) = futures::channel::oneshot::channel::<()>();
             if let Some(token) = token {
                 threads.unbounded_send((holder, token, running)).expect("the threads outlast the election");
             }
 
-            async move {
+            self.cancellable(caller, hold, reserve, async move {
                 match self.world.below(4) {
                     0 => Ok(()),
                     1 => Err("the database is down"),
                     _ => ended.await.or(Ok(())),
                 }
-            }
+            })
         };
 
         let retire = async {

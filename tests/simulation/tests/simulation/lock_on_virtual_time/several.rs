@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::{join, select};
 use redlock::node::Node;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, LockGroups, LockGuard, Locks};
@@ -104,17 +104,71 @@ fn one_wait_limit_holds_for_several_locks_together() {
 }
 
 #[test]
-fn lock_lost_during_the_wait_is_reacquired() {
+fn lock_lost_during_the_wait_is_reacquired_without_losing_the_place() {
+    let world = World::new(3);
+    let [client, other] = [(); 2].map(|()| world.client());
+    let guard = world.acquire(&other, "b", 30 * SECOND);
+    let wanted = [client.locks.lock("a").ttl(SECOND), client.locks.lock("b")];
+    let both = client.env.run(Lock::acquire_all(wanted));
+    world.sim.advance(SECOND);
+
+    // Three more callers arrive, and then the first lock is lost.
+    for _ in 0..3 {
+        let later = world.client();
+        let clock = world.sim.env();
+        drop(later.env.run(later.locks.lock("b").run(move |_| clock.sleep_until(clock.now() + 10 * SECOND))));
+    }
+    client.meets_for(Op::Extend, &Fault::refuse());
+    world.sim.advance(2 * SECOND);
+    client.meets_for(Op::Extend, &Fault::delay(Duration::ZERO, Duration::ZERO));
+    assert_eq!(world.holders("a"), 0);
+
+    drop(guard);
+    let guards = world.within(11 * SECOND, both).unwrap().unwrap();
+    assert!(guards.iter().all(|guard| guard.is_valid()));
+}
+
+#[test]
+fn wait_beyond_the_renewal_limit_takes_one_turn() {
+    // The second limit is shorter than the pause between two renewals.
+    for limit in [20 * SECOND, MS] {
+        for is_each in [false, true] {
+            let world = World::new(3);
+            let client = world.client();
+            let guard = world.acquire(&client, "b", 30 * SECOND);
+            let wanted = ["a", "b"].map(|name| client.locks.lock(name).renew_at_most(limit));
+            let both = client.env.run(async move {
+                if is_each {
+                    Lock::acquire_each(wanted).await.map(Vec::from)
+                } else {
+                    Lock::acquire_all(wanted).await
+                }
+            });
+            world.sim.advance(SECOND);
+
+            // This caller would take the lock if the first one had to start over.
+            let _next = client.env.run(client.locks.lock("b").acquire());
+            world.sim.advance(60 * SECOND);
+            drop(guard);
+
+            let guards = world.within(SECOND, both).unwrap().unwrap();
+            assert!(guards.iter().all(|guard| guard.is_valid()));
+        }
+    }
+}
+
+#[test]
+fn renewal_limit_bounds_a_waiting_call_that_is_no_longer_polled() {
     let world = World::new(3);
     let (locks, other) = (world.client().locks, world.client());
-    let guard = world.acquire(&other, "b", 30 * SECOND);
-    let released = async {
-        world.sim.sleep(Duration::from_secs(10)).await;
-        drop(guard);
-    };
+    let _guard = world.acquire(&other, "b", 30 * SECOND);
     let wanted = [locks.lock("a").ttl(SECOND).renew_at_most(SECOND), locks.lock("b")];
-    let (guards, ()) = world.sim.block_on(join(Lock::acquire_each(wanted), released));
-    assert!(guards.unwrap().iter().all(|guard| guard.is_valid()));
+    let mut both = Box::pin(Lock::acquire_all(wanted));
+
+    world.sim.block_on(select(&mut both, world.sim.sleep(5 * SECOND)));
+    assert_eq!(world.holders("a"), 3);
+    world.sim.advance(2 * SECOND);
+    assert_eq!(world.holders("a"), 0);
 }
 
 /// A client of one node.

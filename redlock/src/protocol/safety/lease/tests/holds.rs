@@ -257,10 +257,11 @@ fn second_release_is_a_repetition() {
 #[test]
 fn minimum_hold_time_counts_from_the_delivery_and_survives_a_loss() {
     for start in [Event::Deliver, Event::RestartTimes] {
-        for end in [Event::Drop, Event::Lose(LostReason::Missing)] {
+        for before in [Event::Tick, Event::Lose(LostReason::Missing)] {
             for (millis, releases) in [(1_499, false), (1_500, true)] {
-                let lease = after(KEPT, &[(Event::Deliver, 0), (start, 500), (end, millis)]);
-                assert_eq!(lease.session().is_closing(), releases, "{start:?}, {end:?} at {millis}");
+                let lease =
+                    after(KEPT, &[(Event::Deliver, 0), (start, 500), (before, 500), (Event::Drop, millis)]);
+                assert_eq!(lease.session().is_closing(), releases, "{start:?}, {before:?} at {millis}");
             }
         }
     }
@@ -373,7 +374,9 @@ fn stale_grant_is_reported_too() {
 
 #[test]
 fn shutdown_leaves_a_lost_lease_to_the_caller_that_has_received_it() {
-    assert!(!releases(PLAIN, &[Event::Lose(LostReason::Revoked), Event::Deliver, Event::Shutdown]));
+    let lease =
+        after(PLAIN, &[(Event::Lose(LostReason::Revoked), 0), (Event::Deliver, 0), (Event::Shutdown, 0)]);
+    assert_eq!(lease.end_of(0, at(0)), Some(End::Lost(LostReason::Revoked)));
 }
 
 #[test]
@@ -382,28 +385,20 @@ fn stalled_lease_is_not_renewed() {
 }
 
 #[test]
-fn keys_that_await_the_stop_outlast_a_loss_but_not_the_guard() {
-    let mut lease = after(PLAIN, &[(Event::Deliver, 0), (Event::KeepUntilStopped, 0), (Event::Tick, VALID)]);
+fn expired_keys_are_released_with_the_guard() {
+    let mut lease = after(PLAIN, &[(Event::Deliver, 0), (Event::Tick, VALID)]);
     assert_eq!(lease.end_of(0, at(VALID)), EXPIRED);
     assert!(!lease.session().is_closing());
-
-    let mut left_to_expire = lease.clone();
-    for event in [Event::LetExpire, Event::KeepUntilStopped, Event::Drop] {
-        apply(&mut left_to_expire, event, VALID);
-    }
-    assert!(!left_to_expire.session().is_closing());
 
     apply(&mut lease, Event::Drop, VALID);
     assert!(lease.session().is_closing());
 }
 
 #[test]
-fn keys_await_the_stop_only_until_a_handoff() {
-    for (millis, outcome, is_released) in [(5, Outcome::Done, true), (100, Outcome::Yield, false)] {
-        let mut lease = after(PLAIN, &[(Event::Deliver, 0), (Event::KeepUntilStopped, 0)]);
-        assert_eq!(apply(&mut lease, Event::Offer { hold: 0 }, millis), outcome);
-
-        apply(&mut lease, Event::Lose(LostReason::Missing), millis);
-        assert_eq!(lease.session().is_closing(), is_released);
+fn keys_that_must_stay_are_not_handed_off() {
+    let terms = Terms { takeover_delay: SECOND, ..PLAIN };
+    for ending in [Event::CutShort, Event::LetExpire] {
+        let mut lease = after(terms, &[(Event::Deliver, 0), (ending, 0)]);
+        assert_eq!(apply(&mut lease, Event::Offer { hold: 0 }, 5), Outcome::Refused, "{ending:?}");
     }
 }

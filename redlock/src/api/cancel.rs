@@ -1,0 +1,59 @@
+//! Polls a caller's work, and cancels it at its deadline. Every `run` goes through here, so they
+//! all drop their work before their lock ends.
+
+use std::future::pending;
+use std::pin::{Pin, pin};
+
+use futures::future::{Either, select};
+use tokio::task::unconstrained;
+
+use crate::api::error::RunError;
+use crate::api::guard::LockGuard;
+use crate::{LockState, LostReason};
+
+/// Returns the output of `work`, or that of `deadline` if it completes first. Either way, the work
+/// has been dropped by then, and it is never polled after the deadline.
+///
+/// The work is boxed, so that it does not enlarge the futures around it.
+pub(crate) async fn run_until<D: Future, W: Future>(
+    deadline: D,
+    work: Pin<Box<W>>,
+) -> Result<W::Output, D::Output> {
+    // Once a task has used up tokio's cooperative budget, tokio's primitives report that they are
+    // pending. That would hide the deadline from work that can continue without them.
+    let deadline = pin!(unconstrained(deadline));
+
+    // `select` polls its first future first.
+    match select(deadline, work).await {
+        Either::Left((reason, _)) => Err(reason),
+        Either::Right((output, _)) => Ok(output),
+    }
+}
+
+/// Runs `work` under a lock, and cancels it if the lock is lost before it finishes.
+pub(crate) async fn run_under<W: Future>(
+    mut guard: LockGuard,
+    work: Pin<Box<W>>,
+) -> Result<W::Output, RunError> {
+    let output = run_until(cut_short_at_loss(&mut guard), work).await.map_err(RunError::Lost)?;
+
+    // Work that finishes after the loss must not count as a success.
+    if let LockState::Lost(reason) = guard.state() {
+        return Err(RunError::Lost(reason));
+    }
+
+    // The lock was valid when the work ended, so the result counts even if the release is not
+    // confirmed.
+    let _ = guard.release().await;
+    Ok(output)
+}
+
+/// Waits for a loss, and records that it cuts the work short. Doing so before the work is dropped
+/// also covers a destructor that panics.
+async fn cut_short_at_loss(guard: &mut LockGuard) -> LostReason {
+    // Nothing releases the lock while its guard is borrowed.
+    let Some(reason) = guard.lost().await else { return pending().await };
+
+    guard.mark_cut_short();
+    reason
+}

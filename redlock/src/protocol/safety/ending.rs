@@ -1,0 +1,84 @@
+//! Decides whether the keys of a lease are released when its hold ends, or stay on the nodes.
+//!
+//! An invalid guard does not show that its work has stopped: a step may be running, a destructor
+//! may be pending, and a request may be in flight. Releasing the keys lets the next holder in
+//! immediately, so it is the holder's statement that its work is over.
+//!
+//! The rule relies on its callers to drop the work before they report how it has ended.
+
+use crate::protocol::LostReason;
+
+/// Why a hold ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ending {
+    /// No caller has received the lease, so no work has begun.
+    Undelivered,
+    /// The lease is lost, and its holder may still be working.
+    Lost,
+    /// The work has returned or panicked, its caller has dropped it, or it was asked to stop.
+    Stopped,
+    /// The library has cancelled the work because of a loss, a lack of validity or a stall. Its
+    /// requests may still be in flight.
+    CutShort,
+    /// The holder says that its work may still take effect.
+    Unfinished,
+}
+
+/// The settings of a hold that can keep its keys on the nodes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Safeguards {
+    pub(crate) has_takeover_delay: bool,
+    pub(crate) is_within_min_hold: bool,
+}
+
+/// Whether the keys are released now, or may be handed to the next holder. Otherwise they stay
+/// until they expire, unless the holder of a lost lease releases them earlier.
+pub(crate) fn may_release(ending: Ending, safeguards: Safeguards) -> bool {
+    match ending {
+        Ending::Undelivered => true,
+        Ending::Lost | Ending::Unfinished => false,
+        Ending::CutShort if safeguards.has_takeover_delay => false,
+        Ending::Stopped | Ending::CutShort => !safeguards.is_within_min_hold,
+    }
+}
+
+impl LostReason {
+    /// Whether the nodes are known to keep others out until the validity ends. After any other
+    /// loss, the keys may already be gone.
+    pub(crate) fn keeps_others_out(self) -> bool {
+        self == Self::Revoked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_finished_work_releases_its_keys() {
+        // The columns: no safeguard, a takeover delay, a minimum hold time, and both.
+        let table = [
+            (Ending::Undelivered, [true, true, true, true]),
+            (Ending::Lost, [false, false, false, false]),
+            (Ending::Stopped, [true, true, false, false]),
+            (Ending::CutShort, [true, false, false, false]),
+            (Ending::Unfinished, [false, false, false, false]),
+        ];
+
+        for (ending, expected) in table {
+            let columns = [(false, false), (true, false), (false, true), (true, true)];
+            let releases = columns.map(|(has_takeover_delay, is_within_min_hold)| {
+                may_release(ending, Safeguards { has_takeover_delay, is_within_min_hold })
+            });
+            assert_eq!(releases, expected, "{ending:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_revocation_keeps_others_out() {
+        assert!(LostReason::Revoked.keeps_others_out());
+        for reason in [LostReason::Missing, LostReason::Superseded, LostReason::ClockMoved] {
+            assert!(!reason.keeps_others_out(), "{reason:?}");
+        }
+    }
+}

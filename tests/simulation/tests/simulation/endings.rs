@@ -1,0 +1,197 @@
+//! Crosses every way to end a hold with every kind of holder, with and without a takeover delay.
+//!
+//! A rival waits for the lock throughout. It must never start before the work has been dropped, and
+//! it starts immediately afterwards unless the keys are left to expire. The tests `run::endings` do
+//! the same for the command.
+
+mod holders;
+mod work;
+
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use redlock::testing::faulty::{Fault, Op};
+use redlock::{Instant, LockState, LostReason};
+
+use crate::world::{Client, MS, SECOND, World};
+use holders::{Holder, Kind, Options};
+
+const NAME: &str = "a";
+const TTL: Duration = Duration::from_secs(10);
+const DELAY: Duration = Duration::from_secs(5);
+/// How long the holder's clock stands still in [`End::ClockMoves`].
+const STANDSTILL: Duration = Duration::from_millis(300);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum End {
+    Returns,
+    Panics,
+    /// The caller drops its guard or future.
+    Dropped,
+    /// The candidate is no longer eligible, and its work ignores that.
+    StepsDown,
+    /// The client shuts down, and the leader's work ignores that.
+    ShutsDown,
+    LeftToExpire,
+    /// Renewals fail, while releases would still reach the nodes.
+    Outage,
+    RenewLimit,
+    ClockMoves,
+    Revoked,
+    /// The leader's work sends no more heartbeats.
+    Stalls,
+}
+
+impl End {
+    fn applies_to(self, kind: Kind) -> bool {
+        match self {
+            Self::StepsDown | Self::ShutsDown | Self::Stalls => kind.is_leader(),
+            Self::LeftToExpire => !kind.can_cancel(),
+            Self::RenewLimit => !kind.is_leader(),
+            _ => true,
+        }
+    }
+
+    /// Whether the holder must stop against its will.
+    fn is_forced(self) -> bool {
+        matches!(self, Self::Outage | Self::RenewLimit | Self::ClockMoves | Self::Revoked | Self::Stalls)
+    }
+
+    /// The rule under test.
+    fn leaves_keys(self, kind: Kind, delay: Duration) -> bool {
+        let is_cut_short = self.is_forced() && kind.can_cancel();
+
+        // A revocation has replaced the keys with tombstones, which no holder releases.
+        matches!(self, Self::LeftToExpire | Self::Revoked) || (is_cut_short && !delay.is_zero())
+    }
+}
+
+macro_rules! test_ends {
+    ($($name:ident: $end:ident,)+) => {
+        $(#[test]
+        fn $name() {
+            check_all_holders(End::$end);
+        })+
+    };
+}
+
+test_ends! {
+    work_that_returns_releases_at_once: Returns,
+    work_that_panics_releases_at_once: Panics,
+    dropped_holder_releases_at_once: Dropped,
+    leader_that_steps_down_releases_at_once: StepsDown,
+    shutdown_releases_at_once: ShutsDown,
+    lock_that_is_left_to_expire_stays: LeftToExpire,
+    outage_delays_the_rival_of_cancelled_work: Outage,
+    renewal_limit_delays_the_rival_of_cancelled_work: RenewLimit,
+    moved_clock_keeps_the_keys_until_the_work_has_ended: ClockMoves,
+    revocation_keeps_others_out_for_the_validity: Revoked,
+    stall_delays_the_rival_of_cancelled_work: Stalls,
+}
+
+fn check_all_holders(end: End) {
+    let mut faults = Vec::new();
+    for kind in Kind::ALL.into_iter().filter(|&kind| end.applies_to(kind)) {
+        for delay in [Duration::ZERO, DELAY] {
+            if let Err(fault) = check(end, kind, delay) {
+                faults.push(format!("{kind:?} with a delay of {delay:?}: {fault}"));
+            }
+        }
+    }
+
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+fn check(end: End, kind: Kind, delay: Duration) -> Result<(), String> {
+    let world = World::fresh(3);
+    let [client, other] = [(); 2].map(|()| world.start(world.equal_links(0), |builder| builder.init()));
+    let options = Options {
+        delay,
+        renew_limit: if end == End::RenewLimit { 3 * SECOND } else { Duration::MAX },
+        heartbeat_timeout: (end == End::Stalls).then_some(3 * SECOND),
+    };
+
+    let mut holder = Holder::start(&world, &client, kind, options);
+    let rival = other.env.run(holders::rival(&other, kind).map({
+        let env = world.sim.env();
+        move |guard| (env.now(), guard)
+    }));
+    world.sim.advance(SECOND);
+
+    cause(end, &world, &mut holder, &other);
+    let valid_until = await_end_of_work(end, &world, &mut holder);
+    let (started, _guard) = world.within(2 * TTL, rival).unwrap();
+
+    let ended = holder.work.dropped_at()?;
+    let (earliest, latest) = if end.leaves_keys(kind, delay) {
+        let expiry = valid_until + delay;
+
+        // The renewal that reveals a moved clock does not count, but has still extended the keys.
+        let latest_expiry = if end == End::ClockMoves { ended + TTL + delay } else { expiry };
+        (expiry.saturating_sub(STANDSTILL), latest_expiry + 500 * MS)
+    } else {
+        (ended, ended + 50 * MS)
+    };
+
+    if started < earliest {
+        return Err(format!("the rival starts {:?} early", earliest.saturating_since(started)));
+    }
+    if started > latest {
+        return Err(format!("the rival starts {:?} late", started.saturating_since(latest)));
+    }
+    Ok(())
+}
+
+fn cause(end: End, world: &World, holder: &mut Holder<'_>, operator: &Client) {
+    let client = holder.client;
+    match end {
+        End::Returns => holder.finish(),
+        End::Panics => holder.panic(),
+        End::Dropped => holder.drop_it(),
+        End::LeftToExpire => holder.let_expire(),
+        End::StepsDown => holder.election.set_eligible(false),
+        End::ShutsDown => {
+            let locks = client.locks.clone();
+            drop(client.env.run(async move { locks.shutdown(TTL).await }));
+        }
+        End::Outage => client.meets_for(Op::Extend, &Fault::refuse()),
+        End::ClockMoves => {
+            client.env.pause_until(world.sim.now() + STANDSTILL);
+            client.env.stop_clock_until(world.sim.now() + STANDSTILL);
+        }
+        End::Revoked => drop(operator.env.run(operator.locks.revoke(holder.held.name().clone()))),
+        End::RenewLimit | End::Stalls => {}
+    }
+}
+
+/// Runs until the work has ended, and returns the last end of the validity that it could rely on.
+fn await_end_of_work(end: End, world: &World, holder: &mut Holder<'_>) -> Instant {
+    let give_up_at = world.sim.now() + 3 * TTL;
+    let mut valid_until = holder.held.valid_until();
+
+    while !holder.work.is_dropped() {
+        assert!(world.sim.now() < give_up_at, "{:?} never ends", holder.kind);
+        if holder.held.is_valid() {
+            valid_until = world.sim.now() + holder.held.remaining();
+        }
+
+        if !holder.kind.can_cancel() && holder.must_stop() {
+            // Finish a step that the validity had covered.
+            let step = valid_until.saturating_since(world.sim.now()) / 2;
+            world.sim.advance(step);
+            holder.finish();
+        }
+        world.sim.advance(10 * MS);
+    }
+
+    let loss = match end {
+        End::ClockMoves => Some(LostReason::ClockMoved),
+        End::Revoked => Some(LostReason::Revoked),
+        End::RenewLimit => Some(LostReason::RenewLimit),
+        _ => None,
+    };
+    if let Some(reason) = loss {
+        assert_eq!(holder.held.state(), LockState::Lost(reason), "{:?}", holder.kind);
+    }
+    valid_until
+}
