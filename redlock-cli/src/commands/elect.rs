@@ -24,7 +24,9 @@ use crate::exit::{self, CliError};
 use crate::health::{self, State};
 use crate::shutdown;
 use crate::source::LockSource;
-use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{
+    self, EndReason, FrontLink, Job, Lease, LockSettings, Margins, Outcome, SignalArgs, Workload,
+};
 use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
 pub(crate) use check::{CheckProcessArgs, run_check_process};
@@ -82,8 +84,10 @@ pub(crate) struct Args {
     /// How much longer than the TTL others must wait if this leader dies or is cut off
     /// [default: from the configuration, or 0]
     ///
-    /// Requests that the command has already sent can finish in this time. A leader that resigns is
-    /// replaced immediately. The TTL and the delay together must not exceed maxExpiration.
+    /// Requests that the command has already sent can finish in this time. It also applies if
+    /// --check fails, or if this process is killed. A leader whose command exits, or that is asked
+    /// to stop, is replaced immediately. The TTL and the delay together must not exceed
+    /// maxExpiration.
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     takeover_delay: Option<Duration>,
     #[command(flatten)]
@@ -178,8 +182,10 @@ impl Args {
         let margins = self.source.margins(&locks, self.grace)?;
 
         let mut election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
+        let mut settings = LockSettings::of(&locks).await;
         if let Some(delay) = self.takeover_delay {
             election = election.takeover_delay(delay);
+            settings.has_takeover_delay = !delay.is_zero();
         }
 
         // The health file of an earlier process must be read before the reporter replaces it.
@@ -194,7 +200,7 @@ impl Args {
 
         let result = tokio::select! {
             biased;
-            result = self.campaign(&election, &reporter, margins, front) => result,
+            result = self.campaign(&election, &reporter, margins, settings, front) => result,
             never = explain::report_outages(&locks, &election) => match never {},
         };
 
@@ -219,6 +225,7 @@ impl Args {
         election: &Election,
         reporter: &Reporter,
         margins: Margins,
+        settings: LockSettings,
         front: &mut FrontLink,
     ) -> Result<ExitCode, CliError> {
         loop {
@@ -234,7 +241,7 @@ impl Args {
 
             match front.unless_interrupted(|| campaign_unless_refused(election)).await?? {
                 Ok(leadership) => {
-                    let next = self.lead(election, leadership, reporter, margins, front).await?;
+                    let next = self.lead(election, leadership, reporter, margins, settings, front).await?;
                     if let ControlFlow::Break(code) = next {
                         return Ok(code);
                     }
@@ -255,6 +262,7 @@ impl Args {
         mut leadership: Leadership,
         reporter: &Reporter,
         margins: Margins,
+        settings: LockSettings,
         front: &mut FrontLink,
     ) -> Result<ControlFlow<ExitCode>, CliError> {
         if let Some(value) = &self.value {
@@ -274,9 +282,11 @@ impl Args {
             front.info(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
 
+        let mut job = Job::new(leadership.name(), self.words.clone());
+        job.lock_settings = settings;
+
         // The term counts as failed until it has ended well. A process that is killed could not
         // record that afterwards.
-        let job = Job::new(leadership.name(), self.words.clone());
         reporter.set_used_priority(self.priority.get());
         let watch = self.watch_health(election, &leadership, reporter);
         let outcome = supervise::run(&job, Lease::Term(&leadership.term()), margins, front, watch).await?;
@@ -284,6 +294,14 @@ impl Args {
 
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
+        if outcome.must_leave_keys {
+            leadership.let_expire();
+            if self.verbose {
+                front.info("the leadership is left to expire");
+            }
+            return Ok(self.next_step(&outcome, &Ok(()), reporter.is_stalled()));
+        }
+
         let resigned = unless_client_fails(election, leadership.resign()).await?;
         match &resigned {
             Err(ReleaseError::Unconfirmed { .. }) => front.warn_if_unconfirmed(&resigned),

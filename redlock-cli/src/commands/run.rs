@@ -21,7 +21,9 @@ use crate::parse::Lenient;
 use crate::shutdown;
 use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::start;
-use crate::supervise::{self, EndReason, FrontLink, Job, Lease, Margins, Outcome, SignalArgs, Workload};
+use crate::supervise::{
+    self, EndReason, FrontLink, Job, Lease, LockSettings, Margins, Outcome, SignalArgs, Workload,
+};
 use crate::telemetry::{TelemetryArgs, warnings};
 
 /// Run a command while holding a lock
@@ -32,6 +34,8 @@ use crate::telemetry::{TelemetryArgs, warnings};
 ///
 /// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen
 /// before another client can get the lock. Processes that the command has started are stopped too.
+/// If the configuration has a takeoverDelay, the lock is then left to expire, and so it is if
+/// redlock is killed.
 ///
 /// If the command exits and leaves processes running, they have --grace to exit too. After that
 /// they are stopped, and the lock is released. If any process needs SIGKILL, an exit code of 0
@@ -205,7 +209,7 @@ impl Args {
 
         let mut released = Ok(());
         let result = match acquired {
-            Ok(Ok(Some(guard))) => match self.run_command(guard, margins, front).await {
+            Ok(Ok(Some(guard))) => match self.run_command(&locks, guard, margins, front).await {
                 Ok((code, release)) => {
                     released = release;
                     Ok(code)
@@ -367,13 +371,18 @@ impl Args {
     /// release.
     async fn run_command(
         &self,
+        locks: &Locks,
         guard: LockGuard,
         margins: Margins,
         front: &mut FrontLink,
     ) -> Result<(ExitCode, Result<(), ReleaseError>), CliError> {
-        let outcome = self.run_job(&guard, margins, front).await;
+        let outcome = self.run_job(locks, &guard, margins, front).await;
         self.retry.give_back_if_failed(&guard, &outcome, front, self.verbose).await;
         let outcome = outcome?;
+
+        if outcome.must_leave_keys {
+            return Ok((self.let_expire(guard, &outcome, front).into(), Ok(())));
+        }
 
         let released = guard.release().await;
         if is_uncounted_loss(&outcome, &released) {
@@ -395,9 +404,26 @@ impl Args {
         Ok((code.into(), released))
     }
 
+    /// Leaves the keys on the nodes, because the command may still take effect. Returns the exit
+    /// code.
+    fn let_expire(&self, guard: LockGuard, outcome: &Outcome, front: &mut FrontLink) -> u8 {
+        // The library counts only a lock that it has lost.
+        if outcome.was_cut_off && guard.is_valid() {
+            counters::count_expiry();
+        }
+
+        guard.let_expire();
+        if self.verbose {
+            front.info("the lock is left to expire");
+        }
+
+        if matches!(outcome.reason, EndReason::LockLost(_)) { exit::TRY_LATER } else { outcome.exit_code }
+    }
+
     /// Runs the command under the lock. An error means that it was not started.
     async fn run_job(
         &self,
+        locks: &Locks,
         guard: &LockGuard,
         margins: Margins,
         front: &mut FrontLink,
@@ -411,6 +437,7 @@ impl Args {
         }
 
         let mut job = Job::new(guard.name(), self.command_line());
+        job.lock_settings = LockSettings::of(locks).await;
         job.leaves_services = self.close;
         // Zero is no limit, as for timeout(1).
         job.max_time = self.max_time.filter(|limit| !limit.is_zero());

@@ -5,6 +5,7 @@ mod cleanup;
 mod codes;
 mod conflicts;
 mod elect;
+mod endings;
 mod foreground;
 #[cfg(linux_side)] // Only that side reads `/proc`.
 mod hidden;

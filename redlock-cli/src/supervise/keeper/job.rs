@@ -14,6 +14,7 @@ use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
 
 use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
+use crate::supervise::options::lock_settings::LockSettings;
 use crate::supervise::system::this_program;
 
 /// The variable with the slot of a semaphore's permit.
@@ -48,6 +49,7 @@ pub(crate) struct Job {
     pub(crate) leaves_services: bool,
     /// The time after which the command is stopped.
     pub(crate) max_time: Option<Duration>,
+    pub(crate) lock_settings: LockSettings,
 }
 
 impl Job {
@@ -58,7 +60,14 @@ impl Job {
         let name = semaphore.as_ref().unwrap_or(lock);
 
         let lock_name = OsStr::from_bytes(name.as_bytes()).to_owned();
-        Self { command_line, lock_name, slot, leaves_services: false, max_time: None }
+        Self {
+            command_line,
+            lock_name,
+            slot,
+            leaves_services: false,
+            max_time: None,
+            lock_settings: LockSettings::default(),
+        }
     }
 
     /// Starts the process that becomes the command, in this group or else in the keeper's. With a

@@ -4,6 +4,8 @@
 //! 1. The kill is ordered before the validity ends: see [`Lifecycle::step`].
 //! 2. A valid lock is kept while a process runs, even one that cannot be killed: see
 //!    [`Lifecycle::may_release`].
+//! 3. The keys stay on the nodes if the command may still take effect: see
+//!    [`Lifecycle::must_leave_keys`].
 
 #[cfg(test)]
 mod tests;
@@ -16,6 +18,7 @@ use rustix::process::Signal;
 use super::job::Job;
 use super::stop::{self, Alive, Cause, Limit, Scope, Stage, Stop};
 use crate::exit;
+use crate::supervise::options::lock_settings::LockSettings;
 use crate::supervise::options::margins::Margins;
 
 /// How often to check on processes that are about to end.
@@ -121,7 +124,11 @@ enum MaxTime {
 /// One run of the command. Other modules only read the fields.
 pub(super) struct Lifecycle {
     margins: Margins,
+    lock_settings: LockSettings,
+    started: Instant,
     max_time: MaxTime,
+    /// Whether the command was stopped because it had stalled.
+    has_failed: bool,
     pub(super) lock: LockPhase,
     pub(super) stop: Stop,
     /// The signal of the latest request to stop.
@@ -141,6 +148,9 @@ impl Lifecycle {
     pub(super) fn new(job: &Job, margins: Margins, stop_timeout: Option<Duration>, now: Instant) -> Self {
         Self {
             margins,
+            lock_settings: job.lock_settings,
+            started: now,
+            has_failed: false,
             max_time: job.max_time.map_or(MaxTime::Off, |time| MaxTime::Due(now.saturating_add(time), time)),
             lock: LockPhase::Held,
             stop: Stop::new(margins.grace, stop_timeout),
@@ -161,7 +171,7 @@ impl Lifecycle {
         match event {
             Event::StopMargin => {
                 self.set_reason(EndReason::LockLost(None));
-                let warning = "the lock could not be renewed; stopping the command before the lock expires";
+                let warning = self.explain_stop_margin(now);
                 vec![warn(warning), self.force_stop(lock_ends, now), Action::ReportRenewalError]
             }
             Event::KillMargin => {
@@ -188,7 +198,10 @@ impl Lifecycle {
             }
             Event::FrontDied => self.kill(EndReason::FrontDied, None),
 
-            Event::Failure(warning) => vec![warn(warning), self.force_stop(Cause::Failure, now)],
+            Event::Failure(warning) => {
+                self.has_failed = true;
+                vec![warn(warning), self.force_stop(Cause::Failure, now)]
+            }
             Event::StopSignal(signal) => {
                 self.stop_signal = Some(signal);
                 let is_first = self.stop.request(Cause::Signal, now);
@@ -207,6 +220,19 @@ impl Lifecycle {
                 self.is_given_up = !refused.is_empty() && !has_hit_any && !lock.is_held;
                 self.record_unkillable(refused)
             }
+        }
+    }
+
+    /// Says why the validity is running out.
+    fn explain_stop_margin(&self, now: Instant) -> String {
+        let action = "stopping the command before the lock expires";
+
+        match self.lock_settings.renew_limit {
+            Some(limit) if now.saturating_since(self.started) >= limit => format!(
+                "the lock has reached its renewLimit of {limit:?}; {action}. If the command needs more \
+                 time, raise or remove renewLimit"
+            ),
+            _ => format!("the lock could not be renewed; {action}"),
         }
     }
 
@@ -303,6 +329,14 @@ impl Lifecycle {
     /// Whether the run is over. `has_processes` counts only [awaited](Self::awaits_processes) ones.
     pub(super) fn may_release(&self, has_processes: bool, reporter: Option<Reporter>) -> bool {
         self.is_given_up || (!has_processes && reporter.is_none())
+    }
+
+    /// Whether the keys must be left to expire once the run is over. This follows the library's
+    /// rule for work that it cancels: the requests of a command that was cut short get the takeover
+    /// delay. A stop that the user has requested, by a signal or `--max-time`, does not count.
+    pub(super) fn must_leave_keys(&self) -> bool {
+        let was_cut_short = self.reason != EndReason::Normal || self.has_failed;
+        self.is_given_up || (was_cut_short && self.lock_settings.has_takeover_delay)
     }
 
     /// Whether running processes need the lock. With `--close`, only the command itself does.
